@@ -48,14 +48,14 @@ impl Failure {
         Failure { code: of(Validity::Unknown), error }
     }
 
-    /// Classifies an error from a run, which either its options or the environment can cause.
+    /// Classifies an error from a run as a usage error or an environment failure.
     pub fn of_run(error: anyhow::Error) -> Failure {
         if is_usage(&error) { Failure::usage(error) } else { Failure::environment(error) }
     }
 
     /// Prints the error on standard error and returns its exit code.
     pub fn report(&self) -> ExitCode {
-        eprintln!("labrys: {}", in_words(&self.error));
+        eprintln!("labrys: {}", error_chain(&self.error));
         ExitCode::from(self.code)
     }
 }
@@ -68,18 +68,18 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 }
 
 /// Formats an error as `error: cause: cause`, skipping causes that an outer message already includes.
-pub fn in_words(error: &anyhow::Error) -> String {
-    let mut words = String::new();
+pub fn error_chain(error: &anyhow::Error) -> String {
+    let mut message = String::new();
     for cause in error.chain().map(ToString::to_string) {
-        if !words.is_empty() && words.contains(&cause) {
+        if !message.is_empty() && message.contains(&cause) {
             continue;
         }
-        if !words.is_empty() {
-            words.push_str(": ");
+        if !message.is_empty() {
+            message.push_str(": ");
         }
-        words.push_str(&cause);
+        message.push_str(&cause);
     }
-    words
+    message
 }
 
 /// The exit code of a command, or its error.
@@ -99,9 +99,10 @@ mod tests {
 
     #[test]
     fn a_repeated_cause_is_printed_once() {
-        let own = anyhow!("Is a directory").context("/tmp: Is a directory").context("reading the history");
-        assert_eq!(in_words(&own), "reading the history: /tmp: Is a directory");
-        let plain: anyhow::Error = Err::<(), _>(anyhow!("no space")).context("verdict.json").unwrap_err();
-        assert_eq!(in_words(&plain), "verdict.json: no space");
+        let repeated =
+            anyhow!("Is a directory").context("/tmp: Is a directory").context("reading the history");
+        assert_eq!(error_chain(&repeated), "reading the history: /tmp: Is a directory");
+        let distinct: anyhow::Error = Err::<(), _>(anyhow!("no space")).context("verdict.json").unwrap_err();
+        assert_eq!(error_chain(&distinct), "verdict.json: no space");
     }
 }

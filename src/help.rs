@@ -11,7 +11,7 @@ const COMMAND_GROUPS: &[(&str, &[&str])] = &[
     ("Test a system under faults", &["test", "system", "sim", "shrink", "scenario"]),
     ("Check a recorded history", &["check", "convert"]),
     ("Read results", &["report", "serve"]),
-    ("Gate CI", &["gate"]),
+    ("Run in CI", &["gate"]),
     ("Set up and clean up", &["doctor", "heal", "completions", "man"]),
 ];
 
@@ -29,7 +29,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Output", "out name secret json junit sarif markdown"),
 ];
 
-/// Options that the simulator has no use for.
+/// Options that do not apply to the simulator.
 const REAL_NODES_ONLY: &str = "system testbed hosts fail-fast repeat";
 
 /// Lays out the help of all commands.
@@ -62,7 +62,7 @@ pub fn apply(command: Command) -> Command {
         })
 }
 
-/// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden` options never show.
+/// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden` options are never shown.
 fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
     let options =
         HEADINGS.iter().flat_map(|(heading, names)| names.split(' ').map(move |name| (*heading, name)));
@@ -104,13 +104,17 @@ fn format_value(value: &toml::Value) -> String {
     }
 }
 
+/// Formats one entry of a two-column list, with a hanging indent. Clap would wrap a long line into the first column.
+pub fn list_row(name: &str, name_width: usize, description: &str) -> String {
+    const LINE_WIDTH: usize = 100;
+    let indent = 2 + name_width;
+    let lines = labrys_reports::wrapped(description, LINE_WIDTH - indent, usize::MAX);
+    format!("  {name:<name_width$}{}\n", lines.join(&format!("\n{:indent$}", "")))
+}
+
 /// Appends the lists of fault kinds and workloads to `--help`.
 fn with_catalog(command: Command) -> Command {
-    // Clap would wrap a long line into the first column.
-    let row = |name: &str, summary: &str| {
-        let lines = labrys_reports::wrapped(summary, 70, usize::MAX);
-        format!("  {name:<28}{}\n", lines.join(&format!("\n{:30}", "")))
-    };
+    let row = |name: &str, summary: &str| list_row(name, 28, summary);
     let kinds: String = FaultKind::all().map(|kind| row(kind.name(), kind.summary())).collect();
     let workloads: String = WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
     let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();

@@ -29,10 +29,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys test --swarm false --defect follower-read  catch a bug in the built-in Raft store
+  labrys test --swarm false --defect follower-read  catch a known bug in the built-in Raft store
   labrys test --system etcd --test-count 10         test etcd ten times, with randomized faults
   labrys check history.edn                          check a history from Jepsen
 
+Options that you leave unset are randomized; with --swarm false they keep fixed defaults.
 `labrys COMMAND -h` shows the common options, and --help shows all.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness or environment failure.";
 
@@ -64,7 +65,7 @@ enum Command {
     Report(commands::report::Arguments),
     /// Browse, watch and compare runs in a local web server
     Serve(commands::serve::Arguments),
-    /// Run several campaigns and fail only on new violations
+    /// Run several campaigns (saved sets of test options); fail only on new violations
     Gate(Box<commands::gate::Arguments>),
     /// Check whether this machine can run tests, and suggest fixes
     Doctor(commands::doctor::Arguments),
@@ -86,7 +87,7 @@ enum Command {
     /// Serve the disk of a node; started by `labrys test`
     #[command(name = processes::DISK, hide = true)]
     DiskProcess { commands: PathBuf },
-    /// Delay and change packets; started by the nemesis
+    /// Delay, reorder and corrupt packets; started by the nemesis
     #[command(name = processes::PACKETS, hide = true)]
     PacketProcess { commands: PathBuf },
     /// Limit the CPU time of a process; started by the nemesis

@@ -17,7 +17,7 @@ use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
 use serde::Serialize;
 
-use crate::exit::{Failure, colour, in_words};
+use crate::exit::{Failure, colour, error_chain};
 
 /// Whether standard output is reserved for JSON.
 static HAS_JSON: AtomicBool = AtomicBool::new(false);
@@ -82,7 +82,7 @@ pub fn print_result(text: Arguments<'_>) {
     if HAS_JSON.load(Ordering::Relaxed) {
         print_unsanitized(&text);
     } else if let Err(failure) = print(text.as_bytes()) {
-        eprintln!("labrys: warning: {}", in_words(&failure.error));
+        eprintln!("labrys: warning: {}", error_chain(&failure.error));
     }
 }
 

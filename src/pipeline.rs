@@ -79,7 +79,7 @@ impl<'a> Pipeline<'a> {
         file.map(Some).with_context(|| directory.display().to_string()).map_err(Failure::environment)
     }
 
-    /// Adds the results that the process inside has written to `file`. If there are none, `error` is the result.
+    /// Adds the results that the process inside the namespaces has written to `file`. If it wrote none, adds a failed suite with `error`.
     pub fn add_from_inside(&mut self, file: &NamedTempFile, name: &str, error: &str) {
         let text = fs::read(file.path()).unwrap_or_default();
         match serde_json::from_slice::<Vec<Suite>>(&text) {
@@ -98,7 +98,7 @@ impl<'a> Pipeline<'a> {
             outcome => outcome,
         };
         if let Err(failure) = &outcome {
-            self.add(Suite::failed("labrys", &exit::in_words(&failure.error)));
+            self.add(Suite::failed("labrys", &exit::error_chain(&failure.error)));
         }
         after_writing(self.write(), outcome)
     }
@@ -112,7 +112,7 @@ impl<'a> Pipeline<'a> {
             [(&self.files.junit, junit), (&self.files.sarif, sarif), (&self.files.markdown, markdown)];
         let failures = formats.into_iter().filter_map(|(file, text)| {
             let written = write_file(file.as_deref()?, mask(&text(&self.suites)));
-            written.err().map(|error| exit::in_words(&error))
+            written.err().map(|error| exit::error_chain(&error))
         });
         let failures: Vec<String> = failures.collect();
         if is_on_github() {
@@ -129,7 +129,7 @@ impl<'a> Pipeline<'a> {
         let file = OpenOptions::new().append(true).create(true).open(&summary);
         let written = file.and_then(|mut file| file.write_all(mask(&markdown(&self.suites)).as_bytes()));
         if let Err(error) = written {
-            // No option asked for the summary, so this does not change the exit code.
+            // The user did not request the summary, so this does not change the exit code.
             eprintln!("labrys: warning: {GITHUB_SUMMARY}: {}: {error}", summary.display());
         }
     }
@@ -141,7 +141,7 @@ pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
     match outcome {
         Ok(code) if code != exit::of(Validity::Invalid) => Err(Failure::environment(error)),
         outcome => {
-            eprintln!("labrys: warning: {}", exit::in_words(&error));
+            eprintln!("labrys: warning: {}", exit::error_chain(&error));
             outcome
         }
     }

@@ -90,7 +90,7 @@ impl Counts {
     /// `12 of 100 runs done, 1 failed, about 3m 20s left`.
     fn line(&self, elapsed: Duration) -> String {
         let (done, failed) = (self.done.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed));
-        // A series without a count has all remaining seeds.
+        // Without --test-count, `planned` is the huge number of remaining seeds, which is not worth showing.
         let planned = Some(self.planned).filter(|planned| *planned <= u64::from(u32::MAX));
         let by_count = planned
             .filter(|_| done > 0)

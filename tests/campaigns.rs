@@ -12,7 +12,7 @@ use common::{Finished, INVALID, binary, finish, labrys, left_since, run, traces,
 use serde_json::Value;
 
 /// A test with default options: partitions, pauses and kills on five nodes.
-const USUAL_TEST: &str = "test --swarm false --json";
+const DEFAULT_TEST: &str = "test --swarm false --json";
 
 fn check_of<'a>(verdict: &'a Value, name: &str) -> &'a Value {
     let mut checks = verdict["checks"].as_array().unwrap().iter();
@@ -24,7 +24,7 @@ fn a_correct_store_is_valid_under_faults_and_the_run_directory_is_complete() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
-    let arguments = format!("{USUAL_TEST} --time-limit 15s --nemesis-interval 2s --seed 11");
+    let arguments = format!("{DEFAULT_TEST} --time-limit 15s --nemesis-interval 2s --seed 11");
     let finished = run(directory.path(), &arguments).expect_code(0).expect_words(&["seed 11"]);
     let run = finished.run_directory();
     for name in [
@@ -72,8 +72,9 @@ fn the_liveness_check_catches_a_defect_for_each_role() {
         ("--inbound-cut follower --option check-quorum=false", "no-prevote-livelock", "no stable leader"),
         ("--inbound-cut removed --option pre-vote=false", "removed-node-disrupts", "no stable leader"),
     ] {
-        let test =
-            format!("{USUAL_TEST} --nodes 3 --time-limit 1s --nemesis none --failover-time 300ms {options}");
+        let test = format!(
+            "{DEFAULT_TEST} --nodes 3 --time-limit 1s --nemesis none --failover-time 300ms {options}"
+        );
         run(directory.path(), &test).expect_code(0).expect_words(&["could send but not receive"]);
         let defective = run(directory.path(), &format!("{test} --recovery-timeout 10s --defect {defect}"));
         let verdict = verdict(&defective.expect_code(INVALID).run_directory());
@@ -89,7 +90,7 @@ fn a_run_directory_can_be_repeated_and_rechecked() {
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| run(directory.path(), arguments).expect_code(0);
     let options = "--nodes 3 --time-limit 3s --nemesis none --concurrency 1n";
-    let first = run(&format!("{USUAL_TEST} {options}")).run_directory();
+    let first = run(&format!("{DEFAULT_TEST} {options}")).run_directory();
     let directory = first.display();
     let second = run(&format!("test {directory}/test.toml --json")).run_directory();
     let configuration = |run: &Path| fs::read_to_string(run.join("test.toml")).unwrap();
@@ -121,10 +122,10 @@ fn a_campaign_file_can_be_a_pipe() {
 fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    // The run stops long before its time limit: any node answers reads, so a stale one occurs within seconds. With a single key, the first
+    // The run stops long before its time limit: any node serves reads, so a stale one occurs within seconds. With a single key, the first
     // violation is unambiguous.
     let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --key-count 1 --ops-per-key 1000000";
-    let finished = run(directory.path(), &format!("{USUAL_TEST} {options}")).expect_code(INVALID);
+    let finished = run(directory.path(), &format!("{DEFAULT_TEST} {options}")).expect_code(INVALID);
     let run = finished.expect_words(&["stopped at the first violation: event "]).run_directory();
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
     let events = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -145,7 +146,11 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;
     assert!(shrunk["before"]["duration_s"].as_f64().unwrap() < stopped_s + 10.0, "{shrunk:#}");
     let last = common::run(directory.path(), "test labrys-runs/latest/shrunk.toml").expect_code(INVALID);
-    assert!(!last.printed().contains("\nnext "), "it is shrunk already: {}", last.printed());
+    assert!(
+        !last.printed().contains("\nnext "),
+        "a shrunk run must not suggest shrinking: {}",
+        last.printed()
+    );
 }
 
 #[test]
@@ -188,6 +193,8 @@ fn as_ordinary_user(programs: &Path, home: &Path) -> Finished {
         let options = "--reuid=65534 --regid=65534 --clear-groups --inh-caps=-all --no-new-privs --";
         command.args(options.split(' ')).arg(&labrys);
     }
-    command.args(format!("{USUAL_TEST} --time-limit 8s --nemesis-interval 1s").split(' ')).current_dir(home);
+    command
+        .args(format!("{DEFAULT_TEST} --time-limit 8s --nemesis-interval 1s").split(' '))
+        .current_dir(home);
     finish(command.env("HOME", home).env("LABRYS_STORE_BINARY", programs.join("labrys-store")))
 }

@@ -283,7 +283,7 @@ fn a_history_gets_the_right_verdict_or_a_helpful_message() {
 }
 
 #[test]
-fn it_is_not_suggested_to_accept_a_history_in_which_nothing_succeeded() {
+fn allow_vacuous_is_not_suggested_if_no_operation_succeeded() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("failed.edn"), edn("0 write! 1; 1 read! nil")).unwrap();
     let printed = run(directory.path(), "check failed.edn").printed();
@@ -292,7 +292,7 @@ fn it_is_not_suggested_to_accept_a_history_in_which_nothing_succeeded() {
 
 /// The first table of `docs/formats.md` has a command for each kind of file, and a link to an example of such a file.
 #[test]
-fn each_command_of_the_page_about_formats_checks_its_example() {
+fn each_command_in_formats_md_accepts_its_example() {
     let page = fs::read_to_string(root().join("docs/formats.md")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let mut checked = 0;
@@ -312,7 +312,7 @@ fn each_command_of_the_page_about_formats_checks_its_example() {
 }
 
 #[test]
-fn a_directory_is_all_its_histories_and_the_command_to_repeat_has_every_option() {
+fn all_histories_in_a_directory_are_checked_and_the_repeat_command_has_every_option() {
     let directory = tempfile::tempdir().unwrap();
     for run in ["a", "b"] {
         fs::create_dir(directory.path().join(run)).unwrap();
@@ -336,7 +336,7 @@ fn an_empty_history_is_unknown_and_no_check_of_it_is_valid() {
 }
 
 #[test]
-fn the_verdict_is_on_standard_output_unless_json_is_there() {
+fn the_verdict_goes_to_standard_output_or_with_json_to_standard_error() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("history.edn"), stale("0", "1")).unwrap();
     let verdict = "✗ INVALID  history.edn";
@@ -348,7 +348,7 @@ fn the_verdict_is_on_standard_output_unless_json_is_there() {
 }
 
 #[test]
-fn a_verdict_that_cannot_be_printed_is_an_error_and_no_panic() {
+fn a_verdict_that_cannot_be_printed_is_an_error_not_a_panic() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("history.jsonl"), OWN).unwrap();
     let full = || File::options().write(true).open("/dev/full").unwrap();
@@ -358,7 +358,7 @@ fn a_verdict_that_cannot_be_printed_is_an_error_and_no_panic() {
     let finished =
         finished.expect_one_clear_error(ENVIRONMENT, &["standard output", "No space left on device"]);
     assert_eq!(finished.stderr.matches("No space left").count(), 1, "{}", finished.stderr);
-    // Without a message, the exit code is still that of the verdict.
+    // Even if nothing can be printed, the exit code is that of the verdict.
     let mut command = labrys(directory.path(), "check history.jsonl");
     assert_eq!(command.stdout(full()).stderr(full()).status().unwrap().code(), Some(0));
 }
@@ -406,7 +406,7 @@ fn a_linearization_is_shown_and_complete_in_the_json() {
 }
 
 #[test]
-fn late_transactions_count_for_the_model_if_they_do_not_fit_that_of_the_first_ones() {
+fn model_detection_considers_transactions_late_in_a_long_history() {
     let directory = tempfile::tempdir().unwrap();
     let transaction = |steps: &str| {
         ["invoke", "ok"]

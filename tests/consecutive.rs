@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use common::{eventually, labrys, left_since, names_in, nothing, traces, whole_machine};
 
-/// Small defaults, which `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` override. 24 runs of a minute inject as many faults as a
-/// day at the usual rate.
+// Small defaults, which `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` override. 24 runs of a minute inject as many faults as a
+// day at the default rate.
 const RUNS: u64 = 3;
 const SECONDS: u64 = 6;
 
@@ -70,7 +70,7 @@ fn a_series_leaks_nothing() {
         let most = |samples: &[Sample]| samples.iter().map(|sample| sample.descriptors).max().unwrap_or(0);
         let (early, late) = (most(&samples[..samples.len() / 2]), most(&samples[samples.len() / 2..]));
         println!("run {}: at most {early} descriptors in the first half, {late} in the second", number + 1);
-        assert!(early > 0, "run {} was not seen: {} looks", number + 1, samples.len());
+        assert!(early > 0, "run {} was not observed in {} samples", number + 1, samples.len());
         assert!(late <= early + SLACK_DESCRIPTORS, "run {}: {early} descriptors became {late}", number + 1);
     }
     eventually(10, "nothing is left of any run", || nothing(left_since(&before)));
@@ -104,7 +104,7 @@ fn watch_harnesses(parent: u32, finished: &mpsc::Receiver<()>) -> Vec<(Sample, V
         // The process tree is: parent, supervisor, init, harness.
         let harness = first_child(parent).and_then(first_child).and_then(first_child).filter(is_harness);
         let Some(harness) = harness else { continue };
-        // The parent comes first: if the harness is still alive afterwards, the parent was waiting for it.
+        // Sample the parent first: if the harness is still alive afterwards, the parent was waiting for it.
         let samples = (Sample::of(parent), Sample::of(harness));
         match runs.last_mut() {
             _ if !samples.1.is_alive() => {}

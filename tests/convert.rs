@@ -42,7 +42,7 @@ fn read(directory: &Path, name: &str) -> (Format, History) {
 }
 
 #[test]
-fn there_and_back_is_the_same_history_and_a_loss_is_reported() {
+fn a_round_trip_preserves_the_history_and_losses_are_reported() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     write(directory, "a.jsonl");
@@ -134,7 +134,7 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
         let refused = convert(directory, arguments).expect_one_clear_error(code, &[expected]);
         assert!(refused.stdout.is_empty(), "{arguments}");
     }
-    assert_eq!(names_in(directory).len(), 2, "nothing but what was there");
+    assert_eq!(names_in(directory).len(), 2, "a failed conversion must not create a file");
 }
 
 #[test]

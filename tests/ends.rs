@@ -74,5 +74,5 @@ fn a_store_that_fails_while_it_shuts_down_is_found() {
     let mut test = labrys(directory.path(), arguments);
     let finished = finish(test.env("LABRYS_STORE_BINARY", &store)).expect_code(INVALID);
     let run = finished.expect_words(&["n1 exited unexpectedly (exit code 9)"]).run_directory();
-    assert!(run.join("nodes/n1/data").is_dir(), "what may explain it is kept");
+    assert!(run.join("nodes/n1/data").is_dir(), "the data of a crashed node must be kept");
 }

@@ -49,10 +49,10 @@ fn a_node_that_never_starts_is_an_environment_failure_with_its_last_log_lines() 
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let broken = directory.path().join("broken-store");
-    write_failing(&broken, "cannot find my hat");
+    write_failing(&broken, "cannot open the configuration");
     let mut test = labrys(directory.path(), "test --swarm false --time-limit 5s --recovery-timeout 5s");
     finish(test.env("LABRYS_STORE_BINARY", &broken))
-        .expect_one_clear_error(ENVIRONMENT, &["n1", "cannot find my hat"]);
+        .expect_one_clear_error(ENVIRONMENT, &["n1", "cannot open the configuration"]);
     finish(test.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store"))
         .expect_one_clear_error(ENVIRONMENT, &["/nowhere/labrys-store"]);
 }
@@ -63,18 +63,18 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
     for program in ["iptables-save", "iptables-restore"] {
         let broken = directory.path().join(program);
-        write_failing(&broken, "no module for me");
+        write_failing(&broken, "kernel module not found");
         let finished =
             finish(labrys(directory.path(), "doctor --json").env("PATH", &path)).expect_code(ENVIRONMENT);
         let diagnosis = finished.json();
         let mut probes = diagnosis["probes"].as_array().unwrap().iter();
         let probe = probes.find(|probe| probe["name"] == "iptables").unwrap();
         assert_eq!(probe["status"], "missing", "{program}");
-        assert!(probe["detail"].as_str().unwrap().contains("no module for me"), "{program}: {probe}");
+        assert!(probe["detail"].as_str().unwrap().contains("kernel module not found"), "{program}: {probe}");
         fs::remove_file(&broken).unwrap();
     }
-    let sound = run(directory.path(), "doctor --json").expect_code(0);
-    assert!(sound.stdout.contains("\"iptables\""), "{}", sound.stdout);
+    let healthy = run(directory.path(), "doctor --json").expect_code(0);
+    assert!(healthy.stdout.contains("\"iptables\""), "{}", healthy.stdout);
 }
 
 #[test]

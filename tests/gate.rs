@@ -38,7 +38,7 @@ defect = ["follower-acks-before-fsync"]
 /// Runs a gate command, asserts its exit code, and returns its summary.
 fn summary(directory: &Path, code: i32, arguments: &str) -> Value {
     let mut command = labrys(directory, &format!("{arguments} --json"));
-    // Only a campaign with real nodes needs it.
+    // Simulated campaigns must work without the store's binary.
     command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store");
     finish(&mut command).expect_code(code).json()["summary"].clone()
 }
@@ -57,7 +57,7 @@ fn write_findings(directory: &Path, summary: &Value, expires: &str) {
 }
 
 #[test]
-fn a_new_failure_is_red_a_known_one_is_counted_and_an_expired_one_is_red_again() {
+fn new_and_expired_failures_fail_the_gate_and_known_ones_are_only_counted() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     fs::write(directory.join("gate.toml"), GATE).unwrap();
@@ -145,7 +145,7 @@ fn results_in(directory: &Path) -> Value {
 
 const WORKERS: usize = 4;
 
-/// Returns after how many results to kill each of two workers and the server (`None`), in random order.
+/// Plans three kills in random order, as (number of results to wait for, victim). The victims are two workers and the server (`None`).
 fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
     let draw = |index: u64, below: usize| (seed.fork_index(index).0 % below as u64) as usize;
     let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 150));

@@ -33,9 +33,9 @@ fn wait_for_file(path: &Path) {
 
 /// Returns the pids of the processes whose working directory is in `directory`.
 fn processes_in(directory: &Path) -> Vec<String> {
-    let is_inside =
+    let runs_in_directory =
         |pid: &String| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(directory));
-    names_in("/proc").into_iter().filter(is_inside).collect()
+    names_in("/proc").into_iter().filter(runs_in_directory).collect()
 }
 
 #[test]

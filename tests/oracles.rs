@@ -94,7 +94,7 @@ fn an_upgrade_needs_a_second_version() {
 #[requires("python3")]
 #[test]
 fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
-    // Each start has a new file, so a kill loses everything, and a pause nothing.
+    // Each start has a new file, so a kill loses all values, whereas a pause loses none.
     let directory = example("start = ['./v1', '{address}', '{data}']");
     write_program(directory.path(), "v1", "", "values-$(date +%s%N)");
     let fault =
@@ -127,7 +127,7 @@ fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
     );
 }
 
-/// Saves all values with `{save}` on every write, and answers only then.
+/// Saves all values with `{save}` on every write, and replies only afterwards.
 const SAVING_SERVER: &str = r#"
 import json, os, socketserver, sys
 from http.server import BaseHTTPRequestHandler

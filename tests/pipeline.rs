@@ -138,7 +138,7 @@ fn page() -> String {
 }
 
 #[test]
-fn the_program_accepts_every_command_of_the_page_about_pipelines() {
+fn every_command_in_ci_md_parses() {
     let page = page();
     let code = page.split("\n```").skip(1).step_by(2).flat_map(str::lines);
     let commands = code.filter_map(|line| {
@@ -229,7 +229,7 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
 
 #[requires("python3")]
 #[test]
-fn a_project_that_follows_the_page_gets_a_failed_job_until_its_bug_is_fixed() {
+fn a_project_that_follows_ci_md_gets_a_failed_job_until_its_bug_is_fixed() {
     let directory = tempfile::tempdir().unwrap();
     let project = directory.path();
     for file in ["register.py", "test_register.py"] {

@@ -166,7 +166,7 @@ const PARTITION: &str =
 
 #[requires("python3")]
 #[test]
-fn a_workload_finds_its_violation_under_a_partition_and_its_run_starts_no_program() {
+fn a_workload_file_finds_its_violation_and_rechecking_the_run_does_not_execute_it() {
     let (_machine, directory) = (whole_machine(), examples());
     let here = directory.path();
     run(here, "system check shop")

@@ -41,7 +41,7 @@ fn killing_the_leader_of_one_shard_loses_its_unsaved_writes() {
 
 #[requires("python3")]
 #[test]
-fn a_graceful_restart_lets_the_nodes_save_their_data_and_is_no_crash() {
+fn a_graceful_restart_lets_the_nodes_save_their_data_and_is_not_a_crash() {
     let directory = tempfile::tempdir().unwrap();
     let restart = "kind = 'restart', data = 'intact', target = 'shard'";
     let run = test(directory.path(), "at-exit", restart).expect_code(0).run_directory();

@@ -77,7 +77,7 @@ fn the_exploration_picture_in_the_docs_is_up_to_date() {
     let same = |drawn: &str, committed: &Path, command: &str| {
         let [drawn, committed] =
             [directory.path().join(drawn), committed.to_owned()].map(|file| fs::read(file).unwrap());
-        assert!(drawn == committed, "draw again with `labrys scenario {command}`, and look at it");
+        assert!(drawn == committed, "draw again with `labrys scenario {command}`, and review the picture");
     };
     let options =
         "explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count --svg found.svg";

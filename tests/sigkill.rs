@@ -66,10 +66,10 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     // During the set-up, a short-lived child can look like the victim until it executes its program.
     let pid = running();
     let killed = Command::new("kill").args(["-KILL", &pid]).status().unwrap().success();
-    assert!(killed, "{case}: {pid} had ended before: {}", fs::read_to_string(&stderr_file).unwrap());
+    assert!(killed, "{case}: {pid} had already exited: {}", fs::read_to_string(&stderr_file).unwrap());
     let code = child.wait().unwrap().code();
     let expected = (victim != Victim::Supervisor).then_some(ENVIRONMENT);
-    assert_eq!(code, expected, "{case}: never a verdict");
+    assert_eq!(code, expected, "{case}: the exit code must not look like a verdict");
     eventually(10, &format!("nothing is left, {case}"), || nothing(left_since(&before)));
     check_what_was_recorded(directory.path(), case)
 }

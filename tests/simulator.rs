@@ -30,7 +30,7 @@ fn a_seed_gives_the_same_history_at_any_log_level() {
         latest(directory, "history.jsonl")
     };
     let first = history("off");
-    assert!(first.lines().count() > 200, "too little happens to mean anything");
+    assert!(first.lines().count() > 200, "the history is too short for a meaningful comparison");
     assert!(first == history("trace"), "the histories differ");
     // `labrys test` repeats the run from its recorded file.
     run(directory, "test runs/latest/test.toml").expect_code(0);
@@ -61,7 +61,7 @@ fn random_faults_expose_an_early_lease_expiry_to_clients() {
     run(directory.path(), leases).expect_code(0);
     let defective = run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
     let printed = defective.expect_code(INVALID).stdout;
-    assert!(printed.contains("INVALID leases-last"), "{printed}");
+    assert!(printed.contains("INVALID lease-ttl"), "{printed}");
 }
 
 #[test]
@@ -89,10 +89,10 @@ fn a_campaign_file_gives_the_same_run_to_every_command() {
     };
     let first = history("sim", &file);
     assert!(latest(directory.path(), "verdict.json").contains("leader-completeness"));
-    assert!(first == history("test", &file), "`labrys test` gives another run");
+    assert!(first == history("test", &file), "`labrys test` gives a different run");
     assert!(
         first == history("sim", Path::new("runs/latest/test.toml")),
-        "the recorded configuration is another run"
+        "the recorded configuration gives a different run"
     );
 }
 
@@ -111,7 +111,7 @@ fn results_do_not_depend_on_the_number_of_jobs() {
     assert_eq!(alone["runs"], 12);
     assert!(alone["failures"].as_array().is_some_and(|failures| !failures.is_empty()), "{alone}");
     assert_ne!(alone["histories_crc32c"], 0);
-    assert_eq!(alone, report(4), "also the checksum of all histories");
+    assert_eq!(alone, report(4), "the results and the checksum of all histories must be equal");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn faults_on_real_nodes_can_be_replayed_in_the_simulator_and_the_other_way_round
     let simulated = replay("sim --seed 5", "faults.toml", "simulated.jsonl");
     assert_eq!(simulated.len(), 2, "{simulated:?}");
     let real = replay("test", "simulated.jsonl", "real.jsonl");
-    assert_eq!(real, simulated, "which node a symbolic target meant is replayed, too");
+    assert_eq!(real, simulated, "a replay must resolve symbolic targets to the same nodes");
     assert_eq!(replay("sim", "real.jsonl", "again.jsonl"), simulated);
     // The run directory records the replayed faults, so the run can be repeated without the file.
     run(directory, "test runs/latest/test.toml").expect_code(0);

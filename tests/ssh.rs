@@ -128,7 +128,7 @@ impl Machines {
             self.labrys(&format!("{TEST} --rate 50 --time-limit 60s --faults faults.toml --out {case}"));
         let stderr_file = fs::File::create(self.path(&format!("{case}.stderr"))).unwrap();
         let supervisor = command.stdout(Stdio::null()).stderr(stderr_file).spawn().unwrap();
-        eventually(60, &format!("the faults are there: {case}"), || {
+        eventually(60, &format!("the faults are applied: {case}"), || {
             let journal = self.read(&format!("{case}/latest/nemesis-journal.jsonl"));
             let applied = journal.matches("\"entry\":\"applied\"").count();
             if applied == 4 { Ok(()) } else { Err((applied, self.read(&format!("{case}.stderr")))) }
@@ -226,7 +226,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
         let count = machines.read("labrys-runs/latest/history.jsonl").lines().count();
         if count > 200 { Ok(()) } else { Err(count) }
     });
-    // Every connection breaks once; the agents wait for the next.
+    // Break every connection once. The agents must wait for the harness to reconnect.
     finish(&mut machines.inside("pkill", &["-KILL", "-x", "ssh"])).expect_code(0);
     let run = Finished::from(campaign.wait_with_output().unwrap()).expect_code(0).run_directory();
     expect_effects(&run, &["partition", "pause", "kill", "clock"]);
@@ -236,7 +236,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
             let length = fs::metadata(node.join(file)).map_or(0, |metadata| metadata.len());
             assert!(length > 0, "{file} of n{number} was not collected");
         }
-        assert!(!node.join("data").exists(), "data of a valid run");
+        assert!(!node.join("data").exists(), "the data of a valid run must not be downloaded");
     }
     let log = fs::read_to_string(run.join("labrys.log")).unwrap();
     assert_eq!(log.matches("reconnected to the agent").count(), COUNT, "{log}");
@@ -259,7 +259,10 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     let options = "--faults faults.toml --time-limit 13s --rate 200 --seed 3 --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
     assert_eq!((effective(&run, "restart"), effective(&run, "application")), (2, 2));
-    assert!(effective(&run, "resource") >= 2, "a process may not have asked for memory in that time");
+    assert!(
+        effective(&run, "resource") >= 2,
+        "only the memory limit may have no effect, if nothing was allocated"
+    );
     machines.expect_clean("processes that lacked resources and started again");
     let copies = machines.on(1, &format!("ls {}/runs", machines.directory()));
     assert_eq!(copies.stdout, "", "a directory of the run is still there");
@@ -333,7 +336,7 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     let mut run = machines.run_with_faults(case);
     let traces = machines.traces(1..=COUNT);
     for trace in ["LABRYS-", "T (stopped)"] {
-        assert!(traces.contains(trace), "no {trace} while the faults are there: {traces}");
+        assert!(traces.contains(trace), "no {trace} while the faults are applied: {traces}");
     }
     machines
         .run(&format!("heal {}", run.directory))
@@ -411,7 +414,7 @@ fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
     assert!(
         history.contains("s early on n3 by a restarted agent"),
-        "the report draws what is in the history"
+        "the history must record the early end, so that the report can draw it"
     );
     machines.expect_clean("an agent was killed during a run");
 }

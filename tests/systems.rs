@@ -108,7 +108,7 @@ fn a_run_with_a_silent_client_program_begins_with_a_warning() {
         directory.path(),
         "cat > /dev/null",
         options,
-        &["not all client programs answered", "clients.log"],
+        &["not all client programs replied", "clients.log"],
     );
 }
 
@@ -218,7 +218,7 @@ fn a_system_that_does_not_start_is_reported_with_its_command_and_its_last_lines(
 #[test]
 fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let directory = example();
-    // The server appends one line per write. In a cluster of its own, Labrys would start with key 0.
+    // The server appends one line per write. In a cluster that it had started itself, Labrys would use key 0.
     let values = directory.path().join("values");
     let own = "{\"/0\": 7}\n";
     fs::write(&values, own).unwrap();
@@ -232,7 +232,7 @@ fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     // The second run has the same seed, so it would see the first run's data.
     for _ in 0..2 {
         run(directory.path(), test).expect_code(0);
-        assert!(server.0.try_wait().unwrap().is_none(), "the server has ended");
+        assert!(server.0.try_wait().unwrap().is_none(), "the server has exited");
         let text = fs::read_to_string(&values).unwrap();
         assert!(text.starts_with(own) && text.matches("\"/0\"").count() == 1, "the data was changed");
         assert!(text.lines().count() > lines, "the clients have written nothing");

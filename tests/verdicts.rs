@@ -71,8 +71,8 @@ impl Object {
         }
     }
 
-    /// Returns the records of three clients that take turns. Unless the history `is_valid`, its last read misses the last update, or
-    /// finds null if the value `is_lost`.
+    /// Returns the records of three clients that take turns. If `is_valid` is false, the last read misses the last update or, with
+    /// `is_lost`, returns null.
     fn history(self, rng: &mut Rng, is_valid: bool, is_preloaded: bool, is_lost: bool) -> Vec<Value> {
         let update = ["write", "add", "add", "append"][self as usize];
         let (mut records, mut updates) = (Vec::new(), Vec::new());
@@ -81,7 +81,7 @@ impl Object {
             let is_last = position == length - 1;
             let mut record =
                 json!({ "client": position % 3, "start": 10 * position, "end": 10 * position + 5 });
-            // The first read fixes the initial state, so that no other one explains the last read.
+            // The first read fixes the initial state, so that no other initial state can explain the last read.
             if position == length - 2 || position > 0 && !is_last && rng.random_bool(0.5) {
                 updates.push(position + 1);
                 (record["op"], record["value"]) = (json!(update), json!(position + 1));
@@ -101,7 +101,7 @@ impl Object {
 }
 
 const DISGUISES: [&str; 7] = [
-    "further field",
+    "extra field",
     "other name",
     "null",
     "split by client",
@@ -126,7 +126,7 @@ fn write_disguised(directory: &Path, rng: &mut Rng, object: Object, is_valid: bo
         {
             *result = json!(result.to_string());
         }
-        if has("further field") {
+        if has("extra field") {
             record.insert(field.to_owned(), json!(position));
         }
         if let Some(value) = has("other name").then(|| record.remove(old)).flatten() {

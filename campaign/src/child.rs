@@ -18,7 +18,7 @@ const USAGE_EXIT_CODE: i32 = 254;
 
 /// The fields that we need from the output of `labrys test --json`.
 #[derive(Deserialize)]
-struct Printed {
+struct TestOutput {
     run_directory: PathBuf,
     detected_after_s: Option<f64>,
     detected_by: Option<String>,
@@ -46,13 +46,13 @@ pub(crate) fn run(runner: &Runner, config: &TestConfig) -> anyhow::Result<RunRes
         let is_usage_error = status.code() == Some(USAGE_EXIT_CODE);
         return Ok(RunResult { is_usage_error, ..RunResult::failed(config.seed.0, &error) });
     }
-    let printed: Printed =
+    let test_output: TestOutput =
         serde_json::from_slice(&output.stdout).context("parsing the output of labrys test --json")?;
-    let verdict = RunDirectory::open(&printed.run_directory)?.read_verdict()?;
+    let verdict = RunDirectory::open(&test_output.run_directory)?.read_verdict()?;
     Ok(RunResult {
-        run_directory: Some(printed.run_directory),
-        detected_after_s: printed.detected_after_s,
-        detected_by: printed.detected_by,
+        run_directory: Some(test_output.run_directory),
+        detected_after_s: test_output.detected_after_s,
+        detected_by: test_output.detected_by,
         ..RunResult::of_verdict(config, &verdict)
     })
 }

@@ -41,42 +41,43 @@ pub fn trace_failure(config: &TestConfig, directory: &RunDirectory) -> anyhow::R
     write_file(&directory.messages(), before_violation(config, &simulated))
 }
 
-/// Returns the events of a node, and the last messages other than heartbeats that it sent before `to_ns` of the history. The timestamps
-/// count from the Unix epoch.
+/// Returns the events of a node, and the last messages other than heartbeats that it sent up to `to_ns` on the history's clock. The
+/// timestamps count from the Unix epoch.
 fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
-    let on_clock = |time_ns: u64| time_ns.saturating_sub(trace.history_begins_ns);
+    let to_history_time = |time_ns: u64| time_ns.saturating_sub(trace.history_begins_ns);
     let sent = trace.messages.iter().zip(trace.routine());
     let sent: Vec<_> = sent
         .filter(|(message, is_routine)| {
-            !is_routine && message.from == node && on_clock(message.sent_ns) <= to_ns
+            !is_routine && message.from == node && to_history_time(message.sent_ns) <= to_ns
         })
         .collect();
     let sent = sent[sent.len().saturating_sub(MESSAGES_LOGGED)..].iter().map(|(message, _)| {
-        let fate = if message.arrived_ns.is_some() { "" } else { " (lost)" };
-        (message.sent_ns, format!("to n{}: {}{fate}", message.to + 1, message.label))
+        let lost_suffix = if message.arrived_ns.is_some() { "" } else { " (lost)" };
+        (message.sent_ns, format!("to n{}: {}{lost_suffix}", message.to + 1, message.label))
     });
     let marks =
         trace.marks.iter().filter(|mark| mark.node == node).map(|mark| (mark.at_ns, mark.label.clone()));
     let mut lines: Vec<(u64, String)> = marks.chain(sent).collect();
     lines.sort_by_key(|(time_ns, _)| *time_ns);
-    let time =
-        |time_ns| humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(on_clock(time_ns)));
+    let time = |time_ns| {
+        humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(to_history_time(time_ns)))
+    };
     lines.into_iter().map(|(time_ns, text)| format!("{} {text}\n", time(time_ns))).collect()
 }
 
 /// Returns the time of the first violation on the history's clock, and the violated property.
 fn violation(config: &TestConfig, simulated: &Simulated) -> (u64, String) {
-    let on_clock = |time_ns: u64| time_ns.saturating_sub(simulated.trace.history_begins_ns);
+    let to_history_time = |time_ns: u64| time_ns.saturating_sub(simulated.trace.history_begins_ns);
     let by_oracle =
-        simulated.violations.iter().map(|found| (on_clock(found.at_ns), found.property.to_string()));
+        simulated.violations.iter().map(|found| (to_history_time(found.at_ns), found.property.to_string()));
     let by_checker = first_violation(&simulated.history, &simulated.verdict, config.consistency_level());
     by_oracle
         .chain(by_checker)
         .min()
-        .unwrap_or((on_clock(simulated.simulated.as_nanos() as u64), "the end".to_owned()))
+        .unwrap_or((to_history_time(simulated.simulated.as_nanos() as u64), "the end".to_owned()))
 }
 
-/// Draws the diagram with the report's clock and names.
+/// Draws the messages before the first violation, with the same times and process names as the report.
 fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
     let (trace, history) = (&simulated.trace, &simulated.history);
     let (violated_ns, what) = violation(config, simulated);
@@ -145,7 +146,7 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
             is_routine: false,
         })
     });
-    let of_nodes = trace.marks.iter().map(|mark| Mark {
+    let node_marks = trace.marks.iter().map(|mark| Mark {
         line: clients + mark.node,
         at_ns: mark.at_ns,
         label: mark.label.clone(),
@@ -156,7 +157,7 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
         title: title.to_owned(),
         lines,
         messages,
-        marks: of_nodes.chain(operations(run)).collect(),
+        marks: node_marks.chain(operations(run)).collect(),
         ..Diagram::default()
     }
 }

@@ -166,12 +166,12 @@ pub fn first_violation(history: &History, verdict: &Verdict, level: Level) -> Op
         };
         Some(history.event(index)?.time_ns)
     };
-    let of_check = |check: &CheckVerdict| {
+    let earliest_in_check = |check: &CheckVerdict| {
         let evidence = check.all_evidence().filter(|evidence| level.is_violated_by(evidence));
         Some((evidence.filter_map(complete_ns).min()?, check.checker.clone()))
     };
     let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
-    invalid.filter_map(of_check).min_by_key(|(time_ns, _)| *time_ns)
+    invalid.filter_map(earliest_in_check).min_by_key(|(time_ns, _)| *time_ns)
 }
 
 /// Returns the counterexample for one of a run's [`violations`] as plain text, or `None` if the run is not on this machine.

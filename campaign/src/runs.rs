@@ -26,7 +26,7 @@ const SUMMARY: &str = "report/summary.json";
 const LIST: &str = "runs.json";
 /// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
 const MAX_DEPTH: usize = 3;
-/// A report reads at most the last so many bytes of a log.
+/// Maximum number of bytes that a report reads from the end of a log.
 const LOG_BYTES: u64 = 32 << 20;
 /// A run without a verdict is in progress if it has written to its directory within this time.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
@@ -75,7 +75,7 @@ fn describe_config(config: &TestConfig) -> RunDescription {
     }
 }
 
-/// A relative path also works among the artifacts of a CI job.
+/// Returns the command that repeats a run. Its path is relative, so that it also works in the downloaded artifacts of a CI job.
 fn repeat_command(file: &Path) -> String {
     format!("labrys test {}", shlex::try_quote(&from_here(file)).unwrap_or_default())
 }
@@ -122,7 +122,7 @@ fn with_verdict(summary: RunSummary, config: &TestConfig, verdict: &Verdict) -> 
 
 fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
     let signatures: Vec<String> = result.violates.iter().map(|violation| violation.name.clone()).collect();
-    // The results of workers have no name for the anomaly.
+    // A result from a worker lacks the anomaly's name, which is not serialized, so fall back to the first signature.
     let anomaly =
         [Some(&result.anomaly), signatures.first()].into_iter().flatten().find(|name| !name.is_empty());
     RunSummary {
@@ -134,7 +134,7 @@ fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
     }
 }
 
-/// Lists those of `runs` that have no directory on this machine in `directory/runs.json`. `campaign` is the file with their `options`.
+/// Writes `directory/runs.json`, which lists the runs without a directory on this machine. `campaign` is the file that holds `options`.
 pub fn write_list(
     directory: &Path,
     options: &TestOptions,
@@ -180,7 +180,7 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
         }
     }
     runs.sort_by(|a, b| b.started.cmp(&a.started));
-    // A listed run gets a directory when it is repeated. A repeated simulation is the same run.
+    // A simulated run from `runs.json` gets a directory when it is repeated. Both are the same run, so drop the listed duplicate.
     let mut simulated = BTreeSet::new();
     runs.retain(|run| run.testbed != "simulated" || simulated.insert(identity(run)) || !run.path.is_empty());
     runs
@@ -195,7 +195,7 @@ fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
     serde_json::from_slice(&fs::read(file).ok()?).ok()
 }
 
-/// Returns the summary of the run in `path`, or `None` if that is no run directory.
+/// Returns the summary of the run in `path`, or `None` if it is not a run directory.
 fn recorded(path: &Path) -> Option<RunSummary> {
     if let Some(summary) = read_json(&path.join(SUMMARY)) {
         return Some(RunSummary { has_report: true, ..summary });
@@ -230,7 +230,7 @@ pub(crate) fn is_running(directory: &RunDirectory) -> bool {
 /// Writes `root/index.html` for `runs`, and returns its path.
 ///
 /// # Errors
-/// The file cannot be written, or it exists and is not a page of Labrys.
+/// The file cannot be written, or it exists and was not written by Labrys.
 pub fn write_index(root: &Path, runs: &[RunSummary]) -> anyhow::Result<PathBuf> {
     let file = root.join("index.html");
     let mut start = Vec::new();

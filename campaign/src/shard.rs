@@ -6,7 +6,7 @@ use labrys_harness::config::{ConfigError, invalid};
 
 const MAX_SHARDS: u64 = 100_000;
 
-/// Every `count`-th run of a series. With runs numbered from 0, shard `3/10` has the runs 2, 12, 22 and so on.
+/// Every `count`-th run of a series. With runs numbered from 0, shard `3/10` executes runs 2, 12, 22 and so on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     /// Which shard this is, starting at 1.

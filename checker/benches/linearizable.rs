@@ -64,13 +64,13 @@ fn main() {
     let (memory, time) = ((number(1 << 10) as usize) << 20, Duration::from_millis(number(10_000)));
     println!("{:<28} {:<8} {:>10} {:>15} {:>8}", "history", "verdict", "ms", "configurations", "held MiB");
     for (name, model, recipe) in rows().into_iter().filter(|(name, ..)| name.contains(&filter)) {
-        let history = recipe.history(Seed(1)).expect("room for a violation");
+        let history = recipe.history(Seed(1)).expect("the history is long enough for a violation");
         let start = now();
         let clock = move || start.elapsed();
         let budget = Budget::unlimited().with_time_limit(&clock, time).with_memory_limit_bytes(memory);
-        let mut config = CheckConfig::linearizable(model, None).expect("a model of the table").within(budget);
+        let mut config = CheckConfig::linearizable(model, None).expect("a built-in model").within(budget);
         config.context.algorithm = algorithm;
-        let verdict = check(&history, &config).expect("a history of that model");
+        let verdict = check(&history, &config).expect("the model can interpret the history");
         let ms = start.elapsed().as_secs_f64() * 1e3;
         let total = |name: &str| -> u64 {
             let partitions = verdict.checks[0].partitions.iter();

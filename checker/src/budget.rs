@@ -142,7 +142,7 @@ impl<'m> Pace<'m> {
         Pace { meter, units_until_check: 0 }
     }
 
-    /// Reports `units` of work, and checks the time limit if that is due.
+    /// Reports `units` of work, and checks the time limit if enough work has accumulated since the last check.
     #[inline]
     pub fn work(&mut self, units: usize) -> Result<(), Exhausted> {
         match self.units_until_check.checked_sub(units) {
@@ -172,7 +172,7 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// The initial and maximum interval.
+    /// The initial and maximum number of steps between two clock reads.
     pub const MOST_STEPS: u64 = 1 << 10;
     const SLOW: Duration = Duration::from_millis(16);
     const FAST: Duration = Duration::from_millis(4);

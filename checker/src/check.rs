@@ -8,8 +8,8 @@ use crate::budget::Budget;
 use crate::checker::{CheckError, Checker, Context, bug_report};
 use crate::initial::{FromInitial, Initial};
 use crate::invariants::{
-    Available, FINAL_READS, FaultCoverage, FaultsOverlapped, LeasesLast, NO_CRASHES, NODE_INVARIANTS,
-    ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedFinding,
+    Available, FINAL_READS, FaultCoverage, LeaseTtl, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM,
+    OperationsDuringFaults, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedFinding,
 };
 use crate::models::{self, ModelChoiceError};
 use crate::observer::applied_faults;
@@ -22,7 +22,7 @@ use crate::verdict::{CheckVerdict, Validity, Verdict};
 pub struct CheckConfig<'a> {
     /// The checkers.
     pub checkers: Vec<Box<dyn Checker>>,
-    /// Their limits and options.
+    /// The limits and options that the checkers share.
     pub context: Context<'a>,
 }
 
@@ -51,7 +51,7 @@ impl<'a> CheckConfig<'a> {
         };
         let config = config.with(FromInitial { model: model.to_owned(), initial });
         Ok(match model {
-            models::Lease::NAME => config.with(LeasesLast),
+            models::Lease::NAME => config.with(LeaseTtl),
             _ => config,
         })
     }
@@ -70,7 +70,7 @@ impl<'a> CheckConfig<'a> {
             .with(REPLICAS_AGREE)
             .with(NO_CRASHES)
             .with(NODE_INVARIANTS)
-            .with(FaultsOverlapped { requested: faults_requested })
+            .with(OperationsDuringFaults { requested: faults_requested })
             .with(RECOVERY)
             .with(FINAL_READS);
         RecordedFinding::all_in(history).fold(config, CheckConfig::with)
@@ -88,7 +88,7 @@ impl<'a> CheckConfig<'a> {
         self.without_internal_checkers(|_| true)
     }
 
-    /// Removes the checkers of internal state whose observer event `is_hidden`.
+    /// Removes each checker of internal state for which `is_hidden` is true of the observer event that it needs.
     fn without_internal_checkers(mut self, is_hidden: impl Fn(&str) -> bool) -> CheckConfig<'a> {
         self.checkers.retain(|checker| !inside_of(checker.name()).is_some_and(&is_hidden));
         self
@@ -101,7 +101,7 @@ impl<'a> CheckConfig<'a> {
         let has_faults = !applied_faults(history).is_empty();
         let checked = match history.named(Process::OBSERVER).next() {
             Some(_) => self.with_harness_checkers(history, has_faults).retain_applicable(history),
-            None if has_faults => self.with(FaultsOverlapped { requested: true }),
+            None if has_faults => self.with(OperationsDuringFaults { requested: true }),
             None => self,
         };
         if has_faults { checked.with(FaultCoverage::default()) } else { checked }

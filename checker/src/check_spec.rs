@@ -6,15 +6,15 @@ use labrys_history::{ReadOptions, argument};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The specification of a check. A run stores it as `check.json`, and a verdict contains the one that it answers.
+/// The specification of a check. A run stores it as `check.json`, and a verdict contains the specification that produced it.
 ///
-/// The fields are the options of `labrys check`. One that is `None` is left open: the model is then detected, and the verdict must
-/// hold under every plausible value of the others (see [`crate::spec`]).
+/// The fields are the options of `labrys check`. A field that is `None` is left open: an open model is detected from the history,
+/// and the verdict must hold under every plausible value of any other open field (see [`crate::spec`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckSpec {
     /// The name of a model, of a transactional data model, or of a workload checker; or the path of a program, which only
-    /// [`check_with`](crate::spec::check_with) accepts. A run without clients has none.
+    /// [`check_with`](crate::spec::check_with) accepts. `None` for a run without clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
     /// The state before the first operation: a value in EDN, or [`CheckSpec::UNKNOWN`].
@@ -23,10 +23,10 @@ pub struct CheckSpec {
     /// An isolation level or a session guarantee. The default is linearizability, or strict serializability for transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consistency: Option<String>,
-    /// A property of single keys that reveals the order of their versions, for `rw-register`.
+    /// For `rw-register`: a per-key guarantee that is assumed in order to infer each key's version order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub assume: Option<String>,
-    /// What a read of nil means.
+    /// The meaning of a read that returned nil.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nil_read: Option<NilRead>,
     /// How keys and values are compared.
@@ -41,13 +41,14 @@ pub struct CheckSpec {
     /// Limits on outages.
     #[serde(skip_serializing_if = "is_default")]
     pub availability: Availability,
-    /// What the run that recorded the history was asked to do.
+    /// The settings of the run that recorded the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<RunSpec>,
-    /// The time for reading and checking. The caller enforces it through its [`Budget`](crate::Budget), which has the clock.
+    /// The time limit for reading and checking the history. The caller enforces it through its [`Budget`](crate::Budget), which
+    /// has the clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_limit_ms: Option<u64>,
-    /// The memory for reading and checking, enforced likewise.
+    /// The memory limit for reading and checking the history. The caller enforces it through its budget too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_limit_mib: Option<u64>,
 }
@@ -90,17 +91,17 @@ pub struct Availability {
     pub min_success_percent: Option<u8>,
 }
 
-/// What a run was asked to do, as far as that affects its verdict and is not in its history.
+/// The settings of a run that affect its verdict and are not recorded in its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RunSpec {
-    /// Whether faults were requested. A run in which none met an operation is then unknown.
+    /// Whether faults were requested. If so, the verdict is unknown unless a fault overlapped an operation.
     pub has_faults: bool,
     /// Whether the nodes' internal state is left unchecked even if they report it.
     pub is_black_box: bool,
     /// The number of planned faults, by family.
     pub planned_faults: BTreeMap<String, u64>,
-    /// The families of which at least one fault must take effect.
+    /// The required fault families: at least one fault of each must take effect.
     pub required_faults: Vec<String>,
 }
 
@@ -109,7 +110,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl CheckSpec {
-    /// The value of [`CheckSpec::initial`] for any state that explains the history.
+    /// The value of [`CheckSpec::initial`] that accepts any initial state that explains the history.
     pub const UNKNOWN: &str = "unknown";
 
     /// Returns the specification for `model`, starting from an empty state.

@@ -1,9 +1,9 @@
 //! Lets a model declare that it is a well-known data type, which enables specialized algorithms.
 //!
-//! For some types, linearizability is decidable in polynomial time if every value is inserted or written once. For some
-//! it is also known which operations can be dropped from a counterexample ([`crate::Removal`]). A model declares its
-//! type with [`crate::Model::class`] and the meaning of each call with [`crate::Model::role`]. Each algorithm tests its
-//! own preconditions on the history.
+//! For some types, linearizability is decidable in polynomial time if inserted or written values are unique. For some types it is
+//! also known which operations can be dropped from a counterexample ([`crate::Removal`]). A model declares its type with
+//! [`crate::Model::class`] and the meaning of each call with [`crate::Model::role`]. Each algorithm tests its own preconditions
+//! on the history.
 //!
 //! A wrong declaration can cause a false `invalid`, so test such a model against brute force. It cannot cause a false
 //! `valid`: linearizations are replayed with [`crate::Model::step`].
@@ -81,9 +81,9 @@ pub enum Role<'c> {
     /// Log: a read from an offset, the records it returned with their offsets, and whether it reached the end of the
     /// log. An empty result always means the end.
     Poll(u64, &'c [(u64, Value)], bool),
-    /// Lock: acquires this many permits, which are later released together; by the same owner, if one is given.
+    /// Lock: acquires this many permits, which are later released together. If an owner is given, only that owner can release them.
     Acquire(u64, Option<&'c Value>),
-    /// Lock: releases this many permits; as the given owner, if any.
+    /// Lock: releases this many permits, on behalf of the owner if one is given.
     Release(u64, Option<&'c Value>),
     /// Lock: an acquire that failed because too few permits were free.
     Denied,

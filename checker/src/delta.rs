@@ -1,14 +1,14 @@
 //! Delta debugging: *ddmin* from Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", TSE 2002,
 //! section 3.
 
-/// Returns a subsequence of `items` that satisfies `holds`, which is assumed to be true of `items` itself.
+/// Returns a subsequence of `items` that satisfies `predicate`, which is assumed to be true of `items` itself.
 ///
-/// If `holds` is deterministic, the result is 1-minimal: no single item can be removed. If `holds` returns `None`, the
-/// search stops with the smallest subsequence so far. Calls `holds` O(n²) times at worst, and O(log n) times if one
+/// If `predicate` is deterministic, the result is 1-minimal: no single item can be removed. If `predicate` returns `None`, the
+/// search stops with the smallest subsequence so far. Calls `predicate` O(n²) times at worst, and O(log n) times if one
 /// item suffices.
-pub fn minimise<T: Clone>(items: &[T], holds: &mut dyn FnMut(&[T]) -> Option<bool>) -> Vec<T> {
+pub fn minimise<T: Clone>(items: &[T], predicate: &mut dyn FnMut(&[T]) -> Option<bool>) -> Vec<T> {
     let mut best = items.to_vec();
-    match holds(&[]) {
+    match predicate(&[]) {
         Some(true) => return Vec::new(),
         Some(false) => {}
         None => return best,
@@ -27,7 +27,7 @@ pub fn minimise<T: Clone>(items: &[T], holds: &mut dyn FnMut(&[T]) -> Option<boo
             if parts == 2 { subsets.collect() } else { subsets.chain(complements).collect() };
         let mut smaller = None;
         for candidate in candidates {
-            match holds(&candidate) {
+            match predicate(&candidate) {
                 Some(true) => {
                     smaller = Some(candidate);
                     break;
@@ -56,13 +56,13 @@ mod tests {
     fn only_the_needed_items_remain_wherever_they_are() {
         let items: Vec<u32> = (0..40).collect();
         for needed in [vec![], vec![0], vec![39], vec![3, 30], vec![7, 8, 21, 39], (0..40).collect()] {
-            let mut asked = 0;
+            let mut calls = 0;
             let found = minimise(&items, &mut |subset| {
-                asked += 1;
+                calls += 1;
                 Some(needed.iter().all(|item| subset.contains(item)))
             });
             assert_eq!(found, needed);
-            assert!(asked <= 40 * 40, "{asked} calls");
+            assert!(calls <= 40 * 40, "{calls} calls");
         }
     }
 

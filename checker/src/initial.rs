@@ -1,8 +1,9 @@
 //! [`Initial`]: the state before the first operation, and how an unknown one is inferred.
 //!
-//! Each partition gets its candidates from its earliest results. A register held a value that was observed before the first write
-//! completed. Counters and collections are in [`crate::preexisting`]. The first candidate that explains the partition is used, nil first.
-//! If none does, the one that explains the longest prefix is used, so the operation that is blamed is wrong under all of them.
+//! The candidate initial values of a partition come from its earliest results. For a register, they are the values observed by
+//! operations invoked before the first write completed. For counters and collections, see [`crate::preexisting`]. The first
+//! candidate that explains the partition is used; nil is tried first. If none does, the one that explains the longest prefix is
+//! used, so the history is non-linearizable up to the reported operation under every candidate.
 
 use std::collections::BTreeMap;
 
@@ -109,7 +110,7 @@ impl FromInitial {
         context: &Context<'_>,
     ) -> Result<CheckVerdict, CheckError> {
         let name = |part: &Part<'_>| json_of(part.key.as_ref()).to_string();
-        let places: FxHashMap<String, usize> = parts.iter().map(name).zip(0..).collect();
+        let positions: FxHashMap<String, usize> = parts.iter().map(name).zip(0..).collect();
         let undecided: FxHashSet<String> = parts.iter().filter(|part| part.is_undecided).map(name).collect();
         parts.sort_unstable_by(|a, b| a.initial.cmp(&b.initial));
         let (mut partitions, mut total) = (Vec::<PartitionVerdict>::new(), 0);
@@ -133,7 +134,7 @@ impl FromInitial {
             }
         }
         sort_by_numbers(&mut partitions, |partition| {
-            (places.get(&partition.key.to_string()).map_or(0, |&place| place as u64 + 1), 0)
+            (positions.get(&partition.key.to_string()).map_or(0, |&position| position as u64 + 1), 0)
         });
         let mut verdict = combine(partitions, total as usize);
         verdict.statistics.insert("model".to_owned(), self.model.as_str().into());
@@ -184,7 +185,8 @@ impl FromInitial {
             _ if matches!(model.class(), Some(Class::Register { .. })) => {
                 let mut calls = Operations::on(model);
                 calls.extend(operations)?;
-                let is_plausible = |value: &Value| allows_any || !is_of_failed_write(operations, value);
+                let is_plausible =
+                    |value: &Value| allows_any || !may_come_from_failed_write(operations, value);
                 let (certain, possible) = register_candidates(&calls);
                 if !certain.is_nil() {
                     let is_transactions = operations.iter().all(|operation| operation.f() == "txn");
@@ -289,20 +291,20 @@ fn ends_with(value: &Value, appended: &Value) -> bool {
 
 /// Returns whether a failed write or append, invoked before the first read of `value` completed, could be the source of
 /// `value`.
-fn is_of_failed_write(operations: &[Operation<'_>], value: &Value) -> bool {
-    let shows = |operation: &&Operation<'_>| match operation.completion() {
+fn may_come_from_failed_write(operations: &[Operation<'_>], value: &Value) -> bool {
+    let returned_value = |operation: &&Operation<'_>| match operation.completion() {
         Completion::Ok { value: seen, .. } => {
             seen == value || seen.as_sequence().and_then(<[Value]>::last) == Some(value)
         }
         _ => false,
     };
-    let first_read = operations.iter().filter(shows).filter_map(Operation::completed_at).min();
+    let first_read = operations.iter().filter(returned_value).filter_map(Operation::completed_at).min();
     operations.iter().any(|operation| {
-        let shows = |tried: &Value| match operation.f() {
+        let produces_value = |tried: &Value| match operation.f() {
             "append" => ends_with(value, tried),
             _ => tried == value,
         };
-        failed_write(operation).is_some_and(|(_, tried)| shows(tried))
+        failed_write(operation).is_some_and(|(_, tried)| produces_value(tried))
             && Some(operation.invoked_at()) < first_read
     })
 }
@@ -388,7 +390,8 @@ fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
             }
             _ => continue,
         };
-        // The result of an append is also a value that nothing wrote. Go programs read an absent key as "".
+        // The result of an append is also a value that no operation wrote, so it must not be taken for the initial value. Go
+        // programs read an absent key as "".
         let is_untouched = first_append.is_none_or(|append| append > at) || found.as_text() == Some("");
         if is_untouched && at < u64::MAX && !written.contains(found) {
             return (found.clone(), Vec::new());

@@ -47,7 +47,8 @@ impl<C> Interval<C> {
 }
 
 impl Interval<()> {
-    /// `is_completed`: whether the model says that the operation took effect. An `info` completion overrides it.
+    /// Returns the interval of `operation`. `is_completed` is whether the model says that the operation took effect; an `info`
+    /// completion counts as crashed regardless.
     fn without_call(operation: &Operation, is_completed: bool) -> Interval<()> {
         let is_completed = is_completed && !matches!(operation.completion(), Completion::Info { .. });
         let end = operation.completed_at().zip(operation.completion().index()).filter(|_| is_completed);

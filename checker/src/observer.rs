@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | `leader` | `{"node": "n1", "term": 5}` | n1 reports that it is the leader of term 5 |
 //! | `primary` | `{"node": "n1"}` | n1 reports that it became leader, in a system without terms; for reports only |
-//! | `role` | `{"node": "n1", "leads": false, "term": 6}` | n1 started or stopped to consider itself the leader; for reports only |
+//! | `role` | `{"node": "n1", "leads": false, "term": 6}` | n1 started or stopped considering itself the leader; for reports only |
 //! | `digest` | `{"node": "n1", "applied": 123, "digest": "9f86…"}` | digest of n1's state after applying entry 123 |
 //! | `exit` | `{"node": "n1", "status": "exit 101", "expected": false, "log": ["…"]}` | n1's process exited; `expected` if the harness caused it. `log` is the tail of its log, and `log-file` the path in the run directory. `"environment": "its disk is full"` attributes the exit to the environment |
 //! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system recovered after all faults were undone, and how long that took |
@@ -14,7 +14,7 @@
 //! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log reports a violated internal invariant |
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent |
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
-//! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's, as measured by n1 |
+//! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's clock, as measured by n1 |
 //! | `state` | `{"node": "n1", "name": "snapshot sent", "count": 2}` | how often n1 reached a state that a test should reach; may be 0 |
 //! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | result of a check that is possible only during the run, e.g. by a simulator oracle |
 //! | `run-started` | `{"unix-us": 1795232036000000, "version": "3.5.1"}` | first event of a real run, with the wall-clock time and the system's version; a simulated run begins with `leader` |
@@ -44,8 +44,8 @@ pub const STOPPED_EARLY: &str = "stopped-early";
 /// Function of the last event of a run.
 pub const RUN_ENDED: &str = "run-ended";
 
-/// Returns the event that records the result of a check made during the run. [`RecordedFinding`](crate::invariants::RecordedFinding) puts it
-/// into the verdict.
+/// Returns the event that records the result of a check made during the run.
+/// [`RecordedFinding`](crate::invariants::RecordedFinding) puts it into the verdict.
 #[must_use]
 pub fn finding(check: &str, validity: Validity, reason: &str) -> Draft {
     let validity = match validity {

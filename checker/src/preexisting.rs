@@ -1,4 +1,4 @@
-//! Infers what a counter or a collection held before the first operation. O(size of the history).
+//! Infers the initial contents of a counter or a collection. O(size of the history).
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub(crate) fn elements_never_added(operations: &[Operation<'_>]) -> Vec<Value> {
     found
 }
 
-/// Returns the initial values of a counter that explain its first result; nothing if 0 does.
+/// Returns the initial values of a counter that explain its first result, or an empty list if 0 explains it.
 pub(crate) fn totals(operations: &[Operation<'_>]) -> Vec<i64> {
     let total = |operation: &Operation<'_>| match operation.completion() {
         Completion::Ok { value, .. } if operation.f() == "read" || operation.f().ends_with("-and-get") => {

@@ -14,14 +14,14 @@ pub(crate) fn sort_by_numbers<T>(items: &mut [T], numbers: impl Fn(&T) -> (u64, 
         return;
     }
     order.sort_unstable();
-    for place in 0..items.len() {
+    for target in 0..items.len() {
         // If the item for this position was swapped away earlier, follow it to where it is now.
-        let mut from = order[place].2;
-        while (from as usize) < place {
+        let mut from = order[target].2;
+        while (from as usize) < target {
             from = order[from as usize].2;
         }
-        order[place].2 = from;
-        items.swap(place, from as usize);
+        order[target].2 = from;
+        items.swap(target, from as usize);
     }
 }
 

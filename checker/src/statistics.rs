@@ -5,7 +5,7 @@
 //! - it has no client operation that completed `ok`;
 //! - a function was attempted and never completed `ok`. Exempt are functions whose failure is a valid response (`cas`, `revoke`),
 //!   and Jepsen operations that access no data (`crash`, which replaces a client);
-//! - the harness injected no faults, yet operations succeeded in fewer than half of the seconds: the system hung, or the clients
+//! - the harness injected no faults, yet fewer than half of the run's seconds had a successful operation: the system hung, or the clients
 //!   are broken. Runs with faults are left to [`Available`](crate::invariants::Available).
 //!
 //! This checker never reports *invalid*. O(n log n).
@@ -64,7 +64,8 @@ fn functions<'h>(operations: &[Operation<'h>]) -> Vec<Function<'h>> {
     functions
 }
 
-/// Returns why the operations prove nothing, if some function never succeeded. Each such function is reported with its own most frequent error.
+/// Returns why the operations prove nothing, if some function never succeeded. Each such function is reported with its own most
+/// frequent error.
 fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<String> {
     if functions.is_empty() {
         return Some("the history has no client operations".to_owned());
@@ -99,7 +100,7 @@ fn hang(history: &History) -> Option<String> {
     // If every operation succeeded, the system is merely slow.
     attempts.iter().any(|operation| operation.completion().kind() != EventKind::Ok).then(|| {
         let error = most_frequent_error(&attempts);
-        format!("operations succeeded in only {succeeded_s} of {all_s} s, though no fault was active{error}")
+        format!("only {succeeded_s} of {all_s} seconds had a successful operation, though no fault was active{error}")
     })
 }
 

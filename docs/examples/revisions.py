@@ -1,4 +1,4 @@
-"""A store in etcd's manner: one revision for all keys, range reads, and leases. Every result has the field `revision`."""
+"""An etcd-like store: one revision for all keys, range reads, and leases. Every result has the field `revision`."""
 from labrys import FrozenDict
 
 initial = (1, FrozenDict(), frozenset())  # revision, key → (value, lease), live leases

@@ -55,7 +55,7 @@ func handle(s state) int {
 	return handles[s]
 }
 
-func answer(r request) map[string]any {
+func reply(r request) map[string]any {
 	switch {
 	case r.Request == "hello":
 		return map[string]any{"provides": []string{"step"}}
@@ -81,7 +81,7 @@ func answer(r request) map[string]any {
 }
 
 func main() {
-	requests, answers := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	requests, replies := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
 		var r request
 		if err := requests.Decode(&r); err == io.EOF {
@@ -89,7 +89,7 @@ func main() {
 		} else if err != nil {
 			log.Fatal(err)
 		}
-		if err := answers.Encode(answer(r)); err != nil {
+		if err := replies.Encode(reply(r)); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -9,5 +9,5 @@ def step(state, op):
     if op.f == "get":
         if op.unknown or op.result == value:
             yield state
-    elif op["version"] == version:       # any further field of the record
+    elif op["version"] == version:       # any extra field of the record
         yield (op.value, version + 1)

@@ -39,8 +39,8 @@ fn recorder(directory: &Path, clock: MonotonicClock) -> Recorder {
 
 /// Client programs that respond immediately: the minimum cost of clients in other languages.
 fn programs(directory: &Path) -> Programs {
-    let answer = "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
-    let command = ["awk", answer].map(str::to_owned).to_vec();
+    let script = "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
+    let command = ["awk", script].map(str::to_owned).to_vec();
     let nodes = InterpreterConfig::default().nodes.len();
     Programs::new(
         vec![ProgramCommand { address: "n1".to_owned(), command }; nodes],
@@ -65,12 +65,12 @@ fn interpreted(
     let run = async move {
         let mut interpreter = Interpreter::new(&config, components);
         let mut generator = register(threads).limit(operations).boxed();
-        interpreter.run(&mut generator, &Stop::new()).await.expect("nothing goes wrong");
+        interpreter.run(&mut generator, &Stop::new()).await.expect("the run succeeds");
         assert_eq!(interpreter.counters().now()[0], operations);
         interpreter.close().await;
     };
     // Spawn the task: `block_on` would add a third thread, which every completion has to wake.
-    runtime.block_on(async { tokio::spawn(run).await.expect("it does not panic") });
+    runtime.block_on(async { tokio::spawn(run).await.expect("the interpreter does not panic") });
     recorder.finish().expect("the disk has room");
     operations as f64 / begun.elapsed().as_secs_f64()
 }
@@ -103,22 +103,23 @@ fn best(round: impl FnMut(usize) -> f64) -> f64 {
 }
 
 fn main() {
-    let asked: Vec<usize> = std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
-    let threads = if asked.is_empty() { vec![1, 10, 100, 1000] } else { asked };
+    let requested: Vec<usize> =
+        std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
+    let threads = if requested.is_empty() { vec![1, 10, 100, 1000] } else { requested };
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let two = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let two = two.expect("a runtime starts");
-    let baseline = best(|_| bare(&two, directory.path()));
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = runtime.expect("a runtime starts");
+    let baseline = best(|_| bare(&runtime, directory.path()));
     println!("bare loop (generator, client, recorder): {baseline:>9.0} operations/s");
     for threads in threads {
-        let rate = best(|_| interpreted(&two, directory.path(), threads, (Arc::new(NoOp), OPERATIONS)));
+        let rate = best(|_| interpreted(&runtime, directory.path(), threads, (Arc::new(NoOp), OPERATIONS)));
         println!(
             "interpreter, {threads:>4} threads:               {rate:>9.0} operations/s, {:.2} of the bare loop",
             rate / baseline
         );
     }
     let clients: Arc<dyn ClientFactory> = Arc::new(programs(directory.path()));
-    let rate = best(|_| interpreted(&two, directory.path(), 10, (Arc::clone(&clients), OPERATIONS / 10)));
+    let rate = best(|_| interpreted(&runtime, directory.path(), 10, (Arc::clone(&clients), OPERATIONS / 10)));
     println!(
         "clients that are programs, 10 threads:   {rate:>9.0} operations/s, {:.2} of the bare loop",
         rate / baseline

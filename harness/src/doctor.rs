@@ -29,14 +29,15 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     let mut probes = vec![probe("namespaces", "nodes on this machine", true, namespaces(isolation))];
     for (name, purpose, needed, test) in REQUIREMENTS {
         let result = match isolation {
-            Ok(_) => test(),
+            Ok(_) => test()
+                .map(|detail| if detail.is_empty() { format!("available for {purpose}") } else { detail }),
             Err(_) => Err(not_tested("needs namespaces, which are missing (see above)")),
         };
         probes.push(probe(name, purpose, *needed, result));
     }
     probes.extend([
         probe("ssh", "nodes on other machines (--testbed ssh)", false, ssh()),
-        probe("cgroups", "fault `resource-memory`; without it, rlimits are used", false, cgroups()),
+        probe("cgroups", "the fault `resource-memory`, which otherwise uses rlimits", false, cgroups()),
         probe("disk-space", "logs, histories and the nodes' data", true, disk_space(out)),
         probe("open-files", "connections of clients and nodes", true, open_files()),
         probe(&system.name, "the default system under test", true, programs(system)),
@@ -44,15 +45,19 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     Diagnosis { probes }
 }
 
-/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the test.
+/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the test. If a test succeeds with an empty
+/// detail, its row shows the purpose.
 type Requirement = (&'static str, &'static str, bool, fn() -> ProbeResult);
 
 const REQUIREMENTS: &[Requirement] = &[
     ("network-namespaces", "the network of each node", true, network_namespaces),
     ("fuse", "power cuts and disk faults", false, fuse),
     ("ext4", "power cuts with disk = 'ext4'", false, ext4),
-    ("iptables", "partitions", true, || partition(false, INSTALL_IPTABLES)),
-    ("xt_length", "faults `partition-inbound-data`", false, || partition(true, &load("xt_length"))),
+    ("iptables", "partitions", true, || {
+        partition(false, INSTALL_IPTABLES)?;
+        Ok(attempt("iptables", &["--version"], INSTALL_IPTABLES)?.trim().to_owned())
+    }),
+    ("xt_length", "the fault `partition-inbound-data`", false, || partition(true, &load("xt_length"))),
     ("xt_statistic", "packet loss", false, || {
         let half = ["-m", "statistic", "--mode", "random", "--probability", "0.5", "-j", "DROP"];
         rule("xt_statistic", &half)
@@ -119,8 +124,7 @@ fn partition(content_only: bool, fix: &str) -> ProbeResult {
     local_host(Path::new(SCRATCH))
         .and_then(|host| try_partition(&host, sender, content_only))
         .map_err(failed)?;
-    let version = attempt("iptables", &["--version"], fix)?;
-    Ok(version.trim().to_owned())
+    Ok(String::new())
 }
 
 fn fuse() -> ProbeResult {
@@ -163,28 +167,26 @@ fn libfaketime() -> ProbeResult {
     }
 }
 
-/// Adds an iptables rule that needs a module of the kernel, and removes it.
+/// Adds an iptables rule that needs a kernel module, and removes it.
 fn rule(module: &str, rest: &[&str]) -> ProbeResult {
     let fix = load(module);
-    let with = |action: &str| {
+    let iptables = |action: &str| {
         let mut args = vec!["-w", action, "OUTPUT", "-d", UNUSED_ADDRESS];
         args.extend_from_slice(rest);
         attempt("iptables", &args, &fix)
     };
-    with("-A")?;
-    with("-D")?;
-    let version = attempt("iptables", &["--version"], &fix)?;
-    Ok(version.trim().to_owned())
+    iptables("-A")?;
+    iptables("-D")?;
+    Ok(String::new())
 }
 
 /// Tests an NFQUEUE rule, and checks that the kernel lists its queues, as the nemesis requires.
 fn queue() -> ProbeResult {
     const QUEUES: &str = "/proc/self/net/netfilter/nfnetlink_queue";
-    let version =
-        rule("xt_NFQUEUE", &["-t", "mangle", "-j", "NFQUEUE", "--queue-num", "1", "--queue-bypass"])?;
+    rule("xt_NFQUEUE", &["-t", "mangle", "-j", "NFQUEUE", "--queue-num", "1", "--queue-bypass"])?;
     std::fs::read(QUEUES)
         .map_err(|error| missing(format!("{QUEUES}: {error}"), "sudo modprobe nfnetlink_queue"))?;
-    Ok(version)
+    Ok(String::new())
 }
 
 fn ssh() -> ProbeResult {
@@ -264,11 +266,11 @@ pub fn missing_families(testbed: &str) -> Vec<Family> {
     if testbed == SIMULATOR {
         return missing;
     }
-    let is_here = testbed == NETNS;
-    if !is_here || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
+    let is_local = testbed == NETNS;
+    if !is_local || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
-    if !is_here || !*SUPPORTS_PACKET_RULES {
+    if !is_local || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
     }
     missing
@@ -349,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn no_family_is_missing_in_the_simulator_or_over_ssh() {
+    fn no_family_is_missing_in_the_simulator_and_probed_ones_are_missing_over_ssh() {
         assert_eq!(missing_families(SIMULATOR), []);
         assert_eq!(missing_families("ssh"), [Family::Disk, Family::PowerCut, Family::Network]);
     }

@@ -159,7 +159,7 @@ mod tests {
     fn operate(sink: &FailFast, f: &str, invoked: Value, value: Value) {
         for (kind, value) in [(EventKind::Invoke, invoked), (EventKind::Ok, value)] {
             let draft = Draft::new(Process::Client(0), kind, f, value).with_key(Some(Value::Int(1)));
-            sink.record(draft).expect("memory takes everything");
+            sink.record(draft).expect("the in-memory sink cannot fail");
         }
     }
 

@@ -77,7 +77,7 @@ pub fn child_output(command: &mut Command) -> io::Result<Output> {
     // SAFETY: the closure makes two async-signal-safe system calls and does not allocate.
     unsafe {
         command.pre_exec(move || {
-            // The kernel sends it when the spawning thread exits. That thread waits for the child below.
+            // The kernel sends this signal when the spawning thread exits. That thread waits for the child below.
             process::set_parent_process_death_signal(Some(process::Signal::KILL))?;
             if process::getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
         });

@@ -54,11 +54,11 @@ fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
 /// Returns the mount point from a line of `/proc/self/mountinfo` (proc(5)), if it is a `kind` hierarchy that can limit
 /// memory.
 pub(crate) fn mount_point<'a>(line: &'a str, kind: &str) -> Option<&'a Path> {
-    let (place, system) = line.split_once(" - ")?;
+    let (mount_fields, system) = line.split_once(" - ")?;
     let mut system = system.split_ascii_whitespace();
     let found = system.next()?;
     let has_memory = kind == "cgroup2" || system.nth(1)?.split(',').any(|option| option == "memory");
-    (found == kind && has_memory).then(|| place.split_ascii_whitespace().nth(4).map(Path::new))?
+    (found == kind && has_memory).then(|| mount_fields.split_ascii_whitespace().nth(4).map(Path::new))?
 }
 
 #[cfg(test)]

@@ -97,8 +97,8 @@ impl RunDirectory {
     /// Opens an existing run directory.
     pub fn open(path: &Path) -> Result<RunDirectory> {
         let shown = path.display();
-        let there = std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
-        let directory = RunDirectory { path: there };
+        let canonical = std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
+        let directory = RunDirectory { path: canonical };
         let is_run = directory.config().is_file();
         ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {HINT}");
         Ok(directory)
@@ -130,11 +130,11 @@ impl RunDirectory {
     /// Writes `test.toml`, and `check.json`, so that even a killed run can be checked as intended.
     pub fn write_config(&self, config: &TestConfig) -> Result<()> {
         self.write_spec(&spec_of(config)?)?;
-        write_whole(&self.config(), config.to_toml().as_bytes())
+        write_atomically(&self.config(), config.to_toml().as_bytes())
     }
 
     fn write_spec(&self, spec: &CheckSpec) -> Result<()> {
-        write_whole(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
+        write_atomically(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
     }
 
     /// Reads `check.json`.
@@ -151,7 +151,7 @@ impl RunDirectory {
 
     /// Writes `campaign.toml`.
     pub fn write_campaign(&self, options: &TestOptions) -> Result<()> {
-        write_whole(&self.campaign(), options.to_toml().as_bytes())
+        write_atomically(&self.campaign(), options.to_toml().as_bytes())
     }
 
     /// Reads `test.toml`.
@@ -159,14 +159,14 @@ impl RunDirectory {
         Ok(TestOptions::read(&self.config())?.resolve(Seed(0))?)
     }
 
-    /// Writes `verdict.json`, and the specification that it answers.
+    /// Writes `verdict.json`, and `check.json` with the specification that the verdict is for.
     pub fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
         if verdict.spec.run.is_some() {
             self.write_spec(&verdict.spec)?;
         }
         let mut text = serde_json::to_vec_pretty(verdict)?;
         text.push(b'\n');
-        write_whole(&self.verdict(), &text)
+        write_atomically(&self.verdict(), &text)
     }
 
     /// Overwrites secrets with asterisks in the files at or below `path`, except in those that have placeholders instead.
@@ -185,7 +185,7 @@ impl RunDirectory {
     }
 }
 
-fn write_whole(path: &Path, content: &[u8]) -> Result<()> {
+fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     labrys_sanitize::fs::write(path, content).with_context(|| path.display().to_string())
 }
 
@@ -193,8 +193,9 @@ fn write_whole(path: &Path, content: &[u8]) -> Result<()> {
 /// here.
 fn update_latest(out: &Path, target: &Path) -> Result<()> {
     let link = out.join("latest");
-    let beside = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
-    let pointed = std::os::unix::fs::symlink(target, &beside).and_then(|()| std::fs::rename(&beside, &link));
+    let temporary = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
+    let pointed =
+        std::os::unix::fs::symlink(target, &temporary).and_then(|()| std::fs::rename(&temporary, &link));
     pointed.with_context(|| link.display().to_string())
 }
 

@@ -70,7 +70,7 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The only optional client operation.
 const COMPARE_AND_SET: &str = "cas";
 
-const SLOW_CLIENTS_WARNING: &str = "not all client programs answered within --recovery-timeout, so the first operations may fail. \
+const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so the first operations may fail. \
     Read clients.log, raise --recovery-timeout, or lower --concurrency";
 
 const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -210,7 +210,7 @@ async fn run_on(
     active.close(&deployment.cluster).await?;
 
     enter(Phase::Checking);
-    // Before the check, because a verdict quotes errors, and a secret that it truncates could not be found any more.
+    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short could no longer be recognized.
     tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     let (checked_config, checked_directory) = (config.clone(), directory.clone());
     let checked = tokio::task::spawn_blocking(move || {
@@ -442,7 +442,7 @@ impl ActiveRun {
 
     async fn run_final_reads(&mut self, recovered: bool) -> Result<()> {
         if let Some(mut generator) = self.final_generator.take() {
-            // After this event, every key needs a successful operation. A file chooses its own final operations.
+            // After this event, every key needs a successful operation. A workload file chooses its own final operations.
             if self.session.is_none() {
                 self.record_observation(
                     "final-reads",

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_are_checked_for_the_guarantee_that_is_asked_for() {
+    fn sessions_are_checked_for_the_guarantee_that_is_requested() {
         let guarantee = |consistency: &str| {
             let text = format!("workload = 'sessions'\n{consistency}");
             let options = TestOptions::parse(&text, Path::new("test.toml")).expect("options");
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_are_checked_at_the_level_that_is_asked_for() {
+    fn transactions_are_checked_at_the_requested_level() {
         for name in ["list-append", "rw-register"] {
             let verdict = verdict(name, Breakage::None);
             assert_eq!(verdict.checks[0].checker, Isolation::NAME);

@@ -18,13 +18,13 @@ use rustix::time::ClockId;
 const ROUNDS: u32 = 5;
 
 /// The CPU time of all threads of this process.
-const CORES: ClockId = ClockId::ProcessCPUTime;
+const CPU_TIME: ClockId = ClockId::ProcessCPUTime;
 
 fn main() {
     let events: usize = if std::env::args().any(|argument| argument == "--test") { 1_000 } else { 400_000 };
     println!("{:<34} {:>9} {:>12}", "", "MB/s", "events/s");
     let store = store(events as u64 / 2);
-    measure(CORES, "store: read porcupine", store.len(), events, || read(&store, Format::Porcupine));
+    measure(CPU_TIME, "store: read porcupine", store.len(), events, || read(&store, Format::Porcupine));
     for (name, history) in [("register", register(events)), ("transactions", transactions(events / 4))] {
         let json = written(&history, Format::JsonLines);
         let count = history.events().len();
@@ -33,15 +33,15 @@ fn main() {
             Format::ALL.iter().filter(|format| Format::WRITABLE.contains(format) || **format == Format::Json);
         for format in formats.copied() {
             let text = written(&history, format);
-            measure(CORES, &format!("{name}: read {format}"), text.len(), count, || read(&text, format));
+            measure(CPU_TIME, &format!("{name}: read {format}"), text.len(), count, || read(&text, format));
             if Format::WRITABLE.contains(&format) {
-                measure(CORES, &format!("{name}: write {format}"), text.len(), count, || {
+                measure(CPU_TIME, &format!("{name}: write {format}"), text.len(), count, || {
                     written(&history, format)
                 });
             }
         }
-        measure(CORES, &format!("{name}: operations"), json.len(), count, || history.operations());
-        measure(CORES, &format!("{name}: operations by key"), json.len(), count, || history.by_key());
+        measure(CPU_TIME, &format!("{name}: operations"), json.len(), count, || history.operations());
+        measure(CPU_TIME, &format!("{name}: operations by key"), json.len(), count, || history.by_key());
         for threads in [1, 4] {
             measure(
                 ClockId::Monotonic,
@@ -55,17 +55,17 @@ fn main() {
 }
 
 /// Returns the filters from the command line.
-fn words() -> impl Iterator<Item = String> {
+fn filters() -> impl Iterator<Item = String> {
     std::env::args().skip(1).filter(|argument| !argument.starts_with("--"))
 }
 
 fn is_chosen(name: &str) -> bool {
-    words().next().is_none() || words().any(|word| name.contains(&word))
+    filters().next().is_none() || filters().any(|filter| name.contains(&filter))
 }
 
 fn read(text: &[u8], format: Format) -> History {
     let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-    read_bytes(text, "bench", &options).expect("it was written by us").history
+    read_bytes(text, "bench", &options).expect("the benchmark generates valid input").history
 }
 
 /// Encodes the history, also in formats that Labrys cannot write.
@@ -74,7 +74,7 @@ fn written(history: &History, format: Format) -> Vec<u8> {
     if format == Format::Json {
         write_elle_cli(&mut text, history);
     } else {
-        write_history(&mut text, history, format).expect("memory takes everything");
+        write_history(&mut text, history, format).expect("writing to memory cannot fail");
     }
     text
 }
@@ -84,10 +84,10 @@ fn write_elle_cli(text: &mut Vec<u8>, history: &History) {
         let separator = if position == 0 { '[' } else { ',' };
         let Event { index, time_ns, process, kind, f, .. } = event;
         write!(text, "{separator}{{\"index\":{index},\"time\":{time_ns},\"process\":{process},\"type\":\"{kind}\",\"f\":\"{f}\"")
-            .expect("memory takes everything");
+            .expect("writing to memory cannot fail");
         let value = event.value.to_string().replace("nil", "null").replace(' ', ",");
         let value = value.replace(":append", "\"append\"").replace(":r", "\"r\"");
-        writeln!(text, ",\"value\":{value}}}").expect("memory takes everything");
+        writeln!(text, ",\"value\":{value}}}").expect("writing to memory cannot fail");
     }
     text.push(b']');
 }
@@ -123,17 +123,17 @@ fn record(history: &History, threads: u64) {
         for thread in 0..threads {
             let recorder = &recorder;
             scope.spawn(move || {
-                let of_thread =
+                let is_on_thread =
                     |event: &&Event| event.process.number().is_some_and(|p| p % threads == thread);
-                for event in history.events().iter().filter(of_thread) {
+                for event in history.events().iter().filter(is_on_thread) {
                     let Event { process, kind, f, key, value, .. } = event.clone();
                     let draft = Draft::new(process, kind, f, value).with_key(key);
-                    recorder.record(draft).expect("there is room on the disk");
+                    recorder.record(draft).expect("the history is written to disk");
                 }
             });
         }
     });
-    recorder.finish().expect("there is room on the disk");
+    recorder.finish().expect("the history is written to disk");
 }
 
 /// Knuth's MMIX linear congruential generator.
@@ -177,7 +177,7 @@ fn history(
         event.key = key;
         events.push(event);
     }
-    History::new(events).expect("made by the rules")
+    History::new(events).expect("the generated events are a valid history")
 }
 
 /// Generates a single-line Porcupine log of ten clients on 100 keys, in completion order.
@@ -196,7 +196,7 @@ fn store(operations: u64) -> Vec<u8> {
             if operation == 0 { "" } else { "," },
             call + 1_000 + numbers.below(8_000),
         )
-        .expect("memory takes everything");
+        .expect("writing to memory cannot fail");
     }
     text.push(b']');
     text

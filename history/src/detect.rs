@@ -10,7 +10,7 @@ use crate::Format;
 use crate::json::Name;
 use crate::record::is_field_name;
 
-/// Returns the format of `text`, or what it looks like instead. The file's extension decides only for empty histories.
+/// Returns the format of `text`, or an error that says what was found. The file's extension matters only if the content is inconclusive.
 pub(crate) fn detect(text: &[u8], file: &Path) -> Result<Format, String> {
     let has_extension =
         |extension: &str| file.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension));
@@ -62,7 +62,7 @@ pub(crate) fn wrapper(text: &[u8]) -> Option<Wrapper<'_>> {
     object.is_whole_text.then_some(Wrapper { records: start..start + records.len(), fields })
 }
 
-/// The first JSON object of a text. It may be torn.
+/// The first JSON object of a text. It may be truncated.
 #[derive(Default)]
 struct Object<'t> {
     fields: Vec<(String, &'t str)>,

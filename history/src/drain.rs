@@ -1,8 +1,8 @@
 //! Expands Jepsen's `drain`, which empties a queue and returns all its values, into dequeues.
 //!
 //! Each value becomes a `dequeue` by a new process that spans the drain, so the order within a drain is not checked. One more `dequeue`
-//! finds the queue empty, unless some drain has an unknown outcome. A failed drain is dropped. One with an unknown outcome becomes a
-//! crashed dequeue for each value that it may have taken.
+//! finds the queue empty, unless some drain has an unknown outcome. A failed drain is dropped. A drain with an unknown outcome becomes
+//! a crashed dequeue for each value that it may have taken.
 
 use rustc_hash::FxHashMap;
 
@@ -60,14 +60,14 @@ impl Drains {
         let greatest = events.iter().filter_map(|event| event.process.number()).max();
         let mut drains =
             Drains { next_process: greatest.map_or(0, |most| most.saturating_add(1)), ..Drains::default() };
-        // The first crashed drain can account for all of them, because its dequeues may take effect at any later time.
-        let mut crashed_take = values_left(events);
+        // All missing values go to the first crashed drain, because its dequeues may take effect at any later time.
+        let mut missing_values = count_missing_values(events);
         let all = operations(events, is_drain);
         let has_crashed = |(_, completed): &(usize, Option<usize>)| {
             completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
         };
-        // With several keys or initial values, `crashed_take` is too small, so an empty queue would be a false
-        // violation.
+        // With several keys or initial values, `missing_values` is too small, so after a crashed drain, a dequeue
+        // that finds the queue empty could be a false violation.
         let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
         for (invoked, completed) in all {
             let taken = match completed.map(|completed| &events[completed]) {
@@ -75,7 +75,7 @@ impl Drains {
                     drained(value).map(|values| [values, empty].concat()).unwrap_or_default()
                 }
                 Some(Event { kind: EventKind::Fail, .. }) => Vec::new(),
-                _ => vec![Value::Nil; std::mem::take(&mut crashed_take)],
+                _ => vec![Value::Nil; std::mem::take(&mut missing_values)],
             };
             drains.replace(events, invoked, completed, taken);
         }
@@ -123,7 +123,7 @@ pub(crate) fn operations(events: &[Event], is_selected: fn(&Event) -> bool) -> V
 }
 
 /// Counts the values that were enqueued and never seen again.
-fn values_left(events: &[Event]) -> usize {
+fn count_missing_values(events: &[Event]) -> usize {
     let mut left = 0_usize;
     for event in events.iter().filter(|event| event.process.is_client()) {
         match (&*event.f, event.kind) {

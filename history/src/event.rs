@@ -56,9 +56,9 @@ impl Process {
 
     /// Parses a process name. Numeric strings are numbers, so `0` and `"0"` are the same client.
     pub(crate) fn called(name: &str, intern: impl FnOnce(&str) -> Text) -> Process {
-        let is_plain = name == "0" || !name.starts_with(['0', '+']);
+        let is_canonical = name == "0" || !name.starts_with(['0', '+']);
         match name.parse() {
-            Ok(number) if is_plain => Process::Client(number),
+            Ok(number) if is_canonical => Process::Client(number),
             _ => Process::Named(intern(name)),
         }
     }
@@ -94,9 +94,9 @@ impl fmt::Display for Process {
 pub enum EventKind {
     /// The operation begins. It cannot have reached the system earlier.
     Invoke,
-    /// It happened.
+    /// The operation took effect.
     Ok,
-    /// It definitely did not happen, and never will.
+    /// The operation definitely did not take effect, and never will.
     Fail,
     /// The outcome is unknown: the operation may take effect at any time after its invocation, or never. All events of
     /// the nemesis and the observer have this kind.
@@ -136,7 +136,7 @@ pub struct Event {
     pub index: u64,
     /// Nanoseconds since the start of the run, by a monotonic clock.
     pub time_ns: u64,
-    /// Who.
+    /// The process that the event belongs to.
     pub process: Process,
     /// Invocation or completion.
     pub kind: EventKind,
@@ -144,8 +144,8 @@ pub struct Event {
     pub f: Text,
     /// The independent key, if the workload has keys.
     pub key: Option<Value>,
-    /// The argument of an invocation, or the result of a completion. A `cas` has `[expected new]`; a read is invoked
-    /// with nil.
+    /// The argument of an invocation, or the result of a completion. For a `cas` it is `[expected new]`; a read is
+    /// invoked with nil.
     pub value: Value,
     /// The error and the extra fields.
     pub details: Details,
@@ -170,7 +170,7 @@ impl Event {
         self.details.error()
     }
 
-    /// Returns the file's other fields of the event, by name.
+    /// Returns the event's non-standard fields, as name-value pairs.
     #[must_use]
     pub fn extra(&self) -> &[(Text, Value)] {
         self.details.extra()
@@ -204,12 +204,12 @@ impl Event {
     }
 }
 
-/// The error and the extra fields of an event. One word, with no allocation if both are absent.
+/// The error and the extra fields of an event. The size of a pointer, with no allocation if both are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Details(Option<Arc<Filled>>);
+pub struct Details(Option<Arc<DetailsInner>>);
 
 #[derive(Debug, PartialEq, Eq)]
-struct Filled {
+struct DetailsInner {
     error: Option<Value>,
     extra: Vec<(Text, Value)>,
 }
@@ -219,7 +219,7 @@ impl Details {
     #[must_use]
     pub fn new(error: Option<Value>, extra: Vec<(Text, Value)>) -> Details {
         let is_empty = error.is_none() && extra.is_empty();
-        Details((!is_empty).then(|| Arc::new(Filled { error, extra })))
+        Details((!is_empty).then(|| Arc::new(DetailsInner { error, extra })))
     }
 
     /// Returns the error.
@@ -238,7 +238,7 @@ impl Details {
 /// An event without its index and time, which the recorder assigns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
-    /// Who.
+    /// The process that the event belongs to.
     pub process: Process,
     /// Invocation or completion.
     pub kind: EventKind,
@@ -252,7 +252,7 @@ pub struct Draft {
     pub error: Option<Value>,
     /// The node that the operation was sent to. Stored as the extra field `node`.
     pub node: Option<Text>,
-    /// Further fields, by name.
+    /// Extra fields, by name.
     pub fields: Vec<(Text, Value)>,
 }
 

@@ -3,7 +3,7 @@
 use crate::options::is_same_name;
 use crate::{ReadOptions, Value};
 
-/// The standard functions, each followed by its other names. Case, `_` and `-` do not matter.
+/// The standard functions, each followed by its aliases. Case, `_` and `-` do not matter.
 pub const FUNCTIONS: [&[&str]; 23] = [
     &["read"],
     &["write"],
@@ -91,7 +91,7 @@ impl<'v> Step<'v> {
         Some(Step { f, key, value })
     }
 
-    /// Returns the micro-operations of a transaction; nothing for any other value.
+    /// Returns the micro-operations of a transaction. The iterator is empty for any other value.
     pub fn all_in(transaction: &'v Value) -> impl Iterator<Item = Step<'v>> {
         transaction.as_sequence().unwrap_or_default().iter().filter_map(Step::parse)
     }

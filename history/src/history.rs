@@ -45,7 +45,7 @@ pub enum Completion<'h> {
         /// The error, if one was recorded.
         error: Option<&'h Value>,
     },
-    /// The operation may take effect at any time after its invocation, or never. It has no index or time if it never
+    /// The operation may take effect at any time after its invocation, or never. There is no index or time if it never
     /// completed.
     Info {
         /// The time when the client gave up, in nanoseconds since the start.
@@ -141,13 +141,13 @@ impl<'h> Operation<'h> {
         self.completion?.field(name)
     }
 
-    /// Returns the further fields of the invocation, e.g. the condition of a write.
+    /// Returns the extra fields of the invocation, e.g. the condition of a write.
     #[must_use]
     pub fn fields(&self) -> &'h [(Text, Value)] {
         self.invocation.extra()
     }
 
-    /// Returns the further fields of the completion, e.g. the version that a write created.
+    /// Returns the extra fields of the completion, e.g. the version that a write created.
     #[must_use]
     pub fn result_fields(&self) -> &'h [(Text, Value)] {
         self.completion.map_or(&[], Event::extra)
@@ -175,16 +175,16 @@ impl<'h> Operation<'h> {
     /// `b` if `a.completed_at() < b.invoked_at()`.
     #[must_use]
     pub fn invoked_at(&self) -> u64 {
-        self.moment(self.invocation)
+        self.order_position(self.invocation)
     }
 
     /// Returns the position of the completion in the real-time order, or `None` if it never completed.
     #[must_use]
     pub fn completed_at(&self) -> Option<u64> {
-        self.completion.map(|completion| self.moment(completion))
+        self.completion.map(|completion| self.order_position(completion))
     }
 
-    fn moment(&self, event: &Event) -> u64 {
+    fn order_position(&self, event: &Event) -> u64 {
         match self.order_by {
             OrderBy::Record => event.index,
             OrderBy::Time => event.time_ns,

@@ -40,7 +40,7 @@ mod validate;
 mod value;
 mod write;
 
-/// An immutable, reference-counted string of one word.
+/// An immutable, reference-counted string, the size of a pointer.
 pub use arcstr::ArcStr as Text;
 pub use clock::{Clock, ManualClock, MonotonicClock};
 pub use edn::with_keywords;

@@ -22,7 +22,7 @@ use crate::options::argument;
 use crate::order::RawEvents;
 use crate::{Details, Event, EventKind, Outcome, Process, ReadOptions, Step, Text, Value, is_read};
 
-/// Extra field, set to false, of a read of nil whose answer explicitly said that the key is absent.
+/// Extra field that is set to false on a read of nil if the response explicitly said that the key is absent.
 pub const FOUND: &str = "found";
 
 /// Extra field with the node that served an operation.
@@ -36,12 +36,12 @@ fn is_invocation(event: &Event) -> bool {
     event.kind == EventKind::Invoke && event.process.is_client()
 }
 
-/// Renames clients that happen to be called `observer` or `nemesis`. The real ones invoke no operations on data.
+/// Renames clients that happen to be called `observer` or `nemesis`. The real observer and nemesis never invoke operations on data.
 pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOptions) {
-    let of_clients = events.iter().filter(|event| event.process.is_client());
+    let client_events = events.iter().filter(|event| event.process.is_client());
     let functions: FxHashSet<Text> =
         match events.iter().any(|event| !event.process.is_client() && event.kind != EventKind::Info) {
-            true => of_clients.map(|event| event.f.clone()).collect(),
+            true => client_events.map(|event| event.f.clone()).collect(),
             false => return,
         };
     let is_on_data = |event: &Event| {
@@ -85,19 +85,19 @@ pub(crate) fn add_invocations(raw: &mut RawEvents) -> bool {
 
 /// Returns whether all arguments are `[key value]`, and at least one is a read `[key nil]` or a keyed transaction.
 pub(crate) fn have_keys_in_values(events: &[Event]) -> bool {
-    let mut is_evident = false;
+    let mut has_clear_example = false;
     let are_pairs =
         events.iter().filter(|event| is_invocation(event)).all(|event| match event.value.as_sequence() {
             _ if event.key.is_some() => false,
             Some([key, value]) if key.as_sequence().is_none() => {
-                is_evident |=
+                has_clear_example |=
                     !key.is_nil() && (value.is_nil() && only_returns(&event.f) || is_transaction(value));
                 true
             }
             Some([_, _, _]) => &*event.f == "cas",
             _ => false,
         });
-    are_pairs && is_evident
+    are_pairs && has_clear_example
 }
 
 /// Returns whether this is a log of Porcupine's key-value example, in which every key initially holds the empty string.
@@ -149,7 +149,7 @@ pub(crate) fn rename_accessors(events: &mut [Event]) {
     }
 }
 
-/// Names transactions `txn`, and gives a completion without a function that of its invocation.
+/// Renames transactions to `txn`. A completion without a function inherits its invocation's.
 pub(crate) fn complete_functions(raw: &mut RawEvents, options: &ReadOptions) -> Result<(), Diagnostic> {
     let txn = Text::from("txn");
     let mut open: FxHashMap<Process, (Text, Text)> = FxHashMap::default();
@@ -182,14 +182,15 @@ pub(crate) fn complete_functions(raw: &mut RawEvents, options: &ReadOptions) -> 
     Ok(())
 }
 
-/// Applies the user's outcomes to the errors of operations that did not succeed, and recognizes the errors that are observations.
+/// Applies the user's `--outcome` mappings to the errors of unsuccessful operations, and recognizes the errors that reveal something
+/// about the state, such as `not-found`.
 pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
     for event in clients(events).filter(|event| matches!(event.kind, EventKind::Fail | EventKind::Info)) {
         let Some(error) = event.error() else { continue };
         let mapped = (!options.outcomes.is_empty())
             .then(|| options.outcomes.get(&crate::code(error)).copied())
             .flatten();
-        // An exact code can refine a failure, or the `info` of a read, but does not overrule the file's own outcome.
+        // A standard error code can refine a failure, or the `info` of a read, but does not overrule the file's own outcome.
         let refined = || {
             options.outcome(error).filter(|outcome| {
                 outcome.is_observation()
@@ -207,7 +208,7 @@ pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
         } else if outcome.is_observation() && error.as_text() != Some(outcome.name()) {
             fail(event, outcome);
         } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
-            // The user says that this error reveals nothing.
+            // The user says that this error reveals nothing about the state.
             event.kind = outcome.kind();
             event.details = Details::new(None, event.extra().to_vec());
         } else {

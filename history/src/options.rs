@@ -17,20 +17,20 @@ pub struct ReadOptions {
     /// Whether values are `[key value]` pairs, as in Jepsen's independent workloads; detected from the values if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub independent: Option<bool>,
-    /// The source of the real-time order. If `None` and the file leaves it open, see [`History::ordered_by_time`](crate::History::ordered_by_time).
+    /// The source of the real-time order. If `None` and the file is ambiguous, see [`History::ordered_by_time`](crate::History::ordered_by_time).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order_by: Option<OrderBy>,
-    /// Standard field names, by the file's name. A dot selects a field of a nested object: `request.key`.
+    /// Maps the file's field names to standard ones. A dot selects a field of a nested object: `request.key`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fields: BTreeMap<String, String>,
     /// Fields that do not affect the verdict. `*` stands for all non-standard fields, `F:result` for the result of the function `F`, and
     /// `F:value` for its argument.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub ignore_fields: BTreeSet<String>,
-    /// The model's function names, by the file's name.
+    /// Maps the file's function names to the model's.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub functions: BTreeMap<String, String>,
-    /// Outcomes, by the exact text of a type, status or error.
+    /// Maps the exact text of a type, status or error to an outcome.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outcomes: BTreeMap<String, Outcome>,
     /// Keeps non-standard fields in [`Event::extra`](crate::Event::extra), and all results as they are. Only for models that read them:
@@ -38,10 +38,10 @@ pub struct ReadOptions {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_fields: bool,
     /// Applies no conventions of the built-in models, for a model of the user's own: functions and errors keep their names, fields such as
-    /// `amount` stay further fields, and a missing result is nil. Use it with `keep_fields`.
+    /// `amount` remain extra fields, and a missing result is nil. Use it with `keep_fields`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub literal: bool,
-    /// The non-standard fields that the chosen built-in model reads. They are kept, as are the answers to conditional writes.
+    /// The non-standard fields that the chosen built-in model reads. They are kept, as are the results of conditional writes.
     #[serde(skip)]
     pub model_fields: &'static [&'static str],
     /// Approximate limit for the decompressed text and the events.
@@ -77,7 +77,7 @@ impl ReadOptions {
         self.ignores(name) || self.model_fields.iter().any(|known| is_same_name(known, name))
     }
 
-    /// Returns the outcome that a type, status or error stands for: the user's mapping, or else an exact code.
+    /// Returns the outcome that a type, status or error stands for: the user's mapping, or else a standard code.
     pub(crate) fn outcome(&self, value: &Value) -> Option<Outcome> {
         let mapped = (!self.outcomes.is_empty()).then(|| self.outcomes.get(&code(value)).copied());
         mapped.flatten().or_else(|| match value.as_text() {
@@ -97,7 +97,7 @@ pub fn argument(option: &str, value: &str) -> String {
     format!("--{option} '{}'", value.replace('\'', r"'\''"))
 }
 
-/// Returns the text by which a type, status or error is mapped. Of a structured error, such as Maelstrom's `[:timeout "…"]` or
+/// Returns the text by which a type, status or error is mapped. For a structured error, such as Maelstrom's `[:timeout "…"]` or
 /// `{:type :timeout, …}`, that is its code.
 #[must_use]
 pub fn code(value: &Value) -> String {
@@ -127,7 +127,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Each outcome with the codes that mean it, its own name first. Codes match exactly, except for case, `_` and `-`. Numbers are HTTP
+    /// The standard codes of each outcome, starting with its own name. Codes match exactly, except for case, `_` and `-`. Numbers are HTTP
     /// statuses. Words such as `failed` and `error` are missing on purpose: programs use them for timeouts too.
     pub const CODES: [(Outcome, &'static [&'static str]); 7] = [
         (Outcome::Invoke, &["invoke", "call"]),

@@ -2,14 +2,15 @@
 //!
 //! - If every event has an index, the indices decide, as in Jepsen. Times are only displayed.
 //! - Otherwise the order of the lines decides, provided that the times agree with it. If they do not, the file may be several logs
-//!   joined, or its clock may have been set. Both orders are then kept ([`History::ordered_by_time`]), and a verdict must hold in both.
+//!   concatenated, or its clock may have jumped. Both orders are then kept ([`History::ordered_by_time`]), and a verdict must hold in both.
 //! - Records of whole operations have no order of their own, so their times decide.
 //!
 //! # Ties
 //!
-//! Where times decide, intervals are closed: operations of different clients that touch are concurrent, and those of one client stay in
-//! sequence. Putting an instant's invocations before its completions expresses that, unless two clients each end one operation and begin
-//! the next within the instant. Then no order of events can, and the history is marked [`OrderBy::Time`].
+//! Where times decide, intervals are closed: if one operation ends at the instant when another starts, they are concurrent, unless they
+//! belong to the same client. Putting an instant's invocations before its completions expresses that, unless two clients each end
+//! one operation and begin the next within the instant. Then no order of events can express it, and the history is marked
+//! [`OrderBy::Time`].
 //!
 //! O(n log n) if events have to be sorted, otherwise O(n).
 
@@ -105,8 +106,8 @@ impl RawEvents {
         if wanted == Some(OrderBy::Time) {
             return self.sort_by_time();
         }
-        let is_open = wanted.is_none() && !is_indexed;
-        if is_open && source.untimed > 0 && self.is_one_log_per_client() {
+        let is_undecided = wanted.is_none() && !is_indexed;
+        if is_undecided && source.untimed > 0 && self.is_one_log_per_client() {
             let message = "the events of each client form one block, and times are missing, so the order between clients is unknown. \
                            Record times, or add --order-by record if the clients really ran one after the other";
             return Err(self.error_at(0, message));
@@ -114,8 +115,8 @@ impl RawEvents {
         let client_times =
             self.events.iter().filter(|event| event.process.is_client()).map(|event| event.time_ns);
         if !client_times.filter(|time| *time != MISSING).is_sorted() {
-            source.is_order_ambiguous = is_open && self.check_times().is_ok();
-            if is_open && source.untimed > 0 {
+            source.is_order_ambiguous = is_undecided && self.check_times().is_ok();
+            if is_undecided && source.untimed > 0 {
                 let message = "the times step back and some are missing, so the order is unknown. Record all times, or add \
                                --order-by record if the lines are in real-time order";
                 return Err(self.error_at(0, message));
@@ -252,10 +253,10 @@ impl RawEvents {
         Ok(order_by)
     }
 
-    /// Returns whether at least a quarter of the events share their time with an opposite event of another client. The events must be
-    /// sorted by time.
+    /// Returns whether at least a quarter of the events share an instant that has an invocation, a completion and several clients.
+    /// The events must be sorted by time.
     pub(crate) fn has_coarse_clock(&self) -> bool {
-        /// Fewer events can tie by chance.
+        /// In a shorter history, that many ties can occur by chance.
         const MIN_EVENTS: usize = 40;
         let is_tie = |instant: &&[Event]| {
             let invocations = instant.iter().filter(|event| event.kind == EventKind::Invoke).count();

@@ -1,7 +1,8 @@
 //! Reads a file of any format into a validated [`History`].
 //!
-//! Everything in the input is used, known to be metadata, or ignored by the user's option. Otherwise reading fails. `docs/formats.md` has
-//! the rules. The whole text is in memory, but no syntax tree is built. Linear in the length of the text, unless events must be sorted.
+//! Every part of the input must be used, known to be metadata, or ignored by the user's option. Otherwise reading fails.
+//! `docs/formats.md` has the rules. The whole text is in memory, but no syntax tree is built. Linear in the length of the text, unless
+//! events must be sorted.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,7 +74,7 @@ impl fmt::Display for Location {
 /// A problem in a file that could still be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// Its first occurrence.
+    /// The first occurrence of the problem.
     pub location: Location,
     /// The message.
     pub message: String,
@@ -136,7 +137,7 @@ pub fn read_joined(paths: &[&Path], options: &ReadOptions) -> Result<ReadReport,
                 if is_stdin { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
             let mut bytes = Vec::new();
             source
-                .take((input.room_bytes(options) as u64).saturating_add(1))
+                .take((input.remaining_bytes(options) as u64).saturating_add(1))
                 .read_to_end(&mut bytes)
                 .map(|_| bytes)
         };
@@ -182,7 +183,7 @@ struct Input<'a> {
 
 impl<'a> Input<'a> {
     /// Returns how much more text fits in the memory limit.
-    fn room_bytes(&self, options: &ReadOptions) -> usize {
+    fn remaining_bytes(&self, options: &ReadOptions) -> usize {
         options
             .memory_limit_bytes
             .map_or(usize::MAX, |limit| (limit / MEMORY_PER_TEXT_BYTE).saturating_sub(self.text.len()))
@@ -194,10 +195,10 @@ impl<'a> Input<'a> {
             file: file.clone(),
             limit_bytes: options.memory_limit_bytes.unwrap_or_default(),
         };
-        if bytes.len() > self.room_bytes(options) {
+        if bytes.len() > self.remaining_bytes(options) {
             return Err(too_large());
         }
-        let mut text = unpack(bytes, self.room_bytes(options)).map_err(|error| match error {
+        let mut text = unpack(bytes, self.remaining_bytes(options)).map_err(|error| match error {
             UnpackError::TooLarge => too_large(),
             UnpackError::Malformed(message) => ReadError::Malformed {
                 location: Location { file: file.clone(), line: 1, column: 1 },
@@ -389,7 +390,7 @@ impl<'a> Reader<'a> {
         self.warnings.push(Diagnostic::new(offset, message));
     }
 
-    /// Turns all that was pushed into ordered events in the models' form.
+    /// Orders the pushed events and records, and normalizes them for the models.
     fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
         let options = self.options;
         self.source.format = Some(format);

@@ -124,10 +124,10 @@ impl Recorder {
             room: Condvar::new(),
             output: Mutex::new(Output { sink, writing: Vec::new() }),
         });
-        let of_thread = Arc::clone(&shared);
+        let flusher_shared = Arc::clone(&shared);
         let flusher = std::thread::Builder::new()
             .name("history-flusher".to_owned())
-            .spawn(move || of_thread.flush_until_finished())
+            .spawn(move || flusher_shared.flush_until_finished())
             .map_err(|error| io_error(path.as_ref(), "start the writer thread for", error))?;
         Ok(Recorder { shared, flusher: Mutex::new(Some(flusher)) })
     }

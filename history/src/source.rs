@@ -15,7 +15,7 @@ pub struct Source {
     pub lacks_real_time: bool,
     /// Whether the order of the lines contradicts the times, and nothing says which is right.
     pub is_order_ambiguous: bool,
-    /// Parts of the input that could not be represented, one sentence each. With any, the history can be invalid but not valid.
+    /// Parts of the input that could not be represented, one sentence each. If there are any, the verdict cannot be `valid`.
     pub omissions: Vec<String>,
     /// What the reader assumed, one sentence each.
     pub assumptions: Vec<String>,

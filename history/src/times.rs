@@ -85,7 +85,7 @@ pub(crate) fn has_unit(value: &Value) -> bool {
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
 }
 
-/// Fails if the order of `times` is probably not the order in which they were taken.
+/// Fails if the numeric order of `times` is probably not chronological: they mix units or cross midnight.
 pub(crate) fn check_comparable(times: impl Iterator<Item = Time> + Clone) -> Result<(), &'static str> {
     const HOUR_NS: f64 = 3.6e12;
     let numbers = || times.clone().map(Time::number);

@@ -1,6 +1,7 @@
-//! The harness's side of the connection to the nemesis process. It blocks, because requests are rare and fast.
+//! The harness's side of the connection to the nemesis process. Its calls are blocking, which is enough because requests are rare and
+//! complete quickly.
 //!
-//! Dropping the client closes the connection if it owns the writer. The nemesis then undoes all faults.
+//! If the client owns its writer, dropping the client closes the connection. The nemesis then undoes all faults.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
@@ -22,9 +23,9 @@ pub enum ClientError {
     Connection(#[from] std::io::Error),
     /// The nemesis exited. Its journal lists the faults that may still be active.
     #[error("the nemesis exited before it responded")]
-    Ended,
+    NemesisExited,
     #[error("malformed response from the nemesis: {0}")]
-    Confused(String),
+    MalformedResponse(String),
 }
 
 /// A connection to a nemesis process.
@@ -55,29 +56,29 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
 
     /// Undoes all active faults.
     pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, ClientError> {
-        self.ask(&Request::UndoAll)
+        self.call(&Request::UndoAll)
     }
 
     /// Sends the daemon specifications, by node.
     pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
-        self.ask(&Request::SetDaemons { daemons }).map(drop)
+        self.call(&Request::SetDaemons { daemons }).map(drop)
     }
 
     fn request_one(&mut self, request: &Request) -> Result<FaultReport, ClientError> {
-        let report = self.ask(request)?.pop();
-        report.ok_or_else(|| ClientError::Confused("the fault's report is missing".to_owned()))
+        let report = self.call(request)?.pop();
+        report.ok_or_else(|| ClientError::MalformedResponse("the fault's report is missing".to_owned()))
     }
 
     /// Sends a request and waits for the response.
-    pub fn ask(&mut self, request: &Request) -> Result<Vec<FaultReport>, ClientError> {
+    pub fn call(&mut self, request: &Request) -> Result<Vec<FaultReport>, ClientError> {
         self.writer.write_all(lines::render(request)?.as_bytes())?;
         self.writer.flush()?;
         let mut response = String::new();
         if self.reader.read_line(&mut response)? == 0 {
-            return Err(ClientError::Ended);
+            return Err(ClientError::NemesisExited);
         }
         let outcome: Outcome = serde_json::from_str(&response)
-            .map_err(|error| ClientError::Confused(format!("{error} in {response:?}")))?;
+            .map_err(|error| ClientError::MalformedResponse(format!("{error} in {response:?}")))?;
         outcome.map_err(ClientError::Refused)
     }
 }

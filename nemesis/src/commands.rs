@@ -18,7 +18,7 @@ pub struct CommandLine(pub Vec<String>);
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Verify {
     pub command: CommandLine,
-    /// JSON Pointer into the output (RFC 6901), e.g. `/nodes/0/answer/term`. Without it, the whole output is the value.
+    /// JSON Pointer into the output (RFC 6901), e.g. `/nodes/0/answer/term`. Without a pointer, the whole output is the value.
     pub pointer: Option<String>,
 }
 
@@ -30,9 +30,9 @@ pub struct Verify {
 pub struct NodeCommand {
     /// The command line.
     pub run: CommandLine,
-    /// Undoes the command; must be idempotent. Without it, the command is not undone.
+    /// An idempotent command that reverts `run`. If it is absent, nothing is undone.
     pub undo: Option<CommandLine>,
-    /// Reads the state that the command changes. Without it, success counts as an effect.
+    /// Reads the state that the command changes. If it is absent, a successful `run` counts as having taken effect.
     pub verify: Option<Verify>,
 }
 
@@ -87,15 +87,15 @@ pub struct MembershipCommands {
     pub promote: CommandLine,
     pub remove: CommandLine,
     pub transfer: CommandLine,
-    /// Makes several changes through a joint configuration. The arguments below are appended as needed.
+    /// Makes several changes through a joint configuration. `joint_promote`, `joint_remove` and `joint_demote` are appended as needed.
     pub joint: CommandLine,
-    /// Argument for promotions. `{ids}` is a comma-separated list.
+    /// The argument that `joint` gets for promotions. `{ids}` stands for the comma-separated member ids.
     pub joint_promote: String,
     pub joint_remove: String,
     pub joint_demote: String,
     /// Arguments of a daemon that joins as member `{id}`.
     pub joiner_args: Vec<String>,
-    /// The directory that must be empty when it joins.
+    /// The data directory, which is emptied before the node joins as a new member.
     pub data_directory: PathBuf,
 }
 
@@ -124,7 +124,7 @@ pub struct FailpointCommands {
     /// Clears a failpoint; must be idempotent.
     pub clear: CommandLine,
     /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","hits":0}]`. `action` is `null` if none
-    /// is set. `hits` counts the executions of the latest action, and survives clearing.
+    /// is set. `hits` counts the executions of the latest action, and keeps its value when the failpoint is cleared.
     pub list: Verify,
     /// The failpoints from which a fault chooses.
     pub places: Vec<String>,

@@ -5,7 +5,7 @@
 //! time does not accumulate. A process that stays below its share is never stopped.
 //!
 //! The limiter runs until its command file is removed or it receives a termination signal. On exit it resumes the processes,
-//! unless another fault holds them. It reports the last accepted command and the number of stops in a response file.
+//! unless another fault keeps them stopped. It reports the last accepted command and the number of stops in a response file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct CpuLimitCommand {
     pub serial: u64,
     /// The processes of the node.
     pub processes: Vec<ProcessIdentity>,
-    /// The share of a CPU for each of them, in percent.
+    /// The CPU limit of each process, in percent of one CPU.
     pub percent: u32,
     /// Whether another fault has stopped the processes. The limiter must not resume them then.
     pub is_held: bool,
@@ -133,7 +133,7 @@ fn throttle(
         if polls.is_multiple_of(POLLS_PER_READ) {
             let Some(command) = read_command::<CpuLimitCommand>(command_file)? else { return Ok(()) };
             if last.as_ref().is_none_or(|last| last.serial != command.serial) {
-                // While another fault holds the processes, it is responsible for resuming them. Allowances start afresh.
+                // If another fault has stopped the processes, that fault resumes them. A new command resets all allowances.
                 let is_stopped = |process| {
                     !command.is_held && limited.iter().any(|old| old.process == process && old.is_stopped)
                 };
@@ -237,7 +237,7 @@ pub(crate) fn this_process() -> ProcessIdentity {
     ProcessIdentity { pid, start_ticks: start_ticks(pid).unwrap_or(0) }
 }
 
-/// Field 22 of `/proc/PID/stat`.
+/// Returns the start time of a process, in clock ticks since boot: field 22 of `/proc/PID/stat`.
 fn start_ticks(pid: i32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()

@@ -1,4 +1,4 @@
-//! Evidence of the effects of faults, and their failures.
+//! Evidence of what each fault did, and the failures of applying or undoing it.
 //!
 //! A fault can be applied successfully and still have no effect: no packet crossed the cut link, or the process was already dead.
 //! Each fault therefore carries per-node observations, and a flag that says whether they show an effect.
@@ -44,7 +44,7 @@ pub struct Limit {
 #[serde(tag = "effect", rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "self-explanatory fields")]
 pub enum Effect {
-    /// The rules for a sender's packets are in place. Not an effect until a packet matches.
+    /// The rules for a sender's packets are installed. This does not count as an effect until a packet matches them.
     LinkAffected { from: String },
     /// The counters of the rules that dropped a sender's packets, read at removal.
     PacketsDropped { from: String, packets: u64, bytes: u64 },
@@ -66,29 +66,34 @@ pub enum Effect {
     Restarted { process: ProcessIdentity },
     /// The daemon was already running and needed no restart.
     AlreadyRunning { process: ProcessIdentity },
-    /// An overlapping fault still holds the node or process.
+    /// An overlapping fault still keeps the node down, or its process stopped or limited.
     StillHeld,
     /// A simulated clock was changed.
     ClockChanged,
-    /// The clock's offset at the change and `within_us` later, by the machine's clock. `within_us` is 0 for a jump.
+    /// The clock's offset went from `from_us` to `to_us` while `within_us` passed on the machine's clock. `within_us` is 0 for a jump.
     ClockWrong { from_us: i64, to_us: i64, within_us: u64 },
-    /// The clock could not be read: the process is dead or stopped, and the change is pending. Or the machine was too busy to
-    /// measure a small drift.
+    /// The change of the clock could not be observed. Either the process is dead or stopped, so that the change is still pending, or
+    /// the machine was too busy to measure a small drift.
     ClockUnread,
     /// The clock runs at the normal rate again. Its offset remains.
     ClockRight { offset_us: i64 },
     /// An overlapping fault still determines the clock's rate.
     ClockStillWrong { offset_us: i64 },
-    /// The command succeeded, and awaits verification. `before` is the earlier state, if known; `said` is the start of the
+    /// The command succeeded, and awaits verification. `before` is the earlier state, if known; `output` is the start of the
     /// command's output.
-    CommandAccepted { command: String, before: Option<String>, said: String },
+    CommandAccepted {
+        command: String,
+        before: Option<String>,
+        #[serde(rename = "said")]
+        output: String,
+    },
     /// The command failed.
     CommandFailed { command: String, detail: String },
-    /// The command succeeded, and has no verification.
+    /// The command succeeded, and defines no `verify` command.
     CommandSucceeded { command: String },
-    /// The verified state before and after the command.
+    /// The state that the `verify` command read before and after the command.
     CommandChecked { command: String, before: String, after: String },
-    /// A failpoint was set. Not an effect until it is hit.
+    /// A failpoint was set. This does not count as an effect until the failpoint is hit.
     FailpointSet { failpoint: Failpoint, process: ProcessIdentity },
     /// A failpoint was cleared after it was hit `hits` times.
     FailpointCleared { failpoint: Failpoint, hits: u64 },
@@ -102,17 +107,17 @@ pub enum Effect {
     MembershipPending { detail: String },
     /// A membership change was skipped, because too few voters would remain.
     MembershipRefused { detail: String },
-    /// A resource limit is about to be applied. Not an effect.
+    /// A resource limit is about to be applied. This does not count as an effect.
     LimitPlanned(Limit),
-    /// The new and the original limit of open files.
+    /// The limit on open files was changed from `usual` to `limit`.
     DescriptorsLimited { process: ProcessIdentity, limit: u64, usual: u64 },
-    /// The CPU limit is in place. The fields are a baseline: the number of stops, the CPU time used, and the machine's clock. Not
-    /// an effect until the process is throttled.
+    /// The CPU limit is active. `times` (the number of stops), `used_ms` (CPU time) and `at_ms` (the machine's clock) are the
+    /// baseline for `CpuThrottled`. This does not count as an effect until the process is throttled.
     CpuLimited { process: ProcessIdentity, percent: u32, times: u64, used_ms: u64, at_ms: u64 },
-    /// The number of stops and the CPU time used during the limit.
+    /// The limiter stopped the process `times` times, and the process used `used_ms` of CPU time in `within_ms`.
     CpuThrottled { process: ProcessIdentity, times: u64, used_ms: u64, within_ms: u64 },
-    /// The memory limit is in place: on new allocations (cgroup) or on all data (rlimit). `times` is the baseline count of
-    /// refusals. Not an effect until the limit is hit.
+    /// The memory limit is active. A cgroup limits only new allocations; an rlimit limits the whole data segment. `times` is how
+    /// often the limit had been hit before. This does not count as an effect until the limit is hit.
     MemoryLimited { process: ProcessIdentity, by: LimitMechanism, limit_kib: u64, times: u64 },
     /// How often the process hit its memory limit.
     MemoryRefused { process: ProcessIdentity, times: u64 },
@@ -126,14 +131,18 @@ pub enum Effect {
         lost: Lost,
         disk: DiskKind,
     },
-    /// A range of a file was corrupted. Not an effect until it is read.
+    /// A range of a file was corrupted. This does not count as an effect until the range is read.
     DiskCorrupted { file: String, offset: u64, bytes: u64 },
     /// The disk process died. Its FUSE mount was removed; an ext4 mount keeps working.
     DiskGone,
     /// The fault was undone at least `earlier_ms` ahead of schedule.
     EndedEarly { by: String, earlier_ms: u64 },
-    /// Any other observation. `words` completes a sentence that starts with the node's name.
-    Other { words: String, is_effect: bool },
+    /// Any other observation. `description` completes a sentence that starts with the node's name.
+    Other {
+        #[serde(rename = "words")]
+        description: String,
+        is_effect: bool,
+    },
 }
 
 impl Effect {
@@ -176,7 +185,7 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// Describes the observation, if it is reported individually.
+    /// Describes the observation. Returns `None` for effects that the summary aggregates or omits.
     fn describe(&self) -> Option<String> {
         let node = &self.node;
         Some(match &self.effect {
@@ -193,7 +202,7 @@ impl Observation {
                 format!("{node}: {failpoint}, {times} times")
             }
             Effect::FailpointEnded { failpoint, .. } => format!("{node} exited at failpoint {failpoint}"),
-            Effect::Other { words, .. } => format!("{node} {words}"),
+            Effect::Other { description, .. } => format!("{node} {description}"),
             _ => return None,
         })
     }
@@ -202,9 +211,9 @@ impl Observation {
 /// All observations of a fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Whether it affected at least one node.
+    /// Whether the fault affected at least one node.
     pub took_effect: bool,
-    /// In chronological order, and by node within a step.
+    /// The observations, in chronological order. Those of one step are ordered by node.
     pub details: Vec<Observation>,
 }
 
@@ -259,7 +268,7 @@ const VERBS: [(&str, fn(&Effect) -> bool); 6] = [
     }),
 ];
 
-/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or `no effect observation`.
+/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or `no effect seen`.
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
@@ -364,7 +373,7 @@ mod tests {
             |packets| Effect::PacketsDropped { from: "n2".to_owned(), packets, bytes: 84 * packets };
         let clock = |to_us| Effect::ClockWrong { from_us: 7, to_us, within_us: 10 };
         let early = Effect::EndedEarly { by: "somebody".to_owned(), earlier_ms: 4_200 };
-        for (observation, took_effect, words) in [
+        for (observation, took_effect, summary) in [
             (vec![], false, "no effect seen"),
             (
                 vec![("n1", Effect::LinkAffected { from: "n2".to_owned() }), ("n1", dropped(0))],
@@ -396,7 +405,7 @@ mod tests {
             evidence.extend(
                 observation.into_iter().map(|(node, effect)| Observation { node: node.to_owned(), effect }),
             );
-            assert_eq!((evidence.took_effect, evidence.to_string().as_str()), (took_effect, words));
+            assert_eq!((evidence.took_effect, evidence.to_string().as_str()), (took_effect, summary));
         }
     }
 

@@ -45,7 +45,8 @@ pub(crate) struct FakeState {
     /// The chains of `iptables` and `ip6tables`, with a packet counter for each rule.
     filters: BTreeMap<String, Chains>,
     done: Vec<String>,
-    /// Injected failures: a substring of the action, the successes before it fails, and the number of failures.
+    /// Injected failures. Each has a substring that selects actions, the number of matching actions that still succeed, and the
+    /// number that then fail.
     failures: Vec<(String, u32, u32)>,
     pub ignored_signals: Vec<Signal>,
     pub exits_at_start: bool,

@@ -1,4 +1,4 @@
-//! Command and response files, through which the nemesis controls its helper processes. Has both sides of the protocol.
+//! Command and response files, through which the nemesis controls its helper processes. This module implements both sides of that protocol.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! [`Host`]: the operations that faults and node set-up need from a machine. Testbeds implement it.
 //!
-//! It is blocking on purpose: the nemesis is a small separate process that must work even when an async runtime would not.
+//! Its methods are blocking on purpose: the nemesis is a small separate process that must work even when an async runtime would not.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub const NETWORK_FILES: &str = "/proc/thread-self/net";
 #[derive(Debug, Error)]
 #[allow(missing_docs, reason = "the error messages document the fields")]
 pub enum HostError {
-    /// A command could not be started or failed. `detail` has its exit status and standard error.
+    /// A command could not be started or failed. `detail` contains its exit status and standard error.
     #[error("{host}: `{command}` failed: {detail}")]
     Command { host: String, command: String, detail: String },
     #[error("{host}: {path}: {source}")]
@@ -110,7 +110,7 @@ pub trait Host: Send + Sync {
     /// Returns the address at which peers and clients reach the node.
     fn address(&self) -> IpAddr;
 
-    /// Runs a command in the node's network and returns its standard output. A nonzero exit status is an error.
+    /// Runs a command in the node's network namespace and returns its standard output. A nonzero exit status is an error.
     fn run(&self, program: &str, args: &[&str]) -> Result<String, HostError>;
 
     /// Like [`Host::run`], with an explicit timeout. Hosts without timeouts ignore it.
@@ -123,7 +123,8 @@ pub trait Host: Send + Sync {
     /// is still alive.
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError>;
 
-    /// Returns the most recently started daemon, if any. It is read from the host, because several processes share it.
+    /// Returns the most recently started daemon, if any. The identity is stored on the host, because both the harness and the nemesis
+    /// start daemons.
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError>;
 
     /// Returns the current state of a process.
@@ -148,7 +149,7 @@ pub trait Host: Send + Sync {
         Ok(())
     }
 
-    /// Reads a file. Paths below [`NETWORK_FILES`] refer to the node's network.
+    /// Reads a file. Paths below [`NETWORK_FILES`] refer to the node's network namespace.
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError>;
 
     /// Writes a file, creating its directory. Small files are replaced atomically.

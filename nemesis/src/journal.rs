@@ -1,9 +1,9 @@
 //! The journal: a write-ahead log of the faults that may be active.
 //!
-//! The format is JSON Lines. The first entry identifies the run. Each fault then has an *intent* (before anything is changed),
-//! *applied* (with the evidence, which identifies the affected processes) and *undone*. An entry is durable when
-//! [`Journal::append`] returns. A fault is outstanding from its intent until it is undone. The journal and the hosts suffice to
-//! undo everything ([`crate::heal`]).
+//! The format is JSON Lines. The first entry identifies the run. Each fault then gets three kinds of entries: *intent* (written
+//! before anything is changed), *applied* (with the evidence, which identifies the affected processes) and *undone*. An entry is
+//! durable when [`Journal::append`] returns. A fault is outstanding from its intent until it is undone. The journal and the hosts
+//! suffice to undo everything ([`crate::heal`]).
 //!
 //! A last line without a newline is a torn write: it is ignored, and truncated before the next append. That is safe, because
 //! nothing is changed before its entry is complete. Any other malformed line is an error, since it may hide an outstanding fault.
@@ -115,7 +115,7 @@ pub enum JournalError {
 pub struct Journal {
     path: PathBuf,
     file: File,
-    /// End of the last complete line. A failed write is truncated there before the next one.
+    /// End of the last complete line. Each append first truncates the file to this length, which removes the remains of a failed write.
     end_bytes: u64,
 }
 
@@ -197,13 +197,13 @@ impl Journal {
 }
 
 impl Drop for Journal {
-    /// Closing is not enough: a child forked by another thread shares the lock until it calls exec.
+    /// Releases the lock explicitly. Closing the file is not enough: a child forked by another thread shares the lock until it calls exec.
     fn drop(&mut self) {
         let _ = self.file.unlock();
     }
 }
 
-/// Reads a journal without locking it, so its nemesis may be alive.
+/// Reads a journal without locking it, so this works while its nemesis is still alive.
 ///
 /// # Errors
 /// The file is unreadable or corrupt.
@@ -316,7 +316,7 @@ mod tests {
             let whole_lines = whole[..length].iter().filter(|byte| **byte == b'\n').count();
             let (mut journal, state) = open(&path);
             assert_eq!(state.outstanding.len(), whole_lines.saturating_sub(1), "{length}");
-            // This entry is shorter than the torn one, none of which may remain.
+            // This entry is shorter than the torn one, so the test shows that no byte of the torn entry remains.
             journal.append(&Entry::Undone { fault_id: 9 }).unwrap();
             drop(journal);
             assert_eq!(read_journal(&path).unwrap().undone, [9], "{length}");

@@ -88,7 +88,7 @@ impl TargetChooser<'_> {
         self.target.cloned().unwrap_or(default)
     }
 
-    /// Returns the user's target, or a minority. For faults under which a correct store may stop a node.
+    /// Returns the user's target, or a minority. Used for faults that may make even a correct node exit.
     pub fn or_minority(&self) -> Target {
         self.or(if self.nodes < 3 { Target::One } else { Target::Minority })
     }
@@ -158,7 +158,7 @@ impl FaultKind {
             || self.family().is_some_and(Family::needs_real_nodes)
     }
 
-    /// Returns whether it cuts client links, which requires a network namespace of the clients' own.
+    /// Returns whether it cuts client links, which requires the clients to have their own network namespace.
     pub fn cuts_client_links(&self) -> bool {
         self.name().starts_with("partition-client-")
     }
@@ -252,13 +252,17 @@ mod tests {
             assert_eq!(serde_json::from_str::<FaultKind>(&json).unwrap(), kind);
             let windows: Vec<_> = (0..30).map(|_| kind.generate(&mut rng, window(5))).collect();
             let is_empty = windows.iter().any(Vec::is_empty);
-            assert_eq!(is_empty, kind.name() == "none", "five nodes have every fault, but {kind}");
-            // A testbed that supports a kind's family supports these too.
+            assert_eq!(
+                is_empty,
+                kind.name() == "none",
+                "{kind}: every kind but `none` generates faults for five nodes"
+            );
+            // The further families that a sequence uses. A testbed that supports the kind's own family supports these too.
             let supporting = match kind.name() {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
                 "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
-                // The exception: defaults must request both families.
+                // The exception: this kind needs both families, so default fault lists must request both.
                 "disk-error-power-cut" => vec![Family::PowerCut],
                 _ => Vec::new(),
             };
@@ -302,10 +306,14 @@ mod tests {
             ("membership:followers", "membership-followers", "followers"),
         ] {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
-            assert_eq!(kind.stream(), stream, "another label gives every seed other faults");
+            assert_eq!(kind.stream(), stream, "a changed label changes the faults of every seed");
             let mut rng = Seed(4).rng();
             for part in (0..20).flat_map(|_| kind.generate(&mut rng, window(5))) {
-                assert_eq!(part.fault.target().expect("it is aimed").to_string(), target, "{name}");
+                assert_eq!(
+                    part.fault.target().expect("the fault has a target").to_string(),
+                    target,
+                    "{name}"
+                );
             }
         }
         for (kind, problem) in [

@@ -2,22 +2,24 @@
 //!
 //! Without a majority or a leader, every system stalls, so a run that is mostly outage exercises little. Targets are resolved
 //! only at run time, so the planner assumes the worst: each target is as large as possible, and concurrent faults hit different
-//! nodes, unless they start together and target the leader or the same numbers.
+//! nodes, unless they start together and both target the leader or the same node numbers.
 //!
 //! A sequence is useful only if it is complete and the cluster can react to its steps. It is therefore planned whole or not at
-//! all, and no other fault takes a node down while it runs. Only the steps of a very long sequence count as single faults.
+//! all, and no other fault takes a node down while it runs. The exception is a very long sequence, whose steps are treated as single
+//! faults.
 //!
-//! Pure. O(a²) per fault, for a concurrently active faults.
+//! Pure. O(n²) per fault, where n is the number of faults that are active at the same time.
 
 use crate::faults::{ClockChange, DiskFault, Fault, LinkFault, PartitionShape};
 use crate::planner::{MINIMUM_INTERVAL_MS, NO_LIMIT, PlanConfig, Scheduled};
 use crate::resolve::largest_minority;
 use crate::target::{Operator, Quantity, Target};
 
-/// A delay of at least the failover time divided by this prevents elections.
+/// A network delay prevents elections if it is at least `failover_ms / SEVERE_DELAY_DIVISOR`.
 const SEVERE_DELAY_DIVISOR: u64 = 4;
 
-/// A sequence longer than the run divided by this is not exclusive: it would crowd out other faults, or never fit the budget.
+/// A sequence longer than `time_limit_ms / EXCLUSIVE_DIVISOR` does not run exclusively, because it would crowd out other faults, or
+/// never fit the budget.
 const EXCLUSIVE_DIVISOR: u64 = 5;
 
 /// The loss rate at which a cluster barely works.
@@ -105,8 +107,8 @@ enum Category {
 struct Loss {
     ends_ms: u64,
     nodes: usize,
-    /// Its start time and target, if faults with an equal pair hit the same nodes.
-    of: Option<(u64, Target)>,
+    /// The fault's start time and target, if they determine its nodes: two faults with the same pair hit the same nodes.
+    nodes_key: Option<(u64, Target)>,
 }
 
 impl Outages<'_> {
@@ -143,34 +145,35 @@ impl Outages<'_> {
 
     /// Ends the active faults and adds a whole sequence, if it fits the budget.
     pub(crate) fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
-        let mut with = Outages { active: Vec::new(), ..self.clone() };
-        let fits = faults.iter().all(|fault| with.add(fault, Category::Sequence));
+        let mut trial = Outages { active: Vec::new(), ..self.clone() };
+        let fits = faults.iter().all(|fault| trial.add(fault, Category::Sequence));
         if fits {
-            *self = with;
+            *self = trial;
         }
         fits
     }
 
     /// Returns whether a sequence causes no outage.
     pub(crate) fn costs_nothing(&self, faults: &[Scheduled]) -> bool {
-        let mut with = self.clone();
-        with.add_sequence(faults) && with.spent_ms == self.spent_ms
+        let mut trial = self.clone();
+        trial.add_sequence(faults) && trial.spent_ms == self.spent_ms
     }
 
-    /// Adds a fault, unless the total outage up to the end of its own would exceed the budget.
+    /// Adds a fault and returns `true`, unless the total outage time would exceed the budget that has accrued when this fault's
+    /// outage ends.
     fn add(&mut self, fault: &Scheduled, category: Category) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|loss| loss.ends_ms > at_ms);
-        // A sequence removes members that are partitioned anyway, or asks a leader without a majority. If the new leader is asked
-        // too, the cluster stalls until the partition heals. That is not counted, because a fifth of all plans would then have no
-        // room for it.
+        // A membership step of a sequence takes no further node down: it either removes members that are already partitioned, or is
+        // sent to a leader that has no majority. If the request also reaches the new leader, the cluster stalls until the partition
+        // heals. That outage is not counted, because a fifth of all plans would otherwise have no room for the sequence.
         let is_membership_step =
             matches!((category, &fault.fault), (Category::Sequence, Fault::Membership { .. }));
         let nodes = if is_membership_step { 0 } else { nodes_lost(&fault.fault, self.config) };
-        let is_certain =
+        let determines_nodes =
             |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
-        let of = fault.fault.target().filter(is_certain).map(|target| (at_ms, target.clone()));
-        self.active.push(Loss { ends_ms: ends_ms(fault), nodes, of });
+        let nodes_key = fault.fault.target().filter(determines_nodes).map(|target| (at_ms, target.clone()));
+        self.active.push(Loss { ends_ms: ends_ms(fault), nodes, nodes_key });
         let without_leader_ms = match nodes > 0 && begins_sequence_at_leader(fault) {
             true => self.config.failover_ms,
             false => leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms),
@@ -179,27 +182,28 @@ impl Outages<'_> {
             back_ms if back_ms > at_ms => back_ms.saturating_add(self.config.failover_ms),
             _ => at_ms.saturating_add(without_leader_ms),
         };
-        let longer_ms = ends_ms.saturating_sub(self.until_ms.max(at_ms));
+        let added_ms = ends_ms.saturating_sub(self.until_ms.max(at_ms));
         let exceeds =
-            |spent_ms: u64, percent: u64| spent_ms.saturating_add(longer_ms) > ends_ms / 100 * percent;
+            |spent_ms: u64, percent: u64| spent_ms.saturating_add(added_ms) > ends_ms / 100 * percent;
         let is_too_much = exceeds(self.spent_ms.iter().sum(), self.config.outage_percent.into())
             || exceeds(self.spent_ms[category as usize], self.each_percent);
-        if longer_ms > 0 && is_too_much {
+        if added_ms > 0 && is_too_much {
             self.active.pop();
             return false;
         }
-        self.spent_ms[category as usize] += longer_ms;
+        self.spent_ms[category as usize] += added_ms;
         self.until_ms = self.until_ms.max(ends_ms);
         true
     }
 
-    /// Returns the time at which a majority is available again; `at_ms` if it is now.
+    /// Returns the time at which a majority is available again; `at_ms` if a majority is available at that time.
     fn majority_is_back_ms(&self, at_ms: u64) -> u64 {
         let mut losses = self.active.clone();
         losses.sort_by_key(|loss| (loss.ends_ms, loss.nodes));
         // Of faults that hit the same nodes, only the longest counts.
         let counts = |(position, loss): &(usize, &Loss)| {
-            loss.of.is_none() || losses[position + 1..].iter().all(|later| later.of != loss.of)
+            loss.nodes_key.is_none()
+                || losses[position + 1..].iter().all(|later| later.nodes_key != loss.nodes_key)
         };
         let counted = losses.iter().enumerate().filter(counts);
         let ends: Vec<(u64, usize)> = counted.map(|(_, loss)| (loss.ends_ms, loss.nodes)).collect();
@@ -254,7 +258,7 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
     };
     match fault {
         _ if !hits_leader => 0,
-        // The leader stays in office, so there is no failover.
+        // The leader keeps its role, so there is no failover.
         Fault::Partition(cut) if cut.shape.cuts_client_links() => duration_ms,
         // The old leader returns as a follower.
         Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => failover_ms,

@@ -175,14 +175,14 @@ impl PacketProcess {
             if is_corrupted {
                 corrupt(packet.get_payload_mut(), &mut self.rng);
             }
-            let Some(passed) = self.limiter.pass(Instant::now(), packet.get_original_len()) else {
+            let Some(sent_at) = self.limiter.pass(Instant::now(), packet.get_original_len()) else {
                 packet.set_verdict(Verdict::Drop);
                 self.queue.verdict(packet)?;
                 continue;
             };
             let passed_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
             let hold_ms = if is_corrupted { 0 } else { self.command.hold_ms(passed_ms, &mut self.rng) };
-            self.held.insert((passed + Duration::from_millis(hold_ms), self.taken), packet);
+            self.held.insert((sent_at + Duration::from_millis(hold_ms), self.taken), packet);
         }
         Ok(())
     }
@@ -209,8 +209,8 @@ fn open(command: &PacketCommand) -> std::io::Result<Queue> {
     for number in command.queues() {
         let refused = |error| std::io::Error::other(format!("queue {number}: {error}"));
         queue.bind(number).map_err(refused)?;
-        // Payloads are needed only for corruption, but the kernel reports a packet's length only if it copies part of it. The
-        // last call determines the buffer size, so the corruption queue must come last.
+        // Payloads are needed only for corruption, but the kernel reports a packet's length only if it copies part of it. The last
+        // `set_copy_range` call determines the buffer size, so the corruption queue must come last.
         queue.set_copy_range(
             number,
             if number == command.corrupt_queue { u16::MAX } else { PARTIAL_COPY_BYTES },
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     /// Returns the delays of packets that arrive once per millisecond.
-    fn holds(delay_ms: u64, growth_ms: u64, reorder_permille: u16) -> Vec<u64> {
+    fn delays_ms(delay_ms: u64, growth_ms: u64, reorder_permille: u16) -> Vec<u64> {
         let command = PacketCommand {
             queue: 1,
             delay_ms,
@@ -250,26 +250,26 @@ mod tests {
 
     #[test]
     fn delays_are_jittered_and_reordered_packets_wait_longer() {
-        let late = holds(100, 0, 0);
+        let late = delays_ms(100, 0, 0);
         assert!(late.iter().all(|ms| (100..=200).contains(ms)));
         assert!(late.iter().any(|ms| *ms < 110) && late.iter().any(|ms| *ms > 190), "{late:?}");
-        let reordered = holds(100, 0, 300).iter().filter(|ms| **ms > 200).count();
+        let reordered = delays_ms(100, 0, 300).iter().filter(|ms| **ms > 200).count();
         assert!(
             (200..=300).contains(&reordered),
-            "{reordered} of 300 expected, less those that are hardly later"
+            "expected 300 reordered packets, minus those whose extra delay is within the jitter; found {reordered}"
         );
     }
 
     #[test]
     fn a_growing_delay_keeps_the_order_of_packets_and_leaves_no_gap() {
-        let holds = holds(300, 500, 0);
-        assert_eq!((holds[0], holds[250], holds[500], holds[999]), (0, 150, 300, 300));
-        assert!(holds.windows(2).all(|pair| (0..=1).contains(&(pair[1] - pair[0]))), "{holds:?}");
+        let delays_ms = delays_ms(300, 500, 0);
+        assert_eq!((delays_ms[0], delays_ms[250], delays_ms[500], delays_ms[999]), (0, 150, 300, 300));
+        assert!(delays_ms.windows(2).all(|pair| (0..=1).contains(&(pair[1] - pair[0]))), "{delays_ms:?}");
     }
 
     #[test]
     fn without_a_delay_every_packet_in_the_queue_is_reordered() {
-        assert!(holds(0, 0, 1).iter().all(|ms| (REORDERED_MS..=2 * REORDERED_MS).contains(ms)));
+        assert!(delays_ms(0, 0, 1).iter().all(|ms| (REORDERED_MS..=2 * REORDERED_MS).contains(ms)));
     }
 
     #[test]

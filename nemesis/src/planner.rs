@@ -1,12 +1,12 @@
 //! The planner: derives a schedule of faults from a seed.
 //!
-//! As in Jepsen's combined nemesis packages, each kind has its own timeline, which alternates between active *windows* and rests.
-//! Their lengths are either uniform around an interval, or log-uniform ("any scale") around the cluster's failover time. Kinds
-//! overlap freely. A window has one fault, or a sequence of faults. Each kind draws from its own random stream, so adding a kind
-//! does not change the faults of the others.
+//! As in Jepsen's combined nemesis packages, each kind has its own timeline, which alternates between *windows*, in which it is
+//! active, and *rests*, in which it is not. Their lengths are either uniform around an interval, or log-uniform ("any scale") around
+//! the cluster's failover time. Kinds overlap freely. A window has one fault, or a sequence of faults. Each kind draws from its own
+//! random stream, so adding a kind does not change the faults of the others.
 //!
 //! Log-uniform faults are frequent, so their kinds take turns: about [`MEAN_ACTIVE_KINDS`] random kinds are active in each *episode*.
-//! A run then covers many combinations, and the nemesis can keep up. In this mode, adding a kind takes turns from the others.
+//! A run then covers many combinations, and the nemesis can keep up. In this mode, adding a kind makes the others active less often.
 //!
 //! Without an outage budget, every kind that the cluster size allows gets at least one fault, provided that
 //! [`MINIMUM_INTERVAL_MS`] fits between the fault-free periods. [`kinds_without_faults`] explains the exceptions.
@@ -35,16 +35,16 @@ use crate::trigger::Trigger;
 /// Lower bound of intervals. No injector is faster.
 pub const MINIMUM_INTERVAL_MS: u64 = 20;
 
-/// Mean number of log-uniform kinds that are active in an episode. In the simulator, two find as many defects as eight.
+/// Mean number of log-uniform kinds that are active in an episode. In the simulator, two active kinds find as many defects as eight.
 const MEAN_ACTIVE_KINDS: u64 = 3;
 
-/// With fewer kinds of sequences than this, rests are longer, to leave time for the other kinds.
+/// If fewer sequence kinds than this are selected, the rests between sequences are longer, to leave time for the other kinds.
 const SEQUENCES_FILLING_A_RUN: usize = 4;
 
 /// Typical length of a sequence, in failover times.
 const SEQUENCE_FAILOVERS: u64 = 6;
 
-/// Length of an episode, in failover times. Equals the longest fault.
+/// Length of an episode, in failover times. This is also the maximum length of a log-uniform fault.
 const EPISODE_FAILOVERS: u64 = 10;
 
 /// Bound on the planner's iterations per kind.
@@ -168,7 +168,7 @@ enum Timing {
 }
 
 impl Timing {
-    fn usual_ms(self) -> u64 {
+    fn typical_ms(self) -> u64 {
         match self {
             Timing::Uniform(ms) | Timing::LogUniform(ms) => ms,
         }
@@ -193,14 +193,14 @@ impl Timing {
     fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
         match self {
             Timing::LogUniform(ms) if kind.is_sequence() => {
-                let usual_ms = ms.saturating_mul(SEQUENCE_FAILOVERS);
-                rng.random_range(usual_ms - usual_ms / 3..=usual_ms.saturating_add(usual_ms / 3))
+                let typical_ms = ms.saturating_mul(SEQUENCE_FAILOVERS);
+                rng.random_range(typical_ms - typical_ms / 3..=typical_ms.saturating_add(typical_ms / 3))
             }
             times => times.draw(rng),
         }
     }
 
-    /// Returns whether the kind with this seed, out of `kinds`, is active in the episode at `time_ms`.
+    /// Returns whether the kind with this seed is active in the episode at `time_ms`. `kinds` is the number of selected kinds.
     fn has_turn(self, seed: Seed, kinds: usize, time_ms: u64) -> bool {
         let Timing::LogUniform(ms) = self else { return true };
         let episode = time_ms / ms.saturating_mul(EPISODE_FAILOVERS);
@@ -238,17 +238,17 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
 /// Returns whether a kind is an exclusive sequence without an interval of its own.
 fn is_in_rotation(kind: &FaultKind, config: &PlanConfig) -> bool {
     let Timing::LogUniform(failover_ms) = config.times(kind) else { return false };
-    let usual_ms = failover_ms.saturating_mul(SEQUENCE_FAILOVERS);
-    usual_ms <= longest_exclusive_ms(config)
-        && is_exclusive(&in_window(kind, &mut Seed(0).rng(), config, 0, usual_ms), config)
+    let typical_ms = failover_ms.saturating_mul(SEQUENCE_FAILOVERS);
+    typical_ms <= longest_exclusive_ms(config)
+        && is_exclusive(&in_window(kind, &mut Seed(0).rng(), config, 0, typical_ms), config)
 }
 
 /// Schedules exclusive sequences one after another, and returns their windows with the indices of their kinds.
 ///
-/// The next window goes to the kind that has waited longest among those that fit the budget. With independent timelines they
-/// would mostly collide, and many runs would lack the expensive kinds. A postponed window keeps its drawn length; otherwise the
-/// budget would select the shortest ones, which end before the cluster reacts. Once a kind has waited a whole round, the budget
-/// is saved for it.
+/// The next window goes to the kind that has waited longest among those that fit the budget. With independent timelines, most
+/// sequences would collide, and many runs would lack the expensive kinds. A postponed window keeps its drawn length; otherwise the
+/// budget would select the shortest ones, which end before the cluster reacts. Once a kind has been passed over for a whole round, no
+/// other kind may use the budget until that kind fits.
 fn rotation(
     kinds: Vec<(usize, &FaultKind)>,
     seed: Seed,
@@ -265,18 +265,18 @@ fn rotation(
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
         let Some((from_ms, until_ms)) = config.fault_period_at(at_ms) else { break };
         let begins_ms = at_ms.max(from_ms);
-        at_ms = begins_ms.saturating_add(times.usual_ms());
-        for (place, &(position, kind, turn)) in queue.iter().enumerate() {
+        at_ms = begins_ms.saturating_add(times.typical_ms());
+        for (queue_index, &(position, kind, turn)) in queue.iter().enumerate() {
             let window = window_of_turn(kind, seed.fork(&kind.stream()).fork_index(turn), config, begins_ms);
             let ends_ms = window.iter().map(ends_ms).fold(begins_ms, u64::max);
-            let may_pass = place == 0 || times_passed < queue.len() || outages.costs_nothing(&window);
+            let may_pass = queue_index == 0 || times_passed < queue.len() || outages.costs_nothing(&window);
             if ends_ms <= until_ms && may_pass && outages.add_sequence(&window) {
-                times_passed = if place == 0 { 0 } else { times_passed + 1 };
+                times_passed = if queue_index == 0 { 0 } else { times_passed + 1 };
                 windows.push((position, window));
-                queue[place].2 += 1;
-                queue[place..].rotate_left(1);
+                queue[queue_index].2 += 1;
+                queue[queue_index..].rotate_left(1);
                 // Most sequences need a leader at their start, and elections often take twice the typical time.
-                let has_leader_ms = outages.until_ms().saturating_add(times.usual_ms());
+                let has_leader_ms = outages.until_ms().saturating_add(times.typical_ms());
                 at_ms = ends_ms.saturating_add(times.draw(rng).saturating_mul(rests)).max(has_leader_ms);
                 break;
             }
@@ -295,7 +295,7 @@ fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64)
     let mut duration_ms = config.times(kind).draw_window(kind, rng).min(longest_exclusive_ms(config));
     // A window longer than a fault period would never fit, but one below half the typical length would test nothing.
     if config.fault_period_ms > 0 {
-        let shortest_ms = config.times(kind).usual_ms().saturating_mul(SEQUENCE_FAILOVERS / 2);
+        let shortest_ms = config.times(kind).typical_ms().saturating_mul(SEQUENCE_FAILOVERS / 2);
         duration_ms = duration_ms.min(shortest_ms.max(config.fault_period_ms - config.fault_period_ms / 4));
     }
     in_window(kind, rng, config, at_ms, duration_ms)
@@ -310,7 +310,7 @@ pub fn kinds_without_faults(seed: Seed, config: &PlanConfig) -> Vec<(FaultKind, 
 }
 
 fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'static str {
-    let window = Window { node_count: config.node_count, duration_ms: config.times(kind).usual_ms() };
+    let window = Window { node_count: config.node_count, duration_ms: config.times(kind).typical_ms() };
     let without_limit = PlanConfig { kinds: vec![kind.clone()], outage_percent: NO_LIMIT, ..config.clone() };
     if kind.generate(&mut seed.rng(), window).is_empty() {
         "the cluster is too small for one"
@@ -325,13 +325,13 @@ fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'st
 fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Scheduled>> {
     let rng = &mut seed.rng();
     let times = config.times(kind);
-    let interval_ms = times.usual_ms();
+    let interval_ms = times.typical_ms();
     let mut windows = Vec::new();
     // A random initial rest keeps the kinds from starting together.
     let mut free_from_ms = config.fault_free_start_ms.saturating_add(rng.random_range(0..interval_ms));
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
         let Some((period_from_ms, period_until_ms)) = config.fault_period_at(free_from_ms) else { break };
-        // Likewise after each fault-free period.
+        // For the same reason, there is a random rest after each fault-free period.
         let at_ms = match period_from_ms > free_from_ms {
             true => period_from_ms.saturating_add(rng.random_range(0..interval_ms)),
             false => free_from_ms,
@@ -341,12 +341,12 @@ fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Sched
             free_from_ms = period_until_ms.max(at_ms).saturating_add(1);
             continue;
         }
-        let work = in_window(kind, rng, config, at_ms, duration_ms);
-        if work.is_empty() {
+        let window = in_window(kind, rng, config, at_ms, duration_ms);
+        if window.is_empty() {
             break;
         }
         if times.has_turn(seed, config.kinds.len(), at_ms) {
-            windows.push(work);
+            windows.push(window);
         }
         free_from_ms = at_ms.saturating_add(duration_ms).saturating_add(times.draw(rng));
     }
@@ -360,8 +360,8 @@ fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Sched
 fn fallback_window(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Option<Vec<Scheduled>> {
     let (from_ms, until_ms) = config.fault_period_at(0)?;
     let room_ms = (until_ms - from_ms).checked_sub(MINIMUM_INTERVAL_MS)?;
-    // For seed stability, the fault is drawn before its times. A sequence needs the times, so it is regenerated from a copy of
-    // the stream.
+    // The fault is drawn before its start and duration, because another order would change the plans of existing seeds. A sequence
+    // depends on its duration, so the fault is then generated again from a copy of the random stream.
     let mut before = rng.clone();
     let _ = kind.generate(rng, Window { node_count: config.node_count, duration_ms: room_ms.max(1) });
     let at_ms = from_ms + rng.random_range(0..=room_ms / 2);
@@ -391,13 +391,13 @@ fn uniform(interval_ms: u64, rng: &mut Rng) -> u64 {
     rng.random_range(half_ms..=interval_ms.saturating_add(half_ms))
 }
 
-/// Bucket bounds of [`log_uniform`], five per decade. A table, because logarithms may differ between machines.
+/// Bucket bounds of [`log_uniform`], five per decade. They are a table because floating-point logarithms may differ between machines.
 const SCALE_PERMILLE: [u64; 11] = [100, 158, 251, 398, 631, 1_000, 1_585, 2_512, 3_981, 6_310, 10_000];
 
-/// Draws roughly log-uniformly from 0.1 to 10 times `usual_ms`, but at least [`MINIMUM_INTERVAL_MS`].
-fn log_uniform(usual_ms: u64, rng: &mut Rng) -> u64 {
+/// Draws roughly log-uniformly from 0.1 to 10 times `typical_ms`, but at least [`MINIMUM_INTERVAL_MS`].
+fn log_uniform(typical_ms: u64, rng: &mut Rng) -> u64 {
     let step = rng.random_range(1..SCALE_PERMILLE.len());
-    let bound = |step: usize| usual_ms.saturating_mul(SCALE_PERMILLE[step]) / 1_000;
+    let bound = |step: usize| typical_ms.saturating_mul(SCALE_PERMILLE[step]) / 1_000;
     rng.random_range(bound(step - 1)..=bound(step)).max(MINIMUM_INTERVAL_MS)
 }
 
@@ -481,7 +481,7 @@ mod tests {
         let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
         let missing = (0..50).flat_map(|seed| kinds_without_faults(Seed(seed), &config));
         let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
-        // Out of 400. Single faults can spend the budget that a sequence relied on.
+        // That is 4 of 400 (50 seeds, 8 sequence kinds). Single faults can spend the budget that a sequence relied on.
         assert!(missing.len() <= 4, "{missing:?}");
     }
 
@@ -512,7 +512,11 @@ mod tests {
         let short = PlanConfig { outage_percent: 30, fault_period_ms: 1_800, fault_free_ms: 900, ..both };
         assert!(count(&short, Family::Pause) > 30, "{}", count(&short, Family::Pause));
         let tiny = PlanConfig { fault_period_ms: 1, ..short };
-        assert_eq!(plan(Seed(1), &tiny).faults, [], "no room is no reason for faults of a millisecond");
+        assert_eq!(
+            plan(Seed(1), &tiny).faults,
+            [],
+            "a sequence that does not fit must be left out, not shrunk to a millisecond"
+        );
     }
 
     #[test]
@@ -543,13 +547,13 @@ mod tests {
         let config = config("partition-swizzle", 4_000, 60_000);
         let faults = plan(Seed(3), &config).faults;
         // In the middle of a swizzle all its nodes are isolated; between two swizzles none is.
-        let is_alone = |at_ms: u64| {
+        let active_faults_at = |at_ms: u64| {
             faults
                 .iter()
                 .filter(|fault| (fault.at_ms..fault.at_ms + fault.duration_ms).contains(&at_ms))
                 .count()
         };
-        let counts: Vec<usize> = (0..60_000).step_by(10).map(is_alone).collect();
+        let counts: Vec<usize> = (0..60_000).step_by(10).map(active_faults_at).collect();
         let swizzles = counts.windows(2).filter(|pair| pair[0] == 0 && pair[1] > 0).count();
         assert!(swizzles >= 4, "{swizzles}: {faults:?}");
         assert!(counts.iter().max() >= Some(&2), "{faults:?}");

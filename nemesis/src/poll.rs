@@ -14,9 +14,9 @@ pub struct Timeouts {
     pub poll_ms: u64,
     /// Maximum number of attempts to undo all faults.
     pub undo_attempts: u32,
-    /// Delay between those attempts.
+    /// Delay between two attempts to undo all faults.
     pub retry_ms: u64,
-    /// Deadline for those attempts.
+    /// Time after which no further attempt to undo all faults is started.
     #[serde(default = "undo_ms")]
     pub undo_ms: u64,
 }

@@ -29,7 +29,8 @@ pub enum Request {
     Undo { fault_id: u64 },
     /// Undoes all faults.
     UndoAll,
-    /// Sets the daemon specifications of these nodes. Kills are refused on nodes without one.
+    /// Sets the daemon specifications of these nodes. A kill is refused on a node that has no specification, because the daemon could
+    /// not be restarted.
     SetDaemons { daemons: BTreeMap<String, DaemonSpec> },
 }
 
@@ -43,7 +44,7 @@ pub struct FaultReport {
     pub fault_id: u64,
     /// The accumulated evidence.
     pub evidence: Evidence,
-    /// The accumulated failures. In a successful response, they were all recovered from.
+    /// The accumulated failures. In a successful response, the nemesis has recovered from all of them.
     pub failures: Vec<NodeFailure>,
 }
 

@@ -42,7 +42,8 @@ impl TimedFault {
     }
 }
 
-/// Drops the id, which a list implies by position. Lists have no sequences, so resolve their steps first.
+/// Drops the id, because a list identifies faults by position. A list cannot express sequences, so the caller must first resolve the
+/// targets of a sequence's steps.
 impl From<Scheduled> for TimedFault {
     fn from(planned: Scheduled) -> TimedFault {
         let (after, during) = match planned.trigger {
@@ -155,11 +156,11 @@ impl FaultList {
     }
 }
 
-/// Sorts by time. Each fault's id is its position in the list, from 1, and breaks ties.
+/// Sorts by time. Each fault's id is its 1-based position in the list. Faults with the same start time stay in list order.
 impl From<FaultList> for Schedule {
     fn from(FaultList(timed): FaultList) -> Schedule {
-        let number = |(place, timed): (u64, TimedFault)| Scheduled {
-            id: place,
+        let number = |(position, timed): (u64, TimedFault)| Scheduled {
+            id: position,
             trigger: timed.trigger(),
             at_ms: timed.at_ms,
             // At equal times, ends precede starts, so a zero-length fault would be undone before it is applied.
@@ -189,7 +190,7 @@ mod tests {
         ])
     }
 
-    /// Has every form of a fault once, and must round-trip exactly.
+    /// A plan that uses each syntactic form once. It must round-trip exactly.
     const PLAN: &str = r#"[[faults]]
 at-ms = 100
 duration-ms = 50
@@ -234,18 +235,18 @@ drift-percent = -50
         assert_eq!(toml::to_string(&BTreeMap::from([("faults", &read)])).unwrap(), PLAN);
         assert_eq!((read.first_out_of_range(), read.named_nodes()), (None, BTreeSet::from(["n2"])));
         let schedule = Schedule::from(read.clone());
-        let in_words = |fault: &Scheduled| {
+        let describe = |fault: &Scheduled| {
             let trigger = fault.trigger.map_or_else(String::new, |trigger| trigger.to_string());
             format!("{} at {}: {trigger}", fault.id, fault.at_ms)
         };
-        let words: Vec<String> = schedule.faults.iter().map(in_words).collect();
+        let descriptions: Vec<String> = schedule.faults.iter().map(describe).collect();
         let expected = [
             "2 at 0: after new leader elected",
             "4 at 5: while snapshot in flight",
             "3 at 10: after fault 1 undone",
             "1 at 100: ",
         ];
-        assert_eq!(words, expected, "in order of time, with the numbers that they have in the file");
+        assert_eq!(descriptions, expected, "in order of time, with the numbers that they have in the file");
         let mut numbered = schedule.faults;
         numbered.sort_by_key(|fault| fault.id);
         assert_eq!(numbered.into_iter().map(TimedFault::from).collect::<Vec<_>>(), read.0);

@@ -1,7 +1,7 @@
 //! Fault kinds that generate a sequence of faults.
 //!
 //! Each fault of a sequence has an offset and a duration within the kind's *window*. Nodes are usually chosen here by number
-//! ([`Target::Numbers`]), so that all steps hit the same ones. Numbers count from the node that leads at the start of the window,
+//! ([`Target::Numbers`]), so that all steps hit the same ones. Number 1 is the node that leads at the start of the window,
 //! which is also the [`Target::Leader`] of all steps. Other targets are resolved anew for each step.
 //!
 //! Generators are pure, and return nothing if the cluster is too small.
@@ -89,8 +89,8 @@ pub(crate) fn rolling_restart(rng: &mut Rng, window: Window) -> Vec<SequenceStep
     turns.filter(|part| part.offset_ms + part.duration_ms <= window.duration_ms).collect()
 }
 
-/// Repeatedly kills the same nodes, at most a minority. The period is random, from about a start-up time to long enough for an
-/// election.
+/// Repeatedly kills the same nodes, at most a minority. The period is random: the shortest is about as long as a node's start-up, and
+/// the longest allows for an election.
 pub(crate) fn crash_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let nodes = random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count);
     let period_ms = rng.random_range(150..=900);
@@ -130,9 +130,9 @@ pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<SequenceStep
     ]
 }
 
-/// Cuts the power of a minority, which falls behind, and then of the others during slow syncs. The smallest majority that
-/// includes the first group restarts early, so acknowledged writes must be durable on its one or two other members. Only their
-/// disks are slow, which makes them the last to sync, whether they lead or follow.
+/// Cuts the power of a minority, which falls behind, and later the power of all other nodes. The minority then restarts first,
+/// together with the one or two nodes that it needs for a majority, so every acknowledged write must be durable on those extra nodes.
+/// Only the extra nodes have slow disks, which makes them the last to sync, whether they are leaders or followers.
 pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let Window { node_count, duration_ms } = window;
     let mut nodes = leader_first(rng, node_count);
@@ -160,7 +160,7 @@ pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceSte
 }
 
 /// Repeatedly cuts the power of the same nodes, at most a minority, which have slow syncs. The others run at full speed, so these
-/// nodes restart behind and lose power after a few syncs: during recovery, catch-up or a snapshot transfer.
+/// nodes lag behind when they restart, and lose power after a few syncs: during recovery, catch-up or a snapshot transfer.
 pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let target =
         Target::Numbers(random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count));
@@ -178,7 +178,7 @@ pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep>
 }
 
 /// Injects a brief disk error on a minority, lets the nodes write more, and cuts their power. A node that ignored the error
-/// continues from memory, so the damage shows only if it restarts before a snapshot replaces it (Rebello et al., *Can
+/// continues from memory, so the damage shows only if it restarts before a snapshot replaces the damaged data (Rebello et al., *Can
 /// Applications Recover from fsync Failures?*, ATC 2020).
 pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let target =
@@ -212,7 +212,8 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
         0 => (PartitionShape::InboundData(Target::Leader), numbers(1..2), Transfer),
         1 | 2 if minority_size > 1 => return restart_among_removed(&nodes, window),
         1 => (PartitionShape::Apart(numbers(1..2)), numbers(1..2), Remove),
-        // Ask a leader in a minority to remove as many other nodes, which would make its side a majority.
+        // Cut off the leader with a minority, and make it remove the same number of nodes from the other side. If that took effect,
+        // its side would be a majority.
         _ => (
             PartitionShape::Apart(numbers(0..minority_size)),
             numbers(minority_size..2 * minority_size),
@@ -225,9 +226,9 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
     ]
 }
 
-/// Removes a partitioned minority. Then just enough members for a majority of the old configuration join that side and are
-/// restarted. They know of the removal only from their logs, and must obey it (Ongaro 2014, section 4.1). `nodes[0]` stays on the
-/// other side.
+/// Removes a partitioned minority. Then moves just enough members to the removed nodes' side of the partition to form a majority of
+/// the old configuration, and restarts those members. They know of the removal only from their logs, and must still respect it
+/// (Ongaro 2014, section 4.1). `nodes[0]` stays on the other side.
 fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<SequenceStep> {
     let (duration_ms, minority_size) = (window.duration_ms, largest_minority(window.node_count));
     let numbers = |nodes: &[usize]| Target::Numbers(nodes.to_vec());
@@ -253,14 +254,16 @@ pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<Sequenc
     if window.node_count < 2 {
         return Vec::new();
     }
-    // At a twentieth of the normal rate, its next heartbeat often still preceded the successor.
+    // The clock runs at 1 % of the normal rate. At 5 %, the old leader's next heartbeat was often still due before a successor had
+    // been elected.
     let slow = Fault::Clock { target: Target::Leader, change: ClockChange::DriftPercent(-99) };
     // Long enough for an election and some operations.
     let duration_ms = window.duration_ms - window.duration_ms / 3;
     vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
 }
 
-/// Makes the same clocks alternately gain and lose equal amounts. Clocks never step back, so this is the closest to a strobe.
+/// Makes the same clocks alternately gain and lose equal amounts. Clocks never step back, so this is the closest we can get to
+/// Jepsen's clock strobe, which jumps back and forth.
 pub(crate) fn strobe(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let nodes = random_nodes(rng, 1..=window.node_count, window.node_count);
     let percent = rng.random_range(50..=95);
@@ -386,7 +389,7 @@ mod tests {
             let minority = (node_count - 1) / 2;
             prop_assert_eq!([first.len(), all.len(), last.len()], [minority, node_count, minority]);
             prop_assert!(first.iter().all(|node| !last.contains(node)), "{parts:?}");
-            prop_assert!(!first.contains(&1), "the leader stays to the end: {parts:?}");
+            prop_assert!(!first.contains(&1), "the leader is not in the first group: {parts:?}");
             let between: Vec<usize> = all.into_iter().filter(|node| !first.contains(node) && !last.contains(node)).collect();
             let slow = parts[0].fault.target();
             prop_assert!(slow == Some(&Target::Numbers(between)), "{parts:?}");
@@ -432,7 +435,7 @@ mod tests {
             prop_assert_eq!(majority.len(), node_count / 2 + 1);
             prop_assert_eq!([numbers(joined), majority].concat(), nodes);
             prop_assert!(cut_off.duration_ms > joined.offset_ms, "{parts:?}");
-            prop_assert!(joined.offset_ms + joined.duration_ms < removal.duration_ms, "undoing it needs the others");
+            prop_assert!(joined.offset_ms + joined.duration_ms < removal.duration_ms, "undoing the removal needs the other nodes");
         }
 
         #[test]
@@ -442,7 +445,7 @@ mod tests {
             let Fault::Membership { target: Target::Numbers(changed), .. } = &change.fault else { panic!("{parts:?}") };
             prop_assert!(!changed.contains(&1), "{parts:?}");
             if let Some(Target::Numbers(apart)) = cut.fault.target() {
-                prop_assert!(apart == changed || apart.contains(&1), "the removed nodes or the leader: {parts:?}");
+                prop_assert!(apart == changed || apart.contains(&1), "either the removed nodes or the leader are cut off: {parts:?}");
             }
         }
 

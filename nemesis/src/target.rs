@@ -31,7 +31,7 @@ pub enum Target {
     NotLeader,
     Primaries,
     Named(Vec<String>),
-    /// Nodes by 1-based position. In a sequence, positions count from its leader.
+    /// Nodes by 1-based position. In a sequence, position 1 is the leader at the start of the sequence.
     Numbers(Vec<usize>),
     /// A random subset of a target.
     Of(Quantity, Box<Target>),
@@ -39,7 +39,8 @@ pub enum Target {
     Combined(Box<Target>, Operator, Box<Target>),
 }
 
-/// The size of a subset. Minority and majority are relative to the group that has all nodes of the target, or else to the whole cluster.
+/// The size of a subset. Minority and majority are relative to the group that contains all nodes of the target, or else to the whole
+/// cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "self-explanatory variants")]
 pub enum Quantity {

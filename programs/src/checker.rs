@@ -11,7 +11,7 @@ use labrys_history::{EventKind, History, Operation};
 use serde::Deserialize;
 
 use crate::process::{Capability, Failure, Program, ProgramError};
-use crate::wire::{self, ALL, BATCH, Classified};
+use crate::wire::{self, ALL, BATCH, OperationsResponse};
 
 /// Maximum number of violations in the evidence. The statistics count all.
 const VIOLATIONS_SHOWN: usize = 20;
@@ -19,7 +19,7 @@ const VIOLATIONS_SHOWN: usize = 20;
 /// The value of `--model`, with its program loaded if it is a path.
 #[derive(Clone)]
 pub struct Model {
-    /// The path of a program that checks, or else the name of a built-in model.
+    /// The path of a model or checker program, or else the name of a built-in model.
     pub name: String,
     /// The program's checkers, for [`labrys_checker::spec::check_with`]. Empty for a built-in model.
     pub checkers: Vec<Arc<dyn Checker>>,
@@ -29,7 +29,7 @@ impl Model {
     /// Runs the program if `name` is a path, so `name` must come from the user, never from a run directory.
     ///
     /// # Errors
-    /// Fails if the program does, or has nothing to check a history with.
+    /// Fails if the program fails, or provides neither a model nor a checker.
     pub fn load(name: &str) -> Result<Model, ProgramError> {
         let built_in = |name: &str| Model { name: name.to_owned(), checkers: Vec::new() };
         if !crate::is_path(name) {
@@ -44,7 +44,7 @@ impl Model {
 }
 
 impl Program {
-    /// Returns the name of the built-in model with which a workload wants its histories checked.
+    /// Returns the name of the built-in model that a workload program declares for its histories.
     ///
     /// # Errors
     /// Fails if the program also has a model or a checker of its own, which would be ignored.
@@ -62,10 +62,10 @@ impl Program {
         Err(self.error(problem.to_owned().into(), |_| None))
     }
 
-    /// Returns the checker of linearizability if the program has a model, and then its checker of whole histories if it has one.
+    /// Returns a linearizability checker if the program provides `step`, followed by a whole-history checker if it provides `check`.
     ///
     /// # Errors
-    /// Fails if it has neither.
+    /// Fails if it provides neither.
     pub fn checkers(&self) -> Result<Vec<Arc<dyn Checker>>, ProgramError> {
         let provided = [Capability::Step, Capability::Check].into_iter().filter(|&kind| self.provides(kind));
         let checker = |kind| Arc::new(ProgramChecker(self.clone(), kind)) as Arc<dyn Checker>;
@@ -93,7 +93,7 @@ impl Checker for ProgramChecker {
         };
         match checked {
             Ok(verdict) => Ok(verdict),
-            // Ctrl-C reaches the program too.
+            // Ctrl-C also reaches the program, so its failure is not an error here.
             Err(_) if is_cancelled(&context.budget) => Ok(unknown(self.name(), "the check was cancelled")),
             Err(failure) => {
                 Err(CheckError::Program(self.0.error(failure, wire::by_id(&operations)).to_string()))
@@ -102,10 +102,10 @@ impl Checker for ProgramChecker {
     }
 }
 
-/// The answer to `check`.
+/// The response to `check`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Findings {
+struct CheckResponse {
     violations: Vec<Violation>,
     /// Why the history cannot be called valid although there is no violation.
     unknown: Option<String>,
@@ -127,11 +127,13 @@ fn check_whole(
     let (mut process, _) = program.start()?;
     for batch in operations.chunks(BATCH) {
         let batch = batch.iter().map(|operation| (operation.invoke_index(), wire::members(operation, ALL)));
-        process.ask::<Classified>(wire::operations_request(batch), program.timeout)?;
+        process.request::<OperationsResponse>(wire::operations_request(batch), program.timeout)?;
     }
-    let is_over = || is_cancelled(budget) || budget.time.is_some_and(|(clock, limit)| clock() >= limit);
+    let should_stop = || is_cancelled(budget) || budget.time.is_some_and(|(clock, limit)| clock() >= limit);
     let request = r#"{"request":"check"}"#.to_owned();
-    let Some(Findings { violations, unknown: doubt }) = process.ask_until(request, &is_over)? else {
+    let Some(CheckResponse { violations, unknown: unknown_reason }) =
+        process.request_until(request, &should_stop)?
+    else {
         let why = if is_cancelled(budget) { "the check was cancelled" } else { "the time limit ran out" };
         return Ok(unknown(program.name(), &process.interrupt(why).problem));
     };
@@ -140,7 +142,7 @@ fn check_whole(
         return Err(format!("a violation names the operation {id}, which does not exist").into());
     }
     let has_ok = operations.iter().any(|operation| operation.completion().kind() == EventKind::Ok);
-    let (validity, reason) = match (violations.as_slice(), doubt) {
+    let (validity, reason) = match (violations.as_slice(), unknown_reason) {
         ([only], _) => (Validity::Invalid, only.message.clone()),
         ([first, rest @ ..], _) => {
             (Validity::Invalid, format!("{} (and {} more)", first.message, rest.len()))

@@ -2,9 +2,10 @@
 //!
 //! - **States are handles**: integers that the program assigns, with 0 for the initial state. A step may lead to several states, so
 //!   the search's state is a set of handles (the subset construction).
-//! - **Transitions are cached.** A round trip costs far more than a step, so a miss also asks for the neighbouring operations.
-//! - **Each search thread has its own process.** Handles are valid only within one, so a partition stays with the process of the
-//!   thread that first searched it.
+//! - **Transitions are cached.** A round trip costs far more than a step, so a cache miss also requests the transitions of the
+//!   neighbouring operations.
+//! - **Each search thread has its own process.** Handles are valid only within one process, so a partition stays with the process of
+//!   the thread that first searched it.
 //! - **Failures are deferred.** [`Model::step`] cannot fail, so the first failure is stored and all uncached steps are then refused,
 //!   which ends the search. Its verdict is discarded.
 
@@ -21,15 +22,15 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 
 use crate::process::{Failure, Include, Process, Program};
-use crate::wire::{self, BATCH, Classified};
+use crate::wire::{self, BATCH, OperationsResponse};
 
 const MAX_PROCESSES: usize = 8;
-/// On a cache miss, a partition with at most this many distinct operations asks for all of them.
+/// If a partition has at most this many distinct operations, a cache miss requests the transitions of all of them.
 const SMALL_PARTITION: usize = 48;
-/// A larger one asks for this many on each side, in order of invocation.
+/// In a larger partition, a miss requests those of this many operations on each side of the missing one, in invocation order.
 const NEIGHBOURS: usize = 6;
-/// Maximum number of transitions that each process is asked for again, to detect answers that change.
-const MAX_REPEATED: usize = 20_000;
+/// Maximum number of transitions that are requested again from each process, to detect a nondeterministic `step`.
+const MAX_RECHECKED: usize = 20_000;
 /// Estimated memory for each state, in the cache and in the program.
 const STATE_BYTES: usize = 1 << 10;
 const STATES_DESCRIBED: usize = 5;
@@ -48,7 +49,7 @@ pub(crate) fn check(
         |model: &ProgramModel| check_with(model, operations, context).map_err(|error| error.to_string());
     let mut verdict = run(&model)?;
     if model.has_branched.load(Ordering::Relaxed) && model.calls.iter().any(|call| call.is_read_only) {
-        // A read changes no state of the program, but it can shrink a set of them.
+        // A read changes no single state, but it can shrink a set of possible states, so it is not read-only for the search.
         model.calls.iter_mut().for_each(|call| call.is_read_only = false);
         verdict = run(&model)?;
     }
@@ -63,7 +64,7 @@ pub(crate) fn check(
 
 /// A class of operations that the program cannot tell apart.
 struct Call<'h> {
-    /// The first of them. Its ID stands for all in the protocol.
+    /// The first operation of the class. Its ID represents the whole class in the protocol.
     operation: Operation<'h>,
     members: String,
     is_read_only: bool,
@@ -80,7 +81,7 @@ struct Partition {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    /// The process that knows the handles. All know the initial state, for which this is 0.
+    /// The process that knows the handles. For the initial state, which every process knows, this is 0.
     worker: usize,
     handles: Handles,
 }
@@ -88,7 +89,7 @@ struct State {
 struct ProgramModel<'p, 'h> {
     program: &'p Program,
     calls: Vec<Call<'h>>,
-    /// By operation ID. Lacks the operations that the model does not see.
+    /// Index into `calls`, by operation ID. Operations that the model does not see have no entry.
     call_of: FxHashMap<u64, usize>,
     partitions: Vec<Partition>,
     /// Started on first use.
@@ -140,16 +141,16 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         })
     }
 
-    /// Runs `ask` on a worker, unless that has failed or was never started.
+    /// Runs `action` on a worker and records its failure. Returns `None` if it fails or the worker was never started.
     fn with_started<T>(
         &self,
         worker: usize,
-        ask: impl FnOnce(&mut Worker) -> Result<T, Failure>,
+        action: impl FnOnce(&mut Worker) -> Result<T, Failure>,
     ) -> Option<T> {
         let mut slot = self.workers[worker].lock().unwrap_or_else(PoisonError::into_inner);
         let worker = slot.as_mut()?;
         worker.is_usable &= self.failure.get().is_none();
-        self.record(ask(worker))
+        self.record(action(worker))
     }
 
     fn record<T>(&self, result: Result<T, Failure>) -> Option<T> {
@@ -169,8 +170,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
             steps.extend(near.filter(|step| !worker.transitions.contains_key(step)));
         }
         for batch in steps.chunks(BATCH) {
-            let answers = worker.step(self.program, batch)?;
-            worker.transitions.extend(batch.iter().copied().zip(answers));
+            let responses = worker.step(self.program, batch)?;
+            worker.transitions.extend(batch.iter().copied().zip(responses));
         }
         let mut after = Handles::new();
         for &handle in handles {
@@ -189,12 +190,12 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
     }
 }
 
-/// Defines all calls in `worker`, and stores what it says about each. Returns the partitions.
+/// Defines all calls in `worker`, and stores each call's partition and whether it is read-only. Returns the partitions.
 fn classify(program: &Program, worker: &mut Worker, calls: &mut [Call]) -> Result<Vec<Partition>, Failure> {
     let mut partitions: Vec<Partition> = Vec::new();
     let mut by_key: FxHashMap<Option<Value>, usize> = FxHashMap::default();
     for (batch, first) in calls.chunks_mut(BATCH).zip((0..).step_by(BATCH)) {
-        let Classified { partitions: keys, read_only } = worker.define(program, batch.iter())?;
+        let OperationsResponse { partitions: keys, read_only } = worker.define(program, batch.iter())?;
         let keys = keys.unwrap_or_else(|| vec![Value::Nil; batch.len()]);
         let read_only = read_only.unwrap_or_else(|| vec![false; batch.len()]);
         wire::expect_length("partitions", &keys, batch.len())?;
@@ -210,7 +211,7 @@ fn classify(program: &Program, worker: &mut Worker, calls: &mut [Call]) -> Resul
             members.push(first + position);
         }
     }
-    // An operation without a partition, e.g. one on all keys, would be checked apart from those that it affects.
+    // An operation without a partition, e.g. one on all keys, would be checked separately from those that it affects.
     if let (Some(&unnamed), 2..) = (by_key.get(&None), partitions.len()) {
         let problem = "it gave this operation no partition, but gave one to others".to_owned();
         let operation = Some(calls[partitions[unnamed].calls[0]].operation.invoke_index());
@@ -312,10 +313,10 @@ impl Model for ProgramModel<'_, '_> {
     }
 }
 
-/// A process with the answers that it has given.
+/// A process and the cache of its responses.
 struct Worker {
     process: Process,
-    /// Cleared after any failure. Cached answers remain available, so that the search sees a consistent model.
+    /// Cleared after any failure. Cached responses remain available, so that the search sees a consistent model.
     is_usable: bool,
     /// By state and operation ID.
     transitions: FxHashMap<(u32, u64), Handles>,
@@ -324,14 +325,14 @@ struct Worker {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Stepped {
+struct StepResponse {
     /// Null counts as empty: Go encodes an empty slice that way.
     states: Vec<Option<Vec<u32>>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Described {
+struct DescribeResponse {
     text: Option<String>,
 }
 
@@ -349,16 +350,16 @@ impl Worker {
         &mut self,
         program: &Program,
         calls: impl Iterator<Item = &'c Call<'h>>,
-    ) -> Result<Classified, Failure> {
+    ) -> Result<OperationsResponse, Failure> {
         let request =
             wire::operations_request(calls.map(|call| (call.operation.invoke_index(), &call.members)));
-        self.usable()?.ask(request, program.timeout)
+        self.usable()?.request(request, program.timeout)
     }
 
     fn step(&mut self, program: &Program, steps: &[(u32, u64)]) -> Result<Vec<Handles>, Failure> {
         let pairs = serde_json::to_string(steps).unwrap_or_default();
         let request = format!(r#"{{"request":"step","steps":{pairs}}}"#);
-        let Stepped { states } = self.usable()?.ask(request, program.timeout)?;
+        let StepResponse { states } = self.usable()?.request(request, program.timeout)?;
         wire::expect_length("states", &states, steps.len())?;
         Ok(states
             .into_iter()
@@ -372,25 +373,27 @@ impl Worker {
             Entry::Occupied(known) => known.get().clone(),
             Entry::Vacant(_) if !self.is_usable => None,
             Entry::Vacant(unknown) => {
-                let Described { text } = self.process.ask(unknown.key().clone(), program.timeout)?;
+                let DescribeResponse { text } =
+                    self.process.request(unknown.key().clone(), program.timeout)?;
                 unknown.insert(text).clone()
             }
         })
     }
 
-    /// Asks for the cached transitions again, in another order, and fails if an answer differs.
+    /// Requests the cached transitions again, in another order, and fails if a response differs.
     fn repeat(&mut self, program: &Program) -> Result<(), Failure> {
         let mut steps: Vec<(u32, u64)> = self.transitions.keys().copied().collect();
         steps.sort_unstable_by(|a, b| b.cmp(a));
-        let stride = steps.len().div_ceil(MAX_REPEATED).max(1);
+        let stride = steps.len().div_ceil(MAX_RECHECKED).max(1);
         let steps: Vec<(u32, u64)> = steps.into_iter().step_by(stride).collect();
         for batch in steps.chunks(BATCH) {
-            let answers = self.step(program, batch)?;
-            let changed = batch.iter().zip(answers).find(|(step, answer)| self.transitions[step] != *answer);
+            let responses = self.step(program, batch)?;
+            let changed =
+                batch.iter().zip(responses).find(|(step, response)| self.transitions[step] != *response);
             if let Some((&(handle, id), _)) = changed {
                 let state = self.describe(program, "state", handle.into())?;
                 let problem = format!(
-                    "it gave two different answers for the same state and operation. `step` must depend only on its \
+                    "it gave two different results for the same state and operation. `step` must depend only on its \
                      arguments and must not change them, and states must compare by value{}",
                     state.map(|state| format!("\nState: {state}")).unwrap_or_default()
                 );

@@ -16,19 +16,19 @@ use crate::workload::Generated;
 pub(crate) const PYTHON_HOST: &str = include_str!("../../sdk/python/labrys/program.py");
 
 /// Reads [`PYTHON_HOST`] from standard input. `-c` puts the working directory on the module path; it is removed, because it may be
-/// a run directory from a stranger.
+/// an untrusted run directory.
 const PYTHON_BOOT: &str = "import sys; sys.path[:] = filter(None, sys.path); \
                            exec(sys.stdin.buffer.read(int(sys.stdin.buffer.readline())))";
 
 const HELLO: &str = r#"{"request":"hello","protocol":1}"#;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the first answer, which includes the program's start.
+/// Timeout for the first response, which includes the program's start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a program to report where it hangs, or to exit after it closed its output.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Interval at which a deadline is polled.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-const MAX_ANSWER_BYTES: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 const MAX_QUOTED_CHARS: usize = 200;
 
 /// A program failed, or broke the protocol.
@@ -67,7 +67,7 @@ pub(crate) enum Capability {
     Generate,
 }
 
-/// Data that a model gets only on request, because operations that differ in it cannot share cached transitions.
+/// Data that a model receives only if it opts in, because operations that differ in this data cannot share cached transitions.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Include {
@@ -76,7 +76,7 @@ pub(crate) enum Include {
     Time,
 }
 
-/// The answer to `hello`.
+/// The response to `hello`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Hello {
@@ -100,7 +100,7 @@ impl Program {
     /// Runs the program at `path` to ask what it provides.
     ///
     /// # Errors
-    /// Fails if it cannot be started or does not answer according to the protocol.
+    /// Fails if it cannot be started or does not respond according to the protocol.
     pub fn load(path: impl AsRef<Path>) -> Result<Program, ProgramError> {
         let program =
             Program { path: path.as_ref().to_owned(), timeout: DEFAULT_TIMEOUT, hello: Hello::default() };
@@ -124,7 +124,7 @@ impl Program {
         self.hello.provides.contains(&capability)
     }
 
-    /// Completes `failure`, with `describe` for the operation that it names.
+    /// Converts `failure` to an error. `describe` formats the operation that the failure names.
     pub(crate) fn error(&self, failure: Failure, describe: impl Fn(u64) -> Option<String>) -> ProgramError {
         let operation = failure.operation.and_then(describe);
         ProgramError { program: self.path.display().to_string(), operation, problem: failure.problem }
@@ -147,7 +147,7 @@ impl Program {
         }
         let mut process =
             Process::spawn(command).map_err(|error| format!("cannot start it: {error}. {hint}"))?;
-        let hello = process.ask(first_request, START_TIMEOUT)?;
+        let hello = process.request(first_request, START_TIMEOUT)?;
         Ok((process, hello))
     }
 }
@@ -179,21 +179,21 @@ impl Process {
         Ok(process)
     }
 
-    /// Sends a request and returns the answer. After an error, the process must not be used again.
-    pub fn ask<T: DeserializeOwned>(&mut self, request: String, timeout: Duration) -> Result<T, Failure> {
+    /// Sends a request and returns the response. After an error, the process must not be used again.
+    pub fn request<T: DeserializeOwned>(&mut self, request: String, timeout: Duration) -> Result<T, Failure> {
         let deadline = Instant::now() + timeout;
-        let answer = self.ask_until(request, &|| Instant::now() >= deadline)?;
-        answer.ok_or_else(|| self.interrupt(&format!("it did not answer within {timeout:?}")))
+        let response = self.request_until(request, &|| Instant::now() >= deadline)?;
+        response.ok_or_else(|| self.interrupt(&format!("it did not answer within {timeout:?}")))
     }
 
-    /// Like [`Process::ask`], but returns `None` as soon as `is_over` says so.
-    pub fn ask_until<T: DeserializeOwned>(
+    /// Like [`Process::request`], but returns `None` as soon as `should_stop` returns true.
+    pub fn request_until<T: DeserializeOwned>(
         &mut self,
         mut request: String,
-        is_over: &dyn Fn() -> bool,
+        should_stop: &dyn Fn() -> bool,
     ) -> Result<Option<T>, Failure> {
         request.push('\n');
-        self.exchange(request.as_bytes(), is_over)?.map(|line| parse(&line)).transpose()
+        self.exchange(request.as_bytes(), should_stop)?.map(|line| parse(&line)).transpose()
     }
 
     /// Asks a hung program where it is, with SIGUSR1, and returns `problem` with whatever it reports.
@@ -211,7 +211,7 @@ impl Process {
     fn exchange(
         &mut self,
         mut request: &[u8],
-        is_over: &dyn Fn() -> bool,
+        should_stop: &dyn Fn() -> bool,
     ) -> Result<Option<Vec<u8>>, String> {
         let mut line = Vec::new();
         loop {
@@ -224,8 +224,8 @@ impl Process {
                 match end {
                     _ if length == 0 => return Err(self.describe_exit()),
                     Some(end) if end + 1 == length && request.is_empty() => return Ok(Some(line)),
-                    None if line.len() <= MAX_ANSWER_BYTES => {}
-                    _ => return Err(not_an_answer(&line, "")),
+                    None if line.len() <= MAX_RESPONSE_BYTES => {}
+                    _ => return Err(malformed_response(&line, "")),
                 }
             } else if is_writable {
                 match self.input.write(request) {
@@ -234,7 +234,7 @@ impl Process {
                     Err(_) => return Err(self.describe_exit()),
                 }
             }
-            if is_over() {
+            if should_stop() {
                 return Ok(None);
             }
         }
@@ -254,7 +254,7 @@ impl Process {
         let deadline = Instant::now() + GRACE_PERIOD;
         while Instant::now() < deadline {
             if let Ok(Some(status)) = self.child.try_wait() {
-                return format!("it ended without an answer ({status})");
+                return format!("it exited without responding ({status})");
             }
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -266,13 +266,13 @@ fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(line).map_err(|error| {
         // A syntax error adds nothing to the quoted line.
         let why = if error.is_data() { format!(": {error}") } else { String::new() };
-        serde_json::from_slice(line).unwrap_or_else(|_| not_an_answer(line, &why).into())
+        serde_json::from_slice(line).unwrap_or_else(|_| malformed_response(line, &why).into())
     })
 }
 
-fn not_an_answer(output: &[u8], why: &str) -> String {
+fn malformed_response(output: &[u8], why: &str) -> String {
     let quoted: String = String::from_utf8_lossy(output).trim_end().chars().take(MAX_QUOTED_CHARS).collect();
     format!(
-        "it printed `{quoted}`, which is not one answer to the request{why}. Print logs to standard error"
+        "it printed `{quoted}`, which is not a valid response to the request{why}. Print logs to standard error"
     )
 }

@@ -10,13 +10,13 @@ use crate::process::{Failure, Include};
 /// Maximum number of operations or steps in one request, so that the timeout does not depend on the size of the history.
 pub(crate) const BATCH: usize = 1_000;
 
-/// Everything, as checkers and workloads get it.
+/// All optional data. Whole-history checkers always receive it.
 pub(crate) const ALL: &[Include] = &[Include::Failed, Include::Process, Include::Time];
 
-/// The answer to `operations`. Each list has one element for each operation.
+/// The response to `operations`. Each list has one element for each operation.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Classified {
+pub(crate) struct OperationsResponse {
     pub partitions: Option<Vec<Value>>,
     pub read_only: Option<Vec<bool>>,
 }
@@ -73,7 +73,7 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
     out
 }
 
-/// Returns whether a field of a completion only says which node answered.
+/// Returns whether a field of a completion only says which node served the operation.
 fn is_routing((name, _): &(Text, Value)) -> bool {
     name == "node"
 }
@@ -178,10 +178,10 @@ pub(crate) fn by_id<'o>(operations: &'o [Operation]) -> impl Fn(u64) -> Option<S
     }
 }
 
-/// Fails unless the list `name` of an answer has one element for each question.
-pub(crate) fn expect_length<T>(name: &str, answers: &[T], questions: usize) -> Result<(), Failure> {
-    match answers.len() {
-        length if length == questions => Ok(()),
-        length => Err(format!("`{name}` of its answer has {length} elements instead of {questions}").into()),
+/// Fails unless the list `name` in a response has `expected` elements, one for each item of the request.
+pub(crate) fn expect_length<T>(name: &str, responses: &[T], expected: usize) -> Result<(), Failure> {
+    match responses.len() {
+        length if length == expected => Ok(()),
+        length => Err(format!("`{name}` in its response has {length} elements instead of {expected}").into()),
     }
 }

@@ -1,8 +1,8 @@
 //! Generators whose operations come from a program.
 //!
 //! One process serves all clients and phases, so the program can share state between them. Each client asks for its next operation
-//! when its last one has completed. The request blocks the interpreter's scheduler, but no client: it cannot shorten an
-//! operation's recorded interval.
+//! when its last one has completed. The request blocks the interpreter's scheduler but not the clients, so it cannot
+//! shorten an operation's recorded interval.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -46,10 +46,10 @@ impl From<Generated> for Op {
     }
 }
 
-/// The answer to `next`. Without members, the client has finished the phase.
+/// The response to `next`. An empty object means that the client has finished the phase.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Answer {
+struct NextResponse {
     operation: Option<Generated>,
     wait_ms: Option<u64>,
 }
@@ -76,7 +76,7 @@ struct Shared {
     process: Mutex<Process>,
     options: WorkloadOptions,
     error: OnceLock<ProgramError>,
-    /// By phase: why it is incomplete.
+    /// For each phase, the reason why it did not complete.
     incomplete: [OnceLock<String>; 3],
     abort: Box<dyn Fn() + Send + Sync>,
 }
@@ -98,7 +98,7 @@ impl Program {
         self.provides(Capability::Generate).then_some(()).ok_or_else(problem)
     }
 
-    /// Starts the program as a workload. `abort` is called if the program or its set-up fails; its generators end then.
+    /// Starts the program as a workload. `abort` is called if the program or its set-up fails; the generators then end.
     ///
     /// # Errors
     /// Fails if it is not a workload, or cannot be started.
@@ -142,7 +142,7 @@ impl Session {
         self.0.incomplete[Phase::Setup as usize].get().map(String::as_str)
     }
 
-    /// Returns why the final phase did not complete. The run must not be called valid then.
+    /// Returns why the final phase did not complete. In that case the run must not be reported as valid.
     #[must_use]
     pub fn incomplete_final_phase(&self) -> Option<&str> {
         self.0.incomplete[Phase::Final as usize].get().map(String::as_str)
@@ -150,13 +150,13 @@ impl Session {
 
     fn generator(&self, phase: Phase) -> BoxGenerator {
         let session = self.clone();
-        let of_thread = move |thread| {
+        let for_thread = move |thread| {
             let number = if let Thread::Client(number) = thread { number } else { 0 };
             let mut client =
                 Client { session: session.clone(), phase, number, last: None, attempts: 0, began_ns: None };
             in_sequence(move |now_ns, completion| client.next(now_ns, completion)).boxed()
         };
-        each_thread(of_thread).boxed()
+        each_thread(for_thread).boxed()
     }
 }
 
@@ -165,8 +165,9 @@ struct Client {
     session: Session,
     phase: Phase,
     number: usize,
-    /// Its last operation, and how often that was attempted.
+    /// The client's last operation.
     last: Option<Op>,
+    /// How often that operation has been attempted.
     attempts: u32,
     began_ns: Option<u64>,
 }
@@ -200,7 +201,7 @@ impl Client {
         if self.session.error().is_some() || self.session.incomplete_setup().is_some() {
             return Next::Done;
         }
-        self.ask(previous.as_ref()).unwrap_or_else(|failure| {
+        self.request(previous.as_ref()).unwrap_or_else(|failure| {
             let describe = |_| {
                 Some(format!(
                     "the result of {}",
@@ -220,7 +221,7 @@ impl Client {
         }
     }
 
-    fn ask(&mut self, previous: Option<&History>) -> Result<Next, Failure> {
+    fn request(&mut self, previous: Option<&History>) -> Result<Next, Failure> {
         let Shared { program, process, options, .. } = &*self.session.0;
         let (phase, client) = (self.phase.name(), self.number);
         // Many languages parse JSON integers as doubles.
@@ -234,19 +235,19 @@ impl Client {
                 wire::members(&operation, &[Include::Process])
             );
         }
-        let answer =
-            process.lock().unwrap_or_else(PoisonError::into_inner).ask(request + "}", program.timeout)?;
-        Ok(match answer {
-            Answer { operation: Some(_), wait_ms: Some(_) } => {
+        let response =
+            process.lock().unwrap_or_else(PoisonError::into_inner).request(request + "}", program.timeout)?;
+        Ok(match response {
+            NextResponse { operation: Some(_), wait_ms: Some(_) } => {
                 return Err("it answered with both `operation` and `wait_ms`".to_owned().into());
             }
-            Answer { operation: Some(operation), .. } => {
+            NextResponse { operation: Some(operation), .. } => {
                 let op = Op::from(operation);
                 (self.last, self.attempts) = (Some(op.clone()), 1);
                 Next::Run(op)
             }
-            Answer { wait_ms: Some(wait_ms), .. } => Next::Wait(Duration::from_millis(wait_ms)),
-            Answer { .. } => Next::Done,
+            NextResponse { wait_ms: Some(wait_ms), .. } => Next::Wait(Duration::from_millis(wait_ms)),
+            NextResponse { .. } => Next::Done,
         })
     }
 }

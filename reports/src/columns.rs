@@ -59,7 +59,7 @@ struct Columns {
     completion: Vec<u64>,
     process: Vec<Value>,
     lane: Vec<u32>,
-    /// Index into `nodes` plus one; 0 if the node is unknown. Empty if no operation has one.
+    /// Index into `nodes` plus one; 0 if the node is unknown. Empty if no operation has a known node.
     node: Vec<u8>,
     f: Vec<u32>,
     /// 0 ok, 1 fail, 2 info.
@@ -245,11 +245,12 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
     })
 }
 
-/// Encodes a violated invariant or an anomaly like a violation that has no linearization.
+/// Encodes a violated invariant or an anomaly in the same shape as `violation_row`, with no steps and no candidates.
 fn statement_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, statement: &Statement<'_>) -> Value {
     let proof = &statement.proof;
-    let mut of_operations = proof.operations.iter().map(|shown| facts.operations[shown.position].key());
-    let shared = of_operations.next().flatten().filter(|first| of_operations.all(|key| key == Some(*first)));
+    let mut operation_keys = proof.operations.iter().map(|shown| facts.operations[shown.position].key());
+    let shared =
+        operation_keys.next().flatten().filter(|first| operation_keys.all(|key| key == Some(*first)));
     let title = match statement.evidence {
         labrys_checker::verdict::Evidence::Anomaly(anomaly) => display_name(&anomaly.name),
         _ => leading_name(statement.what).unwrap_or_else(|| display_name(&statement.check.checker)),

@@ -14,20 +14,23 @@ use crate::proof::OPERATIONS_LIMIT;
 use crate::violations::key_text;
 
 const WIDTH_PX: f64 = 384.0;
-/// X coordinates of the boxes' edges.
+/// X coordinate of the left edge of the transaction boxes.
 const LEFT_PX: f64 = 24.0;
+/// X coordinate of their right edge.
 const RIGHT_PX: f64 = 344.0;
 const LINE_PX: f64 = 17.0;
 const MARGIN_PX: f64 = 8.0;
-/// Maximum characters per line, lines per label, and micro-operations per transaction.
+/// Maximum length of a line in a transaction's box.
 const MAX_LINE_CHARS: usize = 40;
-const MAX_LINES: usize = 6;
-const MAX_STEPS: usize = 24;
+/// Maximum number of lines in the explanation of a dependency.
+const MAX_REASON_LINES: usize = 6;
+/// Maximum number of micro-operations listed per transaction.
+const MAX_MICRO_OPS: usize = 24;
 
 /// A transaction and its dependency on the next one.
 struct Row<'a> {
     name: String,
-    steps: Vec<String>,
+    micro_ops: Vec<String>,
     dependency: &'a TransactionDependency,
     reason: Vec<String>,
     /// Y coordinates of the box's top and bottom, and of the end of the reason below it.
@@ -38,17 +41,17 @@ struct Row<'a> {
 
 impl Row<'_> {
     /// Returns the Y coordinate of a micro-operation's centre, or of the heading's for `None`.
-    fn y(&self, step: Option<usize>) -> f64 {
-        self.top + LINE_PX * step.map_or(0.75, |step| step as f64 + 1.75)
+    fn y(&self, micro_op: Option<usize>) -> f64 {
+        self.top + LINE_PX * micro_op.map_or(0.75, |micro_op| micro_op as f64 + 1.75)
     }
 
-    /// Returns the micro-operation at one end of a data dependency. `end` is 0 for its source and 1 for its target.
-    fn step(&self, dependency: &TransactionDependency, end: usize) -> Option<usize> {
+    /// Returns the index of the micro-operation at one end of a data dependency. `end` is 0 for its source, 1 for its target.
+    fn micro_op(&self, dependency: &TransactionDependency, end: usize) -> Option<usize> {
         let is_read = matches!(dependency.kind.as_str(), "ww" | "wr" | "rw")
             .then(|| dependency.kind.as_bytes()[end] == b'r')?;
         let key = format!("{} ", key_text(&dependency.key)?);
-        let candidates = self.steps.iter().enumerate().filter_map(|(position, step)| {
-            let (verb, rest) = step.split_once(' ')?;
+        let candidates = self.micro_ops.iter().enumerate().filter_map(|(position, micro_op)| {
+            let (verb, rest) = micro_op.split_once(' ')?;
             Some((position, rest.strip_prefix(&key).filter(|_| (verb == "read") == is_read)?))
         });
         // Of several writes to the key, prefer the one whose value the reason names.
@@ -57,12 +60,13 @@ impl Row<'_> {
     }
 }
 
-/// Draws the anomaly's cycle. `place` describes where an operation ran. Returns `None` if there is no cycle, or if it is too long.
-pub(crate) fn svg(anomaly: &IsolationAnomaly, place: impl Fn(u64) -> String) -> Option<Markup> {
+/// Draws the anomaly's cycle. `describe_node` names the node that served an operation, e.g. `on n2`.
+/// Returns `None` if there is no cycle, or if it is too long.
+pub(crate) fn svg(anomaly: &IsolationAnomaly, describe_node: impl Fn(u64) -> String) -> Option<Markup> {
     if anomaly.transactions.len() > OPERATIONS_LIMIT {
         return None;
     }
-    let rows = rows(anomaly, place);
+    let rows = rows(anomaly, describe_node);
     let height = rows.last()?.end;
     let label = format!("{} of {}", display_name(&anomaly.name), plural(rows.len() as u64, "transaction"));
     Some(html! {
@@ -73,7 +77,7 @@ pub(crate) fn svg(anomaly: &IsolationAnomaly, place: impl Fn(u64) -> String) -> 
             @for number in 0..rows.len() { (edge(&rows, number)) }
             @for row in &rows {
                 text.name x=(LEFT_PX + MARGIN_PX) y=(px(row.top + LINE_PX)) { (row.name) }
-                (lines("what", &row.steps, row.top + LINE_PX))
+                (lines("what", &row.micro_ops, row.top + LINE_PX))
                 g class=(kind(row.dependency)) { (lines("reason", &row.reason, row.bottom + MARGIN_PX / 2.0)) }
             }
         }
@@ -88,7 +92,7 @@ fn kind(dependency: &TransactionDependency) -> &'static str {
 fn edge(rows: &[Row<'_>], number: usize) -> Markup {
     let (source, target) = (&rows[number], &rows[(number + 1) % rows.len()]);
     let dependency = source.dependency;
-    let ends = [(source, source.step(dependency, 0)), (target, target.step(dependency, 1))];
+    let ends = [(source, source.micro_op(dependency, 0)), (target, target.micro_op(dependency, 1))];
     // The offsets separate two edges that meet in one micro-operation.
     let (from, to) = (source.y(ends[0].1) + 3.0, target.y(ends[1].1) - 3.0);
     let (side, track) = match number + 1 == rows.len() {
@@ -97,8 +101,8 @@ fn edge(rows: &[Row<'_>], number: usize) -> Markup {
     };
     html! {
         g class=(kind(dependency)) {
-            @for (row, step) in ends.iter().filter(|(_, step)| step.is_some()) {
-                rect.step x=(LEFT_PX) y=(px(row.y(*step) - LINE_PX / 2.0)) width=(RIGHT_PX - LEFT_PX) height=(LINE_PX) {}
+            @for (row, micro_op) in ends.iter().filter(|(_, micro_op)| micro_op.is_some()) {
+                rect.step x=(LEFT_PX) y=(px(row.y(*micro_op) - LINE_PX / 2.0)) width=(RIGHT_PX - LEFT_PX) height=(LINE_PX) {}
             }
             path d=(format!("M{side} {}H{track}V{}H{side}", px(from), px(to))) {}
             path.head d=(head((track, to), (side, to))) {}
@@ -106,24 +110,32 @@ fn edge(rows: &[Row<'_>], number: usize) -> Markup {
     }
 }
 
-fn rows(anomaly: &IsolationAnomaly, place: impl Fn(u64) -> String) -> Vec<Row<'_>> {
+fn rows(anomaly: &IsolationAnomaly, describe_node: impl Fn(u64) -> String) -> Vec<Row<'_>> {
     let total = anomaly.dependencies.len();
     let mut rows: Vec<Row<'_>> = Vec::new();
     for (number, (transaction, dependency)) in
         (1..).zip(anomaly.transactions.iter().zip(&anomaly.dependencies))
     {
         let one_line = |text: &str| wrapped(&clean(text), MAX_LINE_CHARS, 1).concat();
-        let steps: Vec<String> = transaction.description.splitn(MAX_STEPS, ", ").map(one_line).collect();
-        // The edge already shows the order.
-        let rest = format!(", so T{number} comes before T{}", number % total + 1);
-        let why = dependency.reason.strip_suffix(rest.as_str()).unwrap_or(&dependency.reason);
-        let reason = wrapped(&clean(&format!("{}: {why}", dependency.kind)), MAX_LINE_CHARS + 6, MAX_LINES);
+        let micro_ops: Vec<String> =
+            transaction.description.splitn(MAX_MICRO_OPS, ", ").map(one_line).collect();
+        // Drop the end of the reason, because the arrow already shows the order.
+        let order_suffix = format!(", so T{number} comes before T{}", number % total + 1);
+        let explanation = dependency.reason.strip_suffix(order_suffix.as_str()).unwrap_or(&dependency.reason);
+        let reason = wrapped(
+            &clean(&format!("{}: {explanation}", dependency.kind)),
+            MAX_LINE_CHARS + 6,
+            MAX_REASON_LINES,
+        );
         let top = rows.last().map_or(1.0, |row| row.end);
-        let bottom = top + LINE_PX * (steps.len() + 1) as f64 + MARGIN_PX;
+        let bottom = top + LINE_PX * (micro_ops.len() + 1) as f64 + MARGIN_PX;
         let end = bottom + LINE_PX * reason.len() as f64 + 2.0 * MARGIN_PX;
-        let name =
-            one_line(&format!("T{number} = #{}  {}", transaction.operation, place(transaction.operation)));
-        rows.push(Row { name, steps, dependency, reason, top, bottom, end });
+        let name = one_line(&format!(
+            "T{number} = #{}  {}",
+            transaction.operation,
+            describe_node(transaction.operation)
+        ));
+        rows.push(Row { name, micro_ops, dependency, reason, top, bottom, end });
     }
     rows
 }

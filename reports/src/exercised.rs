@@ -1,31 +1,32 @@
-//! Reports which situations a run exercised and which it missed. A valid verdict says nothing about the latter.
+//! Reports which situations a run exercised and which it missed. A valid verdict says nothing about missed situations.
 
 use labrys_checker::invariants::seconds_with_success;
 use labrys_history::Process;
 
-use crate::describe::{count, display_name};
+use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
 
 /// Returns the coverage lines for a run of the harness: how long the system was available and, if there were faults, how often each
 /// situation occurred and which option would provoke the missing ones. O(n log n) for n operations.
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some((working_s, all_s)) = seconds_with_success(facts.inputs.history) else { return Vec::new() };
-    let mut lines = vec![format!("operations succeeded in {} of {} s", count(working_s), count(all_s))];
+    let mut lines =
+        vec![format!("{} of {} had a successful operation", count(working_s), plural(all_s, "second"))];
     if facts.faults.is_empty() {
         return lines;
     }
     // The first leader is not a change. A system that does not report its leader has no changes.
     let changes_ns: Vec<u64> = facts.leaders.iter().skip(1).map(|leader| leader.time_ns).collect();
-    let shows_leader = !facts.leaders.is_empty();
+    let reports_leader = !facts.leaders.is_empty();
     let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
     let retried_writes =
         facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == "retried-writes");
     let retried_writes = retried_writes.and_then(|event| u64::try_from(event.value.as_int()?).ok());
-    // Suggest an interval, because the run may have had this fault too briefly.
-    let loses_replies = "try --nemesis partition-client-replies:leader=10s";
+    // The hint includes an interval, because the run may already have had this fault, but too briefly.
+    let drop_replies_hint = "try --nemesis partition-client-replies:leader=10s";
     let parts = [
         (
-            shows_leader,
+            reports_leader,
             changes_ns.len() as u64,
             "leader changes",
             "if the system has failover, try --nemesis kill:leader=10s",
@@ -36,12 +37,12 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
             "reads during a leader change",
             "raise --rate",
         ),
-        (true, facts.outcomes()[2], "unknown outcomes", loses_replies),
+        (true, facts.outcomes()[2], "unknown outcomes", drop_replies_hint),
         (
             retried_writes.is_some(),
             retried_writes.unwrap_or(0),
             "retries of indeterminate writes",
-            loses_replies,
+            drop_replies_hint,
         ),
     ];
     let known = || parts.iter().filter(|(is_known, ..)| *is_known);

@@ -49,6 +49,8 @@ pub(crate) struct Facts<'a> {
     pub coverage: BTreeMap<String, KindCoverage>,
     /// Time from undoing the last fault to recovery, if the verdict records it.
     pub recovery_ms: Option<u64>,
+    /// The latency above which `coverage` counts a successful operation as slow, if the verdict records it.
+    pub slow_above_us: Option<u64>,
     pub leaders: Vec<Leader>,
     pub observations: Vec<Observation>,
     pub clocks: Clocks,
@@ -104,6 +106,11 @@ impl<'a> Facts<'a> {
                 .checks
                 .iter()
                 .find_map(|check| check.statistics.get("recovery_ms").and_then(serde_json::Value::as_u64)),
+            slow_above_us: inputs
+                .verdict
+                .checks
+                .iter()
+                .find_map(|check| check.statistics.get("slow-above-us")?.as_u64()),
             leaders,
             observations,
             clocks,
@@ -133,10 +140,10 @@ impl<'a> Facts<'a> {
         self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
     }
 
-    /// Returns the number of the colour of a fault kind. The nemesis's own families have the same colours in every report.
+    /// Returns the palette index of a fault kind. The built-in families have the same colours in every report.
     pub fn colour_of(&self, kind: &str) -> usize {
-        let own = FAMILIES.iter().position(|family| *family == kind);
-        own.unwrap_or_else(|| {
+        let built_in = FAMILIES.iter().position(|family| *family == kind);
+        built_in.unwrap_or_else(|| {
             let is_free = |colour: &usize| !self.fault_kinds.iter().any(|kind| kind == FAMILIES[*colour]);
             let others = self.fault_kinds.iter().filter(|other| !FAMILIES.contains(&other.as_str()));
             let rank = others.take_while(|other| *other != kind).count();

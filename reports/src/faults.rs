@@ -26,9 +26,13 @@ pub(crate) struct Fault {
     pub evidence: String,
     /// Errors from applying or undoing the fault.
     pub errors: Vec<String>,
+    /// Start of the `apply` action.
     pub apply_ns: u64,
+    /// End of the `apply` action.
     pub applied_ns: Option<u64>,
+    /// Start of the `undo` action.
     pub undo_ns: Option<u64>,
+    /// End of the `undo` action.
     pub undone_ns: Option<u64>,
 }
 
@@ -71,7 +75,7 @@ pub(crate) struct Observation {
 }
 
 /// Formats a value, without quotes if it is a string.
-pub(crate) fn plain(value: &Value) -> String {
+pub(crate) fn unquoted(value: &Value) -> String {
     value.as_text().map_or_else(|| value.to_string(), str::to_owned)
 }
 
@@ -88,7 +92,7 @@ pub(crate) fn faults(history: &History) -> Vec<Fault> {
     let mut open: Vec<usize> = Vec::new();
     for event in history.named(Process::NEMESIS) {
         let (action, kind) = action_and_kind(event);
-        let id = event.value.get("fault").map(plain);
+        let id = event.value.get("fault").map(unquoted);
         let matches = |fault: &Fault| match &id {
             Some(id) => fault.id == *id,
             None => fault.kind == kind,
@@ -147,24 +151,26 @@ fn action_and_kind(event: &Event) -> (Action, String) {
 fn update(fault: &mut Fault, event: &Event) {
     let value = &event.value;
     if let Some(what) = value.get("what") {
-        fault.what = plain(what);
+        fault.what = unquoted(what);
     } else if fault.what.is_empty() {
-        fault.what = if value.is_nil() { fault.kind.clone() } else { plain(value) };
+        fault.what = if value.is_nil() { fault.kind.clone() } else { unquoted(value) };
     }
     if let Some(nodes) = value.get("nodes").and_then(Value::as_sequence) {
-        fault.nodes = nodes.iter().map(plain).collect();
+        fault.nodes = nodes.iter().map(unquoted).collect();
     }
     fault.cut.extend(
-        cut_links(value).into_iter().map(|(from, to)| (display_name(plain(from)), display_name(plain(to)))),
+        cut_links(value)
+            .into_iter()
+            .map(|(from, to)| (display_name(unquoted(from)), display_name(unquoted(to)))),
     );
     if let Some(Value::Bool(took_effect)) = value.get("took_effect").or_else(|| value.get("bit")) {
         fault.took_effect = Some(fault.took_effect == Some(true) || *took_effect);
     }
     if let Some(evidence) = value.get("evidence").filter(|evidence| !evidence.is_nil()) {
-        fault.evidence = plain(evidence);
+        fault.evidence = unquoted(evidence);
     }
     let errors = [value.get("error"), event.error()];
-    for error in errors.into_iter().flatten().filter(|error| !error.is_nil()).map(plain) {
+    for error in errors.into_iter().flatten().filter(|error| !error.is_nil()).map(unquoted) {
         if !fault.errors.contains(&error) {
             fault.errors.push(error);
         }
@@ -200,7 +206,7 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
         let (time_ns, value) = (event.time_ns, &event.value);
         match &*event.f {
             "leader" | "primary" => {
-                let node = display_name(plain(value.get("node").unwrap_or(value)));
+                let node = display_name(unquoted(value.get("node").unwrap_or(value)));
                 leaders.push(Leader { time_ns, node, term: value.get("term").and_then(Value::as_int) });
             }
             // `crate::nodes` and `crate::logs` read these.
@@ -208,12 +214,12 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
             "clock" => {
                 let offset_us = value.get("offset-us").and_then(Value::as_int);
                 if let (Some(node), Some(offset_us)) = (value.get("node"), offset_us) {
-                    clocks.entry(plain(node)).or_default().push((time_ns, offset_us));
+                    clocks.entry(unquoted(node)).or_default().push((time_ns, offset_us));
                 }
             }
             what => {
-                let error = event.error().map(|error| format!(" ({})", plain(error))).unwrap_or_default();
-                let detail = format!("{}{error}", plain(value));
+                let error = event.error().map(|error| format!(" ({})", unquoted(error))).unwrap_or_default();
+                let detail = format!("{}{error}", unquoted(value));
                 others.push(Observation { time_ns, index: event.index, what: display_name(what), detail });
             }
         }

@@ -12,20 +12,20 @@ use labrys_sanitize::secrets;
 
 use crate::describe::{display_name, shortened};
 use crate::facts::Facts;
-use crate::faults::plain;
+use crate::faults::unquoted;
 use crate::inputs::NodeLog;
 
-/// Maximum number of lines from all files together, and from the nemesis and the observer each.
+/// Maximum number of lines from each of three sources: all log files together, the nemesis, and the observer.
 const LINES_LIMIT: usize = 6_000;
 /// Maximum length of a line, in characters.
 const LINE_LIMIT: usize = 400;
 /// A timestamp must start within this many bytes of the start of its line.
 const TIMESTAMP_WITHIN: usize = 120;
-/// RFC 3339; PostgreSQL, MariaDB and Log4j; Go; Redis.
+/// Timestamp formats, in order: RFC 3339; PostgreSQL, MariaDB and Log4j; Go; Redis.
 const FORMATS: [&str; 4] =
     ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y/%m/%d %H:%M:%S%.f", "%d %b %Y %H:%M:%S%.f"];
 /// Every time zone's offset is a multiple of this.
-const ZONE_NS: i128 = 15 * 60 * 1_000_000_000;
+const ZONE_STEP_NS: i128 = 15 * 60 * 1_000_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
@@ -42,8 +42,8 @@ pub(crate) struct File<'a> {
     pub log: &'a NodeLog,
     pub lines: usize,
     pub included: usize,
-    /// Whether lines were left out to bound the page.
-    pub is_cut: bool,
+    /// Whether lines were left out to bound the size of the page.
+    pub is_truncated: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,9 +69,14 @@ impl<'a> Logs<'a> {
         for log in files {
             let timed = origin_ns.map(|origin_ns| timed(&log.text, origin_ns, facts.end_ns));
             let (timed, limit) = (timed.unwrap_or_default(), LINES_LIMIT / files.len());
-            let is_cut = timed.len() > limit;
+            let is_truncated = timed.len() > limit;
             let kept = anchors.closest(timed, limit);
-            logs.files.push(File { log, lines: log.text.lines().count(), included: kept.len(), is_cut });
+            logs.files.push(File {
+                log,
+                lines: log.text.lines().count(),
+                included: kept.len(),
+                is_truncated,
+            });
             let line =
                 |(time_ns, text)| Line { time_ns, source: display_name(&log.node), text: readable(text) };
             logs.lines.extend(kept.into_iter().map(line));
@@ -99,7 +104,7 @@ fn faults(facts: &Facts<'_>) -> Vec<(i64, String)> {
 
 fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
     let line = |event: &labrys_history::Event| {
-        let field = |name: &str| event.value.get(name).map(plain).unwrap_or_default();
+        let field = |name: &str| event.value.get(name).map(unquoted).unwrap_or_default();
         let text = match &*event.f {
             "digest" | "clock" | "run-started" => return None,
             "role" if field("leads") == "true" => return None,
@@ -108,7 +113,7 @@ fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
             "primary" => format!("{} is the leader", field("node")),
             "exit" => format!("{} exited ({})", field("node"), field("status")),
             f if event.value.is_nil() => f.to_owned(),
-            f => format!("{f}: {}", plain(event.value.get("what").unwrap_or(&event.value))),
+            f => format!("{f}: {}", unquoted(event.value.get("what").unwrap_or(&event.value))),
         };
         Some((signed(event.time_ns), text))
     };
@@ -132,8 +137,9 @@ fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
     let Some(first_ns) = text.lines().find_map(timestamp_ns).map(|unix_ns| unix_ns - origin_ns) else {
         return Vec::new();
     };
-    let is_utc = (-ZONE_NS / 2..i128::from(end_ns) + ZONE_NS / 2).contains(&first_ns);
-    let zone_ns = if is_utc { 0 } else { (first_ns + ZONE_NS / 2).div_euclid(ZONE_NS) * ZONE_NS };
+    let is_utc = (-ZONE_STEP_NS / 2..i128::from(end_ns) + ZONE_STEP_NS / 2).contains(&first_ns);
+    let zone_ns =
+        if is_utc { 0 } else { (first_ns + ZONE_STEP_NS / 2).div_euclid(ZONE_STEP_NS) * ZONE_STEP_NS };
     let mut time_ns = first_ns;
     let line = |line| {
         time_ns = timestamp_ns(line).map_or(time_ns, |unix_ns| unix_ns - origin_ns);
@@ -146,7 +152,7 @@ fn timestamp_ns(line: &str) -> Option<i128> {
     timestamp(line).map(|(unix_ns, _)| unix_ns)
 }
 
-/// Returns the first timestamp in a line as Unix time, ignoring its zone, and its position in bytes.
+/// Returns the first timestamp in a line, as Unix time with its zone ignored, and its byte range.
 fn timestamp(line: &str) -> Option<(i128, Range<usize>)> {
     let bytes = line.as_bytes();
     let starts_number =

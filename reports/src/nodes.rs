@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use labrys_history::{Completion, History, Operation, Process, Value};
 
 use crate::describe::display_name;
-use crate::faults::{Fault, Leader, plain};
+use crate::faults::{Fault, Leader, unquoted};
 
 /// Maximum number of nodes. Operations on further nodes are shown without one.
 const NODES_LIMIT: usize = 64;
@@ -84,7 +84,7 @@ impl Nodes {
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
         let list = names(sources, &distinct).into_iter().map(|name| Node { name, spans: Vec::new() });
         let mut nodes = Nodes { list: list.collect(), ..Nodes::default() };
-        let position = |value| Some((value, nodes.position(&plain(value))? as u8));
+        let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
         let positions: BTreeMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
         nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
         nodes.add_faults(sources);
@@ -146,7 +146,7 @@ impl Nodes {
         if fault.cut.is_empty() {
             return Vec::new();
         }
-        let of_node = |node: &Node| {
+        let cut_off_label = |node: &Node| {
             let is_cut = |other: &&str| fault.drops(&node.name, other) || fault.drops(other, &node.name);
             let mut lost: Vec<&str> =
                 self.list.iter().map(|other| other.name.as_str()).filter(is_cut).collect();
@@ -156,7 +156,7 @@ impl Nodes {
             lost.extend(Some(CLIENTS).filter(is_cut));
             (!lost.is_empty()).then(|| (node.name.clone(), format!("cut off from {}", lost.join(" "))))
         };
-        self.list.iter().filter_map(of_node).collect()
+        self.list.iter().filter_map(cut_off_label).collect()
     }
 
     /// After an unexpected exit, a node counts as down until it serves an operation or a later fault restarts it.
@@ -164,7 +164,7 @@ impl Nodes {
         self.add_exits_during_disk_faults(sources);
         let exits = sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "exit");
         for exit in exits.filter(|event| event.value.get("expected") == Some(&Value::Bool(false))).take(200) {
-            let name = exit.value.get("node").map(plain).unwrap_or_default();
+            let name = exit.value.get("node").map(unquoted).unwrap_or_default();
             let Some(position) = self.position(&name) else { continue };
             let served = sources.operations.iter().zip(&self.of_operation).find(|(operation, node)| {
                 **node == Some(position as u8)
@@ -183,11 +183,11 @@ impl Nodes {
         }
     }
 
-    /// A disk fault may end a node at any moment, and restarts it when it is undone.
+    /// A disk fault can make a node exit at any moment. The node then counts as down until undoing the fault restarts it.
     fn add_exits_during_disk_faults(&mut self, sources: &Sources<'_>) {
         let exits = sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "exit");
         for exit in exits.filter(|event| event.value.get("expected") == Some(&Value::Bool(true))).take(200) {
-            let name = exit.value.get("node").map(plain).unwrap_or_default();
+            let name = exit.value.get("node").map(unquoted).unwrap_or_default();
             let Some(position) = self.position(&name) else { continue };
             let is_down = self.list[position]
                 .during(exit.time_ns, exit.time_ns.saturating_add(1))
@@ -205,7 +205,7 @@ impl Nodes {
         for (leader, to_ns) in leaderships(sources) {
             self.has_leaders = true;
             let Some(position) = self.position(&leader.node) else { continue };
-            // A term's leadership does not survive a restart. Without terms, a restarted primary may still be the primary.
+            // With terms, a restart ends the leadership. Without terms, a restarted primary may still be the primary.
             let down = self.list[position].spans.iter().filter(|span| span.state == State::Down);
             let down = down.filter(|span| leader.term.is_some() || span.to_ns >= to_ns);
             let down = down.map(|span| span.from_ns).filter(|at| *at > leader.time_ns);
@@ -227,23 +227,25 @@ fn node_field<'h>(history: &'h History, operation: &Operation<'h>) -> Option<&'h
 
 /// Returns the configured names, followed by all others in natural order: `n2` before `n10`.
 fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
-    let of_faults = sources.faults.iter().flat_map(|fault| {
+    let in_faults = sources.faults.iter().flat_map(|fault| {
         fault.nodes.iter().chain(fault.cut.iter().flat_map(|(from, to)| [from, to])).cloned()
     });
-    let of_leaders = sources.leaders.iter().map(|leader| leader.node.clone());
-    let others = served.iter().map(|value| plain(value)).chain(of_faults).chain(of_leaders).map(display_name);
+    let leader_names = sources.leaders.iter().map(|leader| leader.node.clone());
+    let others =
+        served.iter().map(|value| unquoted(value)).chain(in_faults).chain(leader_names).map(display_name);
     let others: BTreeSet<(usize, String)> = others.map(|name| (name.len(), name)).collect();
     let all = sources.names.iter().map(display_name).chain(others.into_iter().map(|(_, name)| name));
     let mut seen = BTreeSet::from([CLIENTS.to_owned()]);
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
 }
 
-/// Returns each leadership and its end. `role` events give both ends. Without them, a leader is assumed to lead until the next one does.
+/// Returns each leadership and its end. `role` events record when a leadership starts and ends. Without them, each one is assumed to
+/// last until the next leader is observed.
 fn leaderships(sources: &Sources<'_>) -> Vec<(Leader, u64)> {
     let mut ended = Vec::new();
     let mut current: BTreeMap<String, Leader> = BTreeMap::new();
     for event in sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "role") {
-        let Some(node) = event.value.get("node").map(plain) else { continue };
+        let Some(node) = event.value.get("node").map(unquoted) else { continue };
         ended.extend(current.remove(&node).map(|leader| (leader, event.time_ns)));
         if event.value.get("leads") == Some(&Value::Bool(true)) {
             let term = event.value.get("term").and_then(Value::as_int).filter(|term| *term > 0);

@@ -87,42 +87,42 @@ struct Scene<'a> {
     scale: Scale,
     violation: Option<&'a Violation<'a>>,
     /// The first violated invariant or anomaly, if there is no linearizability violation to show.
-    broken: Option<&'a Statement<'a>>,
+    statement: Option<&'a Statement<'a>>,
     /// Positions of operations with their roles, by lane.
     lanes: BTreeMap<u32, Vec<(usize, Role)>>,
     faults: Vec<&'a Fault>,
 }
 
 /// Returns a time window that mostly precedes the violation and extends a little past it.
-fn around(broken: &Proof, facts: &Facts<'_>) -> Scale {
-    let position = facts.operations.partition_point(|operation| operation.invoke_time_ns() <= broken.at_ns);
+fn window_around(proof: &Proof, facts: &Facts<'_>) -> Scale {
+    let position = facts.operations.partition_point(|operation| operation.invoke_time_ns() <= proof.at_ns);
     let time_of =
         |position: usize| facts.operations.get(position).map(|operation| operation.invoke_time_ns());
-    let from_ns = time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(broken.from_ns);
-    let after = (broken.at_ns - from_ns) / 4 + 1;
-    Scale { from_ns, to_ns: broken.at_ns.saturating_add(after) }
+    let from_ns = time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(proof.from_ns);
+    let after = (proof.at_ns - from_ns) / 4 + 1;
+    Scale { from_ns, to_ns: proof.at_ns.saturating_add(after) }
 }
 
 pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let violation = facts.violations.first();
-    let broken = facts.statements.first().filter(|first| first.is_violation && violation.is_none());
+    let statement = facts.statements.first().filter(|first| first.is_violation && violation.is_none());
     let scale = match violation {
         Some(violation) => Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 },
-        None => match &broken {
-            Some(broken) => around(&broken.proof, facts),
+        None => match &statement {
+            Some(statement) => window_around(&statement.proof, facts),
             None => Scale { from_ns: 0, to_ns: beginning_ns(facts) },
         },
     };
     let mut roles = violation.map(|violation| roles(facts, violation)).unwrap_or_default();
     roles.extend(
-        broken
+        statement
             .iter()
-            .flat_map(|broken| &broken.proof.operations)
+            .flat_map(|statement| &statement.proof.operations)
             .map(|shown| (shown.position, Role::Offending)),
     );
     let invoked_before =
         |time_ns| facts.operations.partition_point(|operation| operation.invoke_time_ns() < time_ns);
-    let is_crowded = broken.is_some()
+    let is_crowded = statement.is_some()
         && invoked_before(scale.to_ns) - invoked_before(scale.from_ns) > 4 * OPERATIONS_SHOWN;
     let mut lanes: BTreeMap<u32, Vec<(usize, Role)>> = BTreeMap::new();
     for (position, operation) in facts.operations.iter().enumerate() {
@@ -134,7 +134,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let overlaps =
         |fault: &&Fault| fault.apply_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns;
     let faults = facts.faults.iter().filter(overlaps).collect();
-    Scene { facts, scale, violation, broken, lanes, faults }.draw()
+    Scene { facts, scale, violation, statement, lanes, faults }.draw()
 }
 
 /// Returns the end of the window that contains the first operations.
@@ -232,7 +232,7 @@ impl Scene<'_> {
                     parts.push(format!("key {}", shortened(key, 40)));
                 }
             }
-            _ if self.broken.is_some() => {}
+            _ if self.statement.is_some() => {}
             _ => parts.push(format!("the first {}", self.facts.times.duration(self.scale.to_ns))),
         }
         parts.join(" · ")
@@ -398,8 +398,8 @@ impl Scene<'_> {
 
     /// Names the candidates that were invoked before the window, whose bars may not be visible.
     fn earlier_candidates(&self, operations: &[(usize, Role)], y: f64) -> Markup {
-        let of_lane = operations.iter().filter(|(_, role)| *role == Role::Candidate);
-        let numbers: Vec<String> = of_lane
+        let candidates = operations.iter().filter(|(_, role)| *role == Role::Candidate);
+        let numbers: Vec<String> = candidates
             .map(|(position, _)| &self.facts.operations[*position])
             .filter(|operation| operation.invoke_time_ns() < self.scale.from_ns)
             .map(|operation| format!("#{}", operation.invoke_index()))
@@ -414,7 +414,7 @@ impl Scene<'_> {
     fn tooltip(&self, operation: &Operation, role: Role) -> String {
         let end = self.facts.times.end(operation.completion());
         let role = match role {
-            Role::Offending if self.broken.is_some() => "; part of the violation".to_owned(),
+            Role::Offending if self.statement.is_some() => "; part of the violation".to_owned(),
             Role::Offending => "; cannot be linearized".to_owned(),
             Role::Candidate => "; in flight, does not help".to_owned(),
             Role::Step(number) => format!("; position {number} in the linearization"),
@@ -430,7 +430,7 @@ impl Scene<'_> {
     }
 
     fn prefix_end(&self, top: f64, bottom: f64) -> Markup {
-        let (at_ns, caption) = match (self.violation, &self.broken) {
+        let (at_ns, caption) = match (self.violation, &self.statement) {
             (Some(violation), _) => {
                 let caption = {
                     let headline = summary::headline(violation.proof);
@@ -438,7 +438,7 @@ impl Scene<'_> {
                 };
                 (violation.prefix_end_ns, caption)
             }
-            (None, Some(broken)) => (broken.proof.at_ns, shortened(broken.what, 110)),
+            (None, Some(statement)) => (statement.proof.at_ns, shortened(statement.what, 110)),
             (None, None) => return html! {},
         };
         let x = self.scale.x(at_ns);
@@ -498,7 +498,7 @@ fn definitions() -> Markup {
 fn legend(y: f64, scene: &Scene<'_>) -> Markup {
     let mut entries =
         vec![("lt-ok", "ok"), ("lt-fail", "fail: did not happen"), ("lt-info", "info: outcome unknown")];
-    if scene.broken.is_some_and(|broken| !broken.proof.operations.is_empty()) {
+    if scene.statement.is_some_and(|statement| !statement.proof.operations.is_empty()) {
         entries.push(("lt-unplaceable lt-ok", "part of the violation"));
     }
     if scene.violation.is_some() {

@@ -13,8 +13,8 @@ use crate::violations::find;
 
 /// Maximum number of operations in a proof.
 pub(crate) const OPERATIONS_LIMIT: usize = 12;
-/// Number of operations that are kept of a counterexample that exceeds [`OPERATIONS_LIMIT`].
-const ABRIDGED: usize = 6;
+/// Number of operations that are kept when a counterexample exceeds [`OPERATIONS_LIMIT`].
+const ABRIDGED_OPERATIONS: usize = 6;
 /// Maximum number of [`Statement`]s.
 const STATEMENTS_LIMIT: usize = 200;
 /// Maximum length of an operation's description, in characters.
@@ -42,7 +42,8 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    /// Returns the label of its bar. A transaction of an anomaly has only its name, `T1`, because its steps are listed beside the diagram.
+    /// Returns the label of its bar. For a transaction of an anomaly that is only its name, `T1`, because its micro-operations are
+    /// listed beside the diagram.
     pub fn label(&self) -> &str {
         let name = self.description.split_once(": ").map(|(name, _)| name);
         let is_transaction =
@@ -51,14 +52,14 @@ impl Shown {
     }
 }
 
-/// An operation's part in a proof.
+/// An operation's role in a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Its completion makes the history invalid.
+    /// The completion of this operation makes the history invalid.
     Culprit,
-    /// The contradiction needs it.
+    /// The operation is needed for the contradiction.
     Premise,
-    /// The explanation mentions it, but the counterexample does not contain it.
+    /// The explanation mentions the operation, but the counterexample does not contain it.
     Context,
 }
 
@@ -149,7 +150,11 @@ pub(crate) fn abridge(
         operation.operation != culprit && named.contains(&operation.operation)
     };
     let others = ranked.iter().filter(is_named).count();
-    let (kept, rest) = ranked.split_at_mut(if others == 0 { ABRIDGED } else { ABRIDGED.min(others + 1) });
+    let (kept, rest) = ranked.split_at_mut(if others == 0 {
+        ABRIDGED_OPERATIONS
+    } else {
+        ABRIDGED_OPERATIONS.min(others + 1)
+    });
     let began = kept[0].invoked_at;
     let mut groups: BTreeMap<(usize, String), u64> = BTreeMap::new();
     for operation in rest.iter() {
@@ -216,7 +221,9 @@ pub(crate) fn statements<'a>(
         let names: Vec<(u64, String)> = match evidence {
             Evidence::Anomaly(anomaly) => (1..)
                 .zip(anomaly.transactions.iter().take(OPERATIONS_LIMIT))
-                .map(|(number, one)| (one.operation, format!("T{number}: {}", one.description)))
+                .map(|(number, transaction)| {
+                    (transaction.operation, format!("T{number}: {}", transaction.description))
+                })
                 .collect(),
             _ => Vec::new(),
         };
@@ -232,8 +239,8 @@ pub(crate) fn statements<'a>(
     all.into_iter().filter_map(statement).take(STATEMENTS_LIMIT).collect()
 }
 
-/// Returns the name of the anomaly that a failed check found: `Stale read`, `G-single-item`. If it names none, the checker's
-/// name stands in.
+/// Returns the name of the anomaly that a failed check found: `Stale read`, `G-single-item`. If the check names none, the name is
+/// derived from the checker's.
 pub(crate) fn anomaly_name(check: &CheckVerdict) -> String {
     let anomaly = check.all_evidence().find_map(|evidence| match evidence {
         Evidence::Anomaly(anomaly) if is_violation(check, evidence) => Some(with_common_name(&anomaly.name)),

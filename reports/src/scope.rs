@@ -1,4 +1,5 @@
-//! The scope of a verdict: what it assumes, what was not checked, and the readings of the history if they disagree. Every output shows it.
+//! The scope of a verdict: what it assumes, what was not checked, and the alternative interpretations of the history if their
+//! verdicts differ. Every output shows it.
 
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_sanitize::text;

@@ -16,7 +16,7 @@ use crate::describe::{Times, clean, count, display_name, plural, shortened};
 use crate::facts::{Facts, OUTCOMES, REASON_LIMIT};
 use crate::proof::{Proof, is_violation};
 use crate::surviving;
-use crate::violations::{Violation, faults_before, place};
+use crate::violations::{Violation, describe_location, faults_before};
 
 /// Number of final linearization steps that are listed.
 const STEPS_SHOWN: usize = 8;
@@ -55,9 +55,9 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     for violation in facts.violations.iter().take(VIOLATIONS_EXPLAINED) {
         explanation(&mut out, &facts, violation, paint);
     }
-    others(&mut out, &facts);
+    remaining_violations(&mut out, &facts);
     anomalies(&mut out, &facts, paint);
-    broken(&mut out, &facts, paint);
+    violated_invariants(&mut out, &facts, paint);
     exercised(&mut out, &facts);
     let scope = crate::scope::text(inputs.verdict);
     if !scope.is_empty() {
@@ -174,12 +174,12 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     } else {
         out.push('\n');
     }
-    if let Some(place) = place(proof.operation, &facts.inputs) {
-        let _ = writeln!(out, "  {place}");
+    if let Some(location) = describe_location(proof.operation, &facts.inputs) {
+        let _ = writeln!(out, "  {location}");
     }
     if let Some(minimal) = &proof.minimal {
-        let few = counterexample::caption_subject(minimal);
-        let _ = writeln!(out, "  {few} not linearizable (the distances are not to scale):");
+        let subject_and_verb = counterexample::caption_subject(minimal);
+        let _ = writeln!(out, "  {subject_and_verb} not linearizable (the distances are not to scale):");
         let diagram = counterexample::abridged(proof, &violation.partition.reason, facts.inputs.history);
         for line in diagram.unwrap_or_default().lines() {
             let _ = writeln!(out, "    {line}");
@@ -370,7 +370,7 @@ impl Table {
     }
 }
 
-fn others(out: &mut String, facts: &Facts<'_>) {
+fn remaining_violations(out: &mut String, facts: &Facts<'_>) {
     let rest = facts.violations.get(VIOLATIONS_EXPLAINED..).unwrap_or_default();
     if rest.is_empty() {
         return;
@@ -445,7 +445,7 @@ pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
     }
 }
 
-fn broken(out: &mut String, facts: &Facts<'_>, paint: Paint) {
+fn violated_invariants(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     for check in &facts.inputs.verdict.checks {
         let cases = check.all_evidence().filter_map(|evidence| match evidence {
             Evidence::Broken { what, events } => Some(statement(what, events)),
@@ -513,6 +513,11 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         }
         out.push('\n');
     }
+    let shows_coverage = facts.fault_kinds.iter().any(|kind| facts.coverage.contains_key(kind));
+    if let Some(slow_above_us) = facts.slow_above_us.filter(|_| shows_coverage) {
+        let threshold = Times::Measured.duration(slow_above_us.saturating_mul(1_000));
+        let _ = writeln!(out, "  a slow operation is one that succeeded but took more than {threshold}");
+    }
     let not_injected = facts.coverage.iter().filter(|(_, coverage)| coverage.not_injected > 0);
     let not_injected: Vec<String> = not_injected
         .map(|(kind, coverage)| format!("{} {}", count(coverage.not_injected), one_line(kind)))
@@ -532,14 +537,15 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
     }
 }
 
-/// `active for 12.3 s with 4,000 operations: 31 not ok, 12 slow`.
+/// `active for 12.3 s; of 4,000 operations in that time, 31 did not succeed and 12 were slow`.
 fn coverage_text(coverage: &KindCoverage) -> String {
     format!(
-        "active for {} with {}: {} not ok, {} slow",
+        "active for {}; of {} in that time, {} did not succeed and {} {} slow",
         milliseconds(coverage.active_ms),
         plural(coverage.operations, "operation"),
         count(coverage.not_ok),
-        count(coverage.slow)
+        count(coverage.slow),
+        if coverage.slow == 1 { "was" } else { "were" }
     )
 }
 

@@ -9,7 +9,7 @@ use crate::describe::{count, plural, sentence, shortened};
 use crate::violations::{find, key_text};
 
 /// Number of operations shown at each end of a linearization.
-const SHOWN: usize = 5;
+const OPERATIONS_PER_END: usize = 5;
 /// Maximum number of partitions whose linearization is shown.
 const PARTITIONS_SHOWN: usize = 3;
 /// Maximum length of an operation's description, in characters.
@@ -17,13 +17,14 @@ const TEXT_LIMIT: usize = 60;
 /// Maximum length of the reason for a missing part, in characters.
 const REASON_LIMIT: usize = 300;
 /// Maximum number of crashed operations that are named.
-const NAMED: usize = 8;
+const CRASHED_NAMED: usize = 8;
 
 /// Lists the pending operations that a configuration has linearized: `#3, #7 linearized`.
 pub(crate) fn linearized(configuration: &Configuration) -> String {
     let name = |index: &u64| format!("#{index}");
     let in_flight: Vec<String> = configuration.linearized.iter().map(name).collect();
-    let crashed: Vec<String> = configuration.crashed.iter().rev().take(NAMED).rev().map(name).collect();
+    let crashed: Vec<String> =
+        configuration.crashed.iter().rev().take(CRASHED_NAMED).rev().map(name).collect();
     let more =
         configuration.omitted_crashed.saturating_add((configuration.crashed.len() - crashed.len()) as u64);
     let mut description = if in_flight.is_empty() {
@@ -72,8 +73,10 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
         let of_key = key.as_ref().map(|key| format!("of key {} ", shortened(key, TEXT_LIMIT)));
         let length = plural(order.len() as u64, "operation");
         let _ = writeln!(text, "  a linearization {}with {length}:", of_key.unwrap_or_default());
-        let (first, last) =
-            (order.len().min(SHOWN), order.len().saturating_sub(SHOWN).max(SHOWN.min(order.len())));
+        let (first, last) = (
+            order.len().min(OPERATIONS_PER_END),
+            order.len().saturating_sub(OPERATIONS_PER_END).max(OPERATIONS_PER_END.min(order.len())),
+        );
         order[..first].iter().for_each(|index| text.push_str(&description(index)));
         if last > first {
             let _ = writeln!(text, "    … {} more", count((last - first) as u64));

@@ -49,7 +49,7 @@ pub(crate) fn event_of(evidence: &Evidence) -> Option<u64> {
 
 /// Locates an event, and its completion if it has one, in the history file: `#6 is in lines 7 and 9 of history.jsonl.` Returns `None` if
 /// the file's lines do not correspond to events.
-pub(crate) fn place(event: u64, inputs: &Inputs<'_>) -> Option<String> {
+pub(crate) fn describe_location(event: u64, inputs: &Inputs<'_>) -> Option<String> {
     let file = Some(&inputs.run.history).filter(|file| !file.is_empty())?;
     let invocation = inputs.history.event(event).filter(|event| event.kind == EventKind::Invoke);
     let completion = invocation.and_then(|invocation| {

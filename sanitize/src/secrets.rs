@@ -30,7 +30,7 @@ const URL_PASSWORD: &str = "URL_PASSWORD";
 const MIN_BYTES: usize = 6;
 /// Maximum length of a secret, and the overlap of the chunks in which files are searched.
 const MAX_BYTES: usize = 64 << 10;
-/// Size of these chunks.
+/// Size of the chunks in which files are searched.
 const CHUNK_BYTES: usize = 4 << 20;
 
 /// Secrets by the name of their environment variable.
@@ -46,7 +46,7 @@ fn registry() -> MutexGuard<'static, Registry> {
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Marks `value` as secret for the rest of this process. `name` is the option or variable that has it. An empty value is ignored.
+/// Marks `value` as secret for the rest of this process. `name` is the option or variable that it came from. An empty value is ignored.
 ///
 /// # Errors
 /// Rejects a value that is likely to match unrelated text, since masking it would corrupt the history.

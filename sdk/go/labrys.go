@@ -80,7 +80,7 @@ func (op *Operation) complete(kind string, value any) {
 	}
 }
 
-// JSON has no byte strings: they would be Base64-encoded and no longer equal the same text as a string.
+// hasBytes reports whether value contains a []byte. JSON would encode it as Base64, which does not equal the string with that text.
 func hasBytes(value any) bool {
 	switch value := value.(type) {
 	case []byte, [][]byte:

@@ -20,7 +20,7 @@ class History {
     const op = new Operation(value);
     const process = this.#free.pop() ?? this.#processes++;
     const record = (kind) => {
-      const value = kind === "fail" ? null : op.value; // With its value, a failed cas would be read as a mismatch.
+      const value = kind === "fail" ? null : op.value; // A failed cas with a value would be read as a failed comparison.
       const event = { time_ns: Math.round(performance.now() * 1e6), process, kind, f, key, value };
       fs.appendFileSync(this.#path, JSON.stringify(event, checked) + "\n");
     };
@@ -37,7 +37,7 @@ class History {
   }
 }
 
-// JSON.stringify would turn a Set into {}, NaN into null, and a Buffer into an object.
+// A replacer that rejects values that JSON.stringify would distort: it turns a Set into {}, NaN into null, and a Buffer into an object.
 function checked(name, value) {
   const original = this[name];
   const isPlain =

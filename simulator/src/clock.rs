@@ -18,9 +18,9 @@ impl NodeClock {
     }
 
     pub fn now_ns(&self, world_ns: u64) -> u64 {
-        let passed =
+        let elapsed_ns =
             u128::from(world_ns.saturating_sub(self.since_ns)) * u128::from(self.rate_permille) / 1000;
-        self.base_ns.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
+        self.base_ns.saturating_add(u64::try_from(elapsed_ns).unwrap_or(u64::MAX))
     }
 
     /// Returns how far the clock is ahead of a perfect one, in microseconds.

@@ -1,5 +1,5 @@
-//! The reference store's defects. For each one, `store/defects/NAME.toml` describes what exposes it, and gives the smallest
-//! campaigns that do so on real nodes and in the simulator, or the reason why there is none.
+//! The reference store's defects. Each has a file, `store/defects/NAME.toml`, that describes which faults expose it. The file also gives
+//! the smallest campaign (test configuration) that finds the defect on real nodes and in the simulator, or explains why no campaign can.
 //!
 //! [`search`] runs the simulated campaign with successive seeds. It should find every defect, and nothing in the correct store.
 
@@ -72,8 +72,8 @@ impl DefectFile {
         self.defect.name()
     }
 
-    /// Returns whether the defect is held out. The defaults of `labrys test` must not be tuned to these, so that they measure how
-    /// well the defaults find unanticipated bugs. About a third are held out, chosen by a hash of the name.
+    /// Returns whether the defect belongs to the held-out set. The defaults of `labrys test` must not be tuned to held-out defects, so that
+    /// these measure how well the defaults find unanticipated bugs. About a third are held out, chosen by a hash of the name.
     pub fn is_held_out(&self) -> bool {
         Seed(0).fork(self.name()).0.is_multiple_of(3)
     }
@@ -98,12 +98,12 @@ impl DefectFile {
         self.contents.real.is_some()
     }
 
-    /// Returns why the simulator cannot express the defect, if so.
+    /// Returns why the simulator cannot express the defect, or `None` if it can.
     pub fn not_simulated(&self) -> Option<&str> {
         self.contents.not_simulated.as_deref()
     }
 
-    /// Returns why no client history can reveal the defect, if so.
+    /// Returns why no client history can reveal the defect, or `None` if a history can.
     pub fn hidden_from_clients(&self) -> Option<&str> {
         self.contents.hidden_from_clients.as_deref()
     }
@@ -112,16 +112,16 @@ impl DefectFile {
     pub fn real(&self, seed: Seed) -> Result<Option<TestConfig>, ConfigError> {
         let Some(options) = self.contents.real.clone() else { return Ok(None) };
         let name = self.name().to_owned();
-        let own = TestOptions { name: Some(name.clone()), defect: Some(vec![name]), ..options };
-        own.resolve(seed).map(Some)
+        let options = TestOptions { name: Some(name.clone()), defect: Some(vec![name]), ..options };
+        options.resolve(seed).map(Some)
     }
 
     /// Returns the simulated campaign, if there is one. The defect is enabled if `is_defective`.
     pub fn simulated(&self, seed: Seed, is_defective: bool) -> Result<Option<TestConfig>, ConfigError> {
         let Some(options) = self.contents.simulated.clone() else { return Ok(None) };
         let defect = is_defective.then(|| vec![self.name().to_owned()]);
-        let usual = TestOptions::parse(DEFAULT_OPTIONS, Path::new(self.name()))?;
-        TestOptions { defect, ..options }.or(usual).resolve(seed).map(Some)
+        let defaults = TestOptions::parse(DEFAULT_OPTIONS, Path::new(self.name()))?;
+        TestOptions { defect, ..options }.or(defaults).resolve(seed).map(Some)
     }
 
     /// Returns whether both defects have the same simulated campaign.
@@ -130,8 +130,8 @@ impl DefectFile {
         campaign(self) == campaign(other)
     }
 
-    /// Returns the failure that counts as detecting the defect. Where the faults alone can do harm, as disk corruption can, only
-    /// the properties in `counts` qualify.
+    /// Returns the failure that counts as detecting the defect. Some faults, such as disk corruption, can make even a correct store fail.
+    /// For those, `counts` lists the properties that qualify.
     fn failure(&self, verdict: &Verdict) -> Option<Failure> {
         let counts = &self.contents.counts;
         let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.name);

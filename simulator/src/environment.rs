@@ -6,13 +6,15 @@ use labrys_harness::config::TestConfig;
 use labrys_store::server::ServerOptions;
 use rand::Rng as _;
 
-/// Minimum session TTL. Longer than any clock jump during a retry, but short enough for sessions to expire in a 30-second run.
+/// Minimum session TTL. It is longer than any clock jump that can occur during a retry, but short enough for sessions to expire in a
+/// 30-second run.
 const MIN_SESSION_TTL_MS: u64 = 20_000;
 
-/// Range of the snapshot interval with a short log, in entries.
+/// Range of the snapshot interval, in entries, when the `short-log` option is set.
 const SHORT_LOG_ENTRIES: RangeInclusive<u64> = 20..=50;
 
-/// Minimum snapshot chunk size with a short log. Many nodes then need snapshots, and smaller chunks would make recovery time out.
+/// Minimum snapshot chunk size when the `short-log` option is set. Many nodes then need snapshots, and smaller chunks would make recovery
+/// time out.
 const SHORT_LOG_CHUNK_BYTES: u64 = 64 * 1024;
 
 /// Samples a duration within `bounds`, given in units of `unit_ns`. One sample in 100 is up to ten times the upper bound.
@@ -33,9 +35,9 @@ pub(crate) fn duration_ns(bounds: (u64, u64), unit_ns: u64, rng: &mut labrys_see
 /// during the run. Every value is one that an operator could set, and each setting keeps its default in half of the runs.
 pub(crate) fn randomize_store(options: &mut ServerOptions, config: &TestConfig) {
     let mut rng = config.seed.fork("tuning").rng();
-    let mut vary = |usual: u64, unusual: (u64, u64)| {
-        let value = rng.random_range(unusual.0..=unusual.1);
-        if rng.random() { value } else { usual }
+    let mut vary = |default: u64, range: (u64, u64)| {
+        let value = rng.random_range(range.0..=range.1);
+        if rng.random() { value } else { default }
     };
     options.segment_bytes = vary(options.segment_bytes, (256, 16_384));
     options.snapshots.entries = vary(options.snapshots.entries, (5, 300));
@@ -44,19 +46,21 @@ pub(crate) fn randomize_store(options: &mut ServerOptions, config: &TestConfig) 
     // With smaller chunks, a 100 KB snapshot would take longer than the recovery timeout.
     raft.snapshot_chunk_bytes = vary(raft.snapshot_chunk_bytes, (1_024, 4_096));
     let mut vary_usize =
-        |usual: usize, unusual| usize::try_from(vary(usual as u64, unusual)).unwrap_or(usual);
+        |default: usize, range| usize::try_from(vary(default as u64, range)).unwrap_or(default);
     raft.max_batch_entries = vary_usize(raft.max_batch_entries, (1, 8));
     raft.max_inflight_batches = vary_usize(raft.max_inflight_batches, (1, 3));
     raft.max_pending = vary_usize(raft.max_pending, (3, 20));
     // The store assumes that no request is retried, or delayed by a pause, for longer than the session TTL.
-    let late = config.operation_timeout.saturating_add(config.nemesis_interval.saturating_mul(2));
-    let shortest_ms = u64::try_from(late.as_millis()).unwrap_or(u64::MAX).max(MIN_SESSION_TTL_MS);
+    let max_request_delay =
+        config.operation_timeout.saturating_add(config.nemesis_interval.saturating_mul(2));
+    let shortest_ms =
+        u64::try_from(max_request_delay.as_millis()).unwrap_or(u64::MAX).max(MIN_SESSION_TTL_MS);
     let sessions = &mut options.machine.sessions;
     sessions.ttl_ms = vary(sessions.ttl_ms, (shortest_ms, shortest_ms.saturating_mul(2)));
     sessions.first_write_ms = sessions.first_write_ms.min(sessions.ttl_ms.max(shortest_ms));
 }
 
-/// Takes frequent snapshots and retains no entries behind them. Applied after [`randomize_store`], with its own random stream.
+/// Takes frequent snapshots and discards all log entries that they cover. Applied after [`randomize_store`], with its own random stream.
 pub(crate) fn shorten_log(options: &mut ServerOptions, config: &TestConfig) {
     options.snapshots.entries = config.seed.fork("short-log").rng().random_range(SHORT_LOG_ENTRIES);
     options.raft.kept_entries = 0;

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_in_order_of_time_and_then_of_scheduling() {
+    fn events_are_ordered_by_time_and_then_by_insertion() {
         let mut event_queue = EventQueue::default();
         for (at_ns, event) in [(5, 'c'), (1, 'a'), (5, 'd'), (3, 'b'), (5, 'e')] {
             event_queue.push(at_ns, event);

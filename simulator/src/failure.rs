@@ -44,25 +44,25 @@ impl Failure {
     pub fn all(verdict: &Verdict) -> Vec<Failure> {
         let mut seen = BTreeSet::new();
         let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
-        let once = invalid.filter(|check| seen.insert(check.checker.as_str()));
+        let distinct = invalid.filter(|check| seen.insert(check.checker.as_str()));
         let (properties, checkers): (Vec<&CheckVerdict>, Vec<&CheckVerdict>) =
-            once.partition(|check| Property::NAMES.contains(&check.checker.as_str()));
+            distinct.partition(|check| Property::NAMES.contains(&check.checker.as_str()));
         properties.into_iter().chain(checkers).map(Failure::from).collect()
     }
 
     /// Returns every name that a failure can have, without duplicates: the oracle properties, then the workloads' checkers, then
     /// the checkers that apply to every run.
     pub fn names() -> Vec<String> {
-        let of_every_run = CheckConfig::default()
+        let run_checkers = CheckConfig::default()
             .with_run_checkers(&labrys_history::History::default(), true)
             .with(Available::default())
             .with(FaultCoverage::default());
-        let of_workloads =
+        let workload_checkers =
             WORKLOADS.iter().filter_map(|row| spec::checker_names(&spec_of_model(row.model, "")).ok());
         let mut names = Property::NAMES.map(str::to_owned).to_vec();
-        for name in of_workloads
+        for name in workload_checkers
             .flatten()
-            .chain(of_every_run.checkers.iter().map(|checker| checker.name().to_owned()))
+            .chain(run_checkers.checkers.iter().map(|checker| checker.name().to_owned()))
         {
             if !names.contains(&name) {
                 names.push(name);
@@ -94,14 +94,14 @@ mod tests {
             );
             let options = TestOptions::parse(&toml, "test.toml".as_ref()).expect("options");
             let simulated =
-                simulate(&options.resolve(Seed(1)).expect("a configuration")).expect("it can be simulated");
+                simulate(&options.resolve(Seed(1)).expect("a configuration")).expect("the simulation runs");
             for check in simulated.verdict.checks.iter().filter(|check| check.checker != "oracles") {
                 assert!(names.contains(&check.checker), "{} is not in {names:?}", check.checker);
             }
         }
-        let mut once = names.clone();
-        once.sort_unstable();
-        once.dedup();
-        assert_eq!(once.len(), names.len(), "{names:?}");
+        let mut deduplicated = names.clone();
+        deduplicated.sort_unstable();
+        deduplicated.dedup();
+        assert_eq!(deduplicated.len(), names.len(), "{names:?}");
     }
 }

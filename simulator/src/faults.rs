@@ -29,15 +29,16 @@ pub(crate) struct Nemesis {
     signals: Option<Arc<Mutex<ClusterSignals>>>,
     resolver: Resolver,
     active: BTreeMap<u64, InjectedFault>,
-    /// Faults that have been undone, in that order.
+    /// Faults that have been undone, in the order in which they were undone.
     finished: Vec<InjectedFault>,
     /// Disk corruptions, by fault and node.
     corrupted: BTreeMap<(u64, usize), Corrupted>,
     in_flight: Option<(u64, Action, Op)>,
 }
 
-/// Maximum delay until a fault is injected, and the delay until its nemesis operation completes.
+/// Maximum delay until a process fault is injected.
 const MAX_INJECTION_DELAY_NS: u64 = 5_000_000;
+/// Delay until a nemesis operation completes. Longer than the injection delay, so the fault is in place by then.
 const COMPLETION_DELAY_NS: u64 = 6_000_000;
 
 /// Granularity of file corruption.
@@ -56,7 +57,7 @@ impl Nemesis {
         }
     }
 
-    /// Returns all injected faults: those that were undone, in that order, then those still active.
+    /// Returns all injected faults: first those that were undone, in the order of undoing, then those still active.
     pub fn into_injected(self) -> Vec<InjectedFault> {
         self.finished.into_iter().chain(self.active.into_values()).collect()
     }
@@ -237,7 +238,7 @@ impl World {
         self.nodes.get(end).map_or_else(|| CLIENTS.to_owned(), |node| node.name.clone())
     }
 
-    /// Injects the fault on each node, either immediately or during its next step.
+    /// Injects the fault on each node, either immediately or during the node's next step.
     fn inject_soon(&mut self, id: u64, nodes: &[usize], process_fault: ProcessFault) {
         for &node in nodes {
             if !self.nodes[node].is_running() || self.rng.random() {
@@ -444,7 +445,7 @@ impl World {
     pub(crate) fn start_if_down(&mut self, node: usize) {
         let machine = &mut self.nodes[node];
         if machine.down_by.is_empty() && machine.process.is_none() {
-            // The new process is not paused.
+            // A pause applied to the old process does not carry over to the new one.
             machine.paused_by.clear();
             self.start(node);
         }

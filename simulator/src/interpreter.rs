@@ -1,6 +1,6 @@
 //! The simulated interpreter. Runs the same generators and client logic as a real run, and records the same events.
 
-use labrys_history::{Event as Recorded, EventKind};
+use labrys_history::{Event as HistoryEvent, EventKind};
 use labrys_seed::Seed;
 use labrys_store::client::logic::{
     Action, ClientLogic, ClientOptions, Event as ClientEvent, Reply, Request, RequestId,
@@ -14,10 +14,10 @@ use crate::world::{Event, World};
 
 pub(crate) struct InFlight {
     execution: Execution,
-    invocation: Recorded,
+    invocation: HistoryEvent,
     process: u64,
     pub deadline_ms: u64,
-    /// The node that its most recent request was sent to.
+    /// The node that the operation's most recent request was sent to.
     node: Option<usize>,
 }
 
@@ -25,17 +25,17 @@ pub(crate) struct InFlight {
 pub(crate) struct ClientThread {
     /// Index of the preferred node, modulo the node count.
     pub preferred: usize,
-    /// Incremented for each new process, so that events for a retired one can be ignored.
+    /// Incremented for each new logical process, so that events addressed to a retired process can be ignored.
     pub generation: u64,
     pub logic: Option<ClientLogic>,
     pub in_flight: Option<InFlight>,
     /// Time of the next scheduled wake-up.
-    wakes_ms: Option<u64>,
+    next_wake_ms: Option<u64>,
 }
 
 impl ClientThread {
     pub fn new(number: usize) -> ClientThread {
-        ClientThread { preferred: number, generation: 0, logic: None, in_flight: None, wakes_ms: None }
+        ClientThread { preferred: number, generation: 0, logic: None, in_flight: None, next_wake_ms: None }
     }
 
     /// Returns the client logic of `process`, creating it with a new session if necessary.
@@ -57,7 +57,7 @@ impl ClientThread {
     fn retire(&mut self) {
         self.generation += 1;
         self.logic = None;
-        self.wakes_ms = None;
+        self.next_wake_ms = None;
     }
 }
 
@@ -132,7 +132,7 @@ impl World {
         let logic = self.clients[client].logic_of(process, &self.addresses, &self.client_options, seed);
         let mut actions = Vec::new();
         logic.begin(now_ms, request, deadline_ms, &mut actions);
-        self.act(client, actions);
+        self.perform_actions(client, actions);
     }
 
     pub(crate) fn on_client_wake(&mut self, client: usize, generation: u64) {
@@ -140,33 +140,33 @@ impl World {
         if thread.generation != generation {
             return;
         }
-        thread.wakes_ms = None;
-        self.notify(client, ClientEvent::Tick);
+        thread.next_wake_ms = None;
+        self.deliver_to_client(client, ClientEvent::Tick);
     }
 
     pub(crate) fn on_reply(&mut self, client: usize, generation: u64, request: RequestId, reply: Reply) {
         if self.clients[client].generation == generation {
-            self.notify(client, ClientEvent::Answer { request, reply });
+            self.deliver_to_client(client, ClientEvent::Reply { request, reply });
         }
     }
 
-    fn notify(&mut self, client: usize, event: ClientEvent) {
+    fn deliver_to_client(&mut self, client: usize, event: ClientEvent) {
         let now_ms = self.now_ms();
         let mut actions = Vec::new();
         if let Some(logic) = &mut self.clients[client].logic {
             logic.handle(now_ms, event, &mut actions);
         }
-        self.act(client, actions);
+        self.perform_actions(client, actions);
     }
 
-    fn act(&mut self, client: usize, actions: Vec<Action>) {
+    fn perform_actions(&mut self, client: usize, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Send(attempt) => {
                     if let Some(in_flight) = &mut self.clients[client].in_flight {
                         in_flight.node = Some(attempt.node);
                     }
-                    self.ask(client, attempt);
+                    self.send_request(client, attempt);
                 }
                 // Nothing to cancel: the logic ignores late replies by request ID.
                 Action::Abandon { .. } => {}
@@ -184,14 +184,14 @@ impl World {
     pub(crate) fn schedule_client_wake(&mut self, client: usize) {
         let now_ms = self.now_ms();
         let thread = &mut self.clients[client];
-        let Some(wakes_ms) = thread.logic.as_ref().and_then(|logic| logic.wake_at_ms()) else { return };
-        if thread.wakes_ms.is_some_and(|planned_ms| planned_ms <= wakes_ms) {
+        let Some(next_wake_ms) = thread.logic.as_ref().and_then(|logic| logic.wake_at_ms()) else { return };
+        if thread.next_wake_ms.is_some_and(|planned_ms| planned_ms <= next_wake_ms) {
             return;
         }
-        thread.wakes_ms = Some(wakes_ms);
+        thread.next_wake_ms = Some(next_wake_ms);
         let generation = thread.generation;
         // Always advance time, or a client with a deadline in the current millisecond would spin forever.
-        let at_ns = wakes_ms.max(now_ms) * 1_000_000;
+        let at_ns = next_wake_ms.max(now_ms) * 1_000_000;
         self.event_queue.push(at_ns.max(self.now_ns + 1_000), Event::ClientWake { client, generation });
     }
 

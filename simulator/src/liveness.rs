@@ -1,5 +1,5 @@
-//! Liveness checks, run after all faults are undone. Safety must always hold, but liveness only once the network is stable
-//! (Dwork, Lynch and Stockmeyer, J. ACM 1988). A store that fails one is *unavailable*.
+//! Liveness checks, run after all faults are undone. Safety must always hold, but liveness only once the network is stable (Dwork, Lynch
+//! and Stockmeyer, J. ACM 1988). A store that fails a liveness check is *unavailable*.
 
 use std::cell::Cell;
 
@@ -91,7 +91,7 @@ pub(crate) fn progress_with_inbound_cut(
     recovery_ns: u64,
 ) -> Result<(), Ended> {
     wait(world, recovery_ns, "the cluster does not recover", World::has_converged)?;
-    let Some(node) = world.first_of(inbound_cut) else { return Ok(()) };
+    let Some(node) = world.node_to_cut(inbound_cut) else { return Ok(()) };
     let name = world.nodes[node].name.clone();
     let others = (0..world.nodes.len()).filter(|other| *other != node);
     world.network.cut(LIVENESS_FAULT, others.map(|other| (other, node)).collect());
@@ -112,7 +112,7 @@ pub(crate) fn progress_with_inbound_cut(
 }
 
 impl World {
-    fn first_of(&mut self, inbound_cut: InboundCut) -> Option<usize> {
+    fn node_to_cut(&mut self, inbound_cut: InboundCut) -> Option<usize> {
         let (_, leader) = *self.leading().first()?;
         let followers: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != leader).collect();
         match inbound_cut {
@@ -133,7 +133,7 @@ impl World {
         logic.begin(now_ms, request, u64::MAX, &mut actions);
         for action in actions {
             if let Action::Send(attempt) = action {
-                self.ask(probe, attempt);
+                self.send_request(probe, attempt);
             }
         }
         self.schedule_client_wake(probe);

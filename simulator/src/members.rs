@@ -1,8 +1,8 @@
-//! Membership faults. A simulated operator reconciles the cluster's membership with what the active faults ask for.
+//! Membership faults. A simulated operator reconciles the cluster's membership with the membership that the active faults call for.
 //!
-//! Every few milliseconds, it asks every node that considers itself leader for every outstanding change, regardless of earlier
-//! requests. Changes are therefore lost, repeated, concurrent and sent to deposed leaders, and some try to re-add a removed node
-//! under its old ID. A correct store rejects the unsafe ones.
+//! Every few milliseconds, it asks every node that considers itself leader to make every outstanding change, whether or not it has already
+//! requested that change. Changes are therefore lost, repeated, concurrent and sent to deposed leaders, and some try to re-add a removed
+//! node under its old ID. A correct store rejects the unsafe ones.
 //!
 //! A removed node then rejoins as a new member with an empty disk. This is the only step that could do harm, so it relies on a
 //! configuration that is certain: one committed by a leader that a majority of its voters follow.
@@ -21,7 +21,8 @@ use rand::Rng as _;
 use crate::world::{Event, ID_STEP, World, address_of, position};
 
 const POLL_INTERVAL_NS: RangeInclusive<u64> = 1_000_000..=20_000_000;
-/// Operator tokens start in the middle of the range: client tokens count up from 1, and the store's own count down from the top.
+/// The first operator token. It lies far from both other ranges: client tokens count up from 1, and the store's internal tokens count down
+/// from `u64::MAX`.
 const FIRST_TOKEN: u64 = 1 << 62;
 
 /// A node's membership status, ordered from least to most privileged.
@@ -90,8 +91,8 @@ impl World {
         self.enqueue(node, ReplicaInput::Request { token, request });
     }
 
-    pub(crate) fn answer_operator(&mut self, node: usize, reply: &Reply) {
-        self.trace.answered(self.now_ns, node, reply);
+    pub(crate) fn reply_to_operator(&mut self, node: usize, reply: &Reply) {
+        self.trace.operator_reply(self.now_ns, node, reply);
         let Reply::Ok(Success::Transferred { leader }) = reply else { return };
         let (from, to) = (self.nodes[node].name.clone(), self.nodes[position(*leader)].name.clone());
         let is_transfer = |fault: &Fault<Nodes>| {
@@ -113,7 +114,7 @@ impl World {
         self.schedule_in(after_ns, Event::Reconcile);
     }
 
-    /// Asks `leader` for every change between its configuration and the desired one.
+    /// Sends `leader` a request for each change needed to turn its configuration into the desired one.
     pub(crate) fn request_changes(&mut self, leader: usize) {
         let machine = &self.nodes[leader];
         let Some(process) = machine.process.as_ref().filter(|_| machine.is_running()) else { return };
@@ -125,16 +126,16 @@ impl World {
         // Keep a majority of all nodes as voters.
         let mut removable = membership.voters.len().saturating_sub(self.nodes.len() / 2 + 1);
         for id in membership.members() {
-            let (node, has_vote) = (position(id), membership.is_voter(id));
+            let (node, is_voter) = (position(id), membership.is_voter(id));
             let is_present = self.nodes[node].id() == id;
-            let wanted = if is_present { self.wanted(node) } else { MemberStatus::Out };
-            let list = match wanted {
+            let desired_status = if is_present { self.desired_status(node) } else { MemberStatus::Out };
+            let list = match desired_status {
                 MemberStatus::Out => &mut remove,
-                MemberStatus::Learner if has_vote => &mut demote,
-                MemberStatus::Voter if !has_vote => &mut promote,
+                MemberStatus::Learner if is_voter => &mut demote,
+                MemberStatus::Voter if !is_voter => &mut promote,
                 MemberStatus::Learner | MemberStatus::Voter => continue,
             };
-            if !has_vote {
+            if !is_voter {
                 list.push(id);
             } else if removable > 0 {
                 removable -= 1;
@@ -142,8 +143,8 @@ impl World {
             }
         }
         let ids = self.nodes.iter().map(|node| node.id()).enumerate();
-        let newcomers =
-            ids.filter(|(node, id)| !membership.contains(*id) && self.wanted(*node) > MemberStatus::Out);
+        let newcomers = ids
+            .filter(|(node, id)| !membership.contains(*id) && self.desired_status(*node) > MemberStatus::Out);
         let mut changes: Vec<Change> =
             newcomers.map(|(_, id)| Change::AddLearner { id, address: address_of(id) }).collect();
         // Half of the time, make all changes at once through a joint configuration. Demotions always need one.
@@ -159,17 +160,17 @@ impl World {
         }
     }
 
-    fn wanted(&self, node: usize) -> MemberStatus {
+    fn desired_status(&self, node: usize) -> MemberStatus {
         let machine = &self.nodes[node];
         let is_replaced = self.operator.replaced.contains(&machine.id());
-        let by_faults = self.nemesis.membership_changes(&machine.name).map(|change| match change {
+        let from_faults = self.nemesis.membership_changes(&machine.name).map(|change| match change {
             MembershipChange::Remove => MemberStatus::Out,
             MembershipChange::Replace if is_replaced => MemberStatus::Out,
             MembershipChange::Demote => MemberStatus::Learner,
             MembershipChange::Replace | MembershipChange::Transfer => MemberStatus::Voter,
         });
-        let by_check = (self.operator.removed == Some(node)).then_some(MemberStatus::Out);
-        by_faults.chain(by_check).min().unwrap_or(MemberStatus::Voter)
+        let from_liveness_check = (self.operator.removed == Some(node)).then_some(MemberStatus::Out);
+        from_faults.chain(from_liveness_check).min().unwrap_or(MemberStatus::Voter)
     }
 
     /// Returns the current membership if it is certain: the leader has committed it and a majority of its voters are in that
@@ -222,7 +223,7 @@ impl World {
         }
     }
 
-    /// Brings removed nodes that are wanted again back as new members with empty disks.
+    /// Restarts each removed node that should be a member again, with a new ID and an empty disk.
     fn replace_former_members(&mut self, membership: &Membership) {
         for node in 0..self.nodes.len() {
             let id = self.nodes[node].id();
@@ -230,7 +231,7 @@ impl World {
                 continue;
             }
             self.operator.replaced.remove(&id);
-            if self.nodes[node].is_running() && self.wanted(node) > MemberStatus::Out {
+            if self.nodes[node].is_running() && self.desired_status(node) > MemberStatus::Out {
                 let next = (membership.last_id.0 / ID_STEP + 1) * ID_STEP + node as u64 + 1;
                 self.kill(node, None);
                 self.nodes[node].join_as(NodeId(next));

@@ -77,8 +77,7 @@ impl Network {
         duration_ns(self.message_us, 1_000, &mut self.rng)
     }
 
-    /// Returns whether a partition drops a message on this link, and counts the drop. For client links, which suffer no other
-    /// faults.
+    /// Returns whether a partition drops a message on this link, and counts the drop. Used for client links, which only partitions affect.
     pub fn loses(&mut self, from: usize, to: usize) -> bool {
         let Network { faults, affected, .. } = self;
         let mut is_lost = false;
@@ -98,10 +97,10 @@ impl Network {
             let is_affected = match fault {
                 Fault::Cut(links) => delivery.cut(links.contains(&(from, to))),
                 Fault::Nodes(nodes, fault) if nodes.contains(&from) || nodes.contains(&to) => {
-                    let line_ns = idle_at_ns.entry((*id, to)).or_default();
-                    let passed_ms = (now_ns - *begun_ns.entry(*id).or_insert(now_ns)) / 1_000_000;
-                    delivery.degrade(*fault, passed_ms, rng)
-                        | delivery.throttle(fault.bandwidth_kbit, line_ns, now_ns, bytes)
+                    let link_idle_ns = idle_at_ns.entry((*id, to)).or_default();
+                    let elapsed_ms = (now_ns - *begun_ns.entry(*id).or_insert(now_ns)) / 1_000_000;
+                    delivery.degrade(*fault, elapsed_ms, rng)
+                        | delivery.throttle(fault.bandwidth_kbit, link_idle_ns, now_ns, bytes)
                 }
                 Fault::Nodes(..) => false,
             };
@@ -146,12 +145,12 @@ impl Delivery {
         is_cut
     }
 
-    /// Applies `fault`, which began `passed_ms` ago. Returns whether it affected the message.
-    fn degrade(&mut self, fault: LinkFault, passed_ms: u64, rng: &mut Rng) -> bool {
+    /// Applies `fault`, which began `elapsed_ms` ago. Returns whether it affected the message.
+    fn degrade(&mut self, fault: LinkFault, elapsed_ms: u64, rng: &mut Rng) -> bool {
         let mut happens = |permille: u16| permille > 0 && rng.random_range(0..1000) < permille;
         let (lost, duplicated) = (happens(fault.loss_permille), happens(fault.duplicate_permille));
         let late = happens(fault.reorder_permille);
-        // The receiver's kernel drops corrupt packets, and a message answered by a reset is lost too.
+        // The receiver's kernel drops corrupt packets, and a message that triggers a connection reset is lost too.
         let (corrupted, reset) = (happens(fault.corrupt_permille), happens(fault.reset_permille));
         self.copies = if lost || corrupted || reset { 0 } else { self.copies * (1 + u32::from(duplicated)) };
         self.reset |= reset;
@@ -160,7 +159,7 @@ impl Delivery {
         self.arrives_ns += match fault.growth_ms {
             0 if delay_ns == 0 => 0,
             0 => delay_ns + rng.random_range(0..=delay_ns),
-            growth_ms => grown_delay_ms(fault.delay_ms, growth_ms, passed_ms) * 1_000_000,
+            growth_ms => grown_delay_ms(fault.delay_ms, growth_ms, elapsed_ms) * 1_000_000,
         };
         if late {
             self.arrives_ns += rng.random_range(0..=200_000_000);
@@ -168,17 +167,17 @@ impl Delivery {
         lost || corrupted || reset || duplicated || late || delay_ns > 0
     }
 
-    /// Queues the message on a bandwidth-limited link that is next idle at `line_ns`, as the real fault does.
-    fn throttle(&mut self, bandwidth_kbit: u64, line_ns: &mut u64, now_ns: u64, bytes: u64) -> bool {
+    /// Queues the message on a bandwidth-limited link that is next idle at `link_idle_ns`, as the real bandwidth fault does.
+    fn throttle(&mut self, bandwidth_kbit: u64, link_idle_ns: &mut u64, now_ns: u64, bytes: u64) -> bool {
         if bandwidth_kbit == 0 {
             return false;
         }
-        let begins_ns = now_ns.max(*line_ns);
+        let begins_ns = now_ns.max(*link_idle_ns);
         if begins_ns - now_ns > MAX_BACKLOG_MS * 1_000_000 {
             self.copies = 0;
         } else {
-            *line_ns = begins_ns + bytes.saturating_mul(8_000_000) / bandwidth_kbit;
-            self.arrives_ns += *line_ns - now_ns;
+            *link_idle_ns = begins_ns + bytes.saturating_mul(8_000_000) / bandwidth_kbit;
+            self.arrives_ns += *link_idle_ns - now_ns;
         }
         true
     }
@@ -217,7 +216,9 @@ mod tests {
         let mut network = network();
         let mut last_ns = 0;
         for now_ns in (0..1_000).map(|step| step * 10_000) {
-            let [arrives_ns] = network.deliver(now_ns, 0, 1, 200)[..] else { panic!("once") };
+            let [arrives_ns] = network.deliver(now_ns, 0, 1, 200)[..] else {
+                panic!("expected one delivery")
+            };
             assert!(arrives_ns > last_ns && arrives_ns > now_ns);
             last_ns = arrives_ns;
         }
@@ -246,9 +247,9 @@ mod tests {
         network.degrade(1, BTreeSet::from([0]), fault);
         let arrivals: Vec<Vec<u64>> =
             (0..1_000).map(|step| network.deliver(step * 1_000_000, 0, 1, 200)).collect();
-        let of_length = |length| arrivals.iter().filter(|copies| copies.len() == length).count();
-        assert!((150..250).contains(&of_length(0)), "{}", of_length(0));
-        assert!((100..220).contains(&of_length(2)), "{}", of_length(2));
+        let count_with_copies = |length| arrivals.iter().filter(|copies| copies.len() == length).count();
+        assert!((150..250).contains(&count_with_copies(0)), "{}", count_with_copies(0));
+        assert!((100..220).contains(&count_with_copies(2)), "{}", count_with_copies(2));
         let firsts: Vec<u64> = arrivals.iter().filter_map(|copies| copies.first().copied()).collect();
         assert!(firsts.windows(2).filter(|pair| pair[0] > pair[1]).count() > 50);
         assert!(network.heal(1)[&(0, 1)] > 400);
@@ -285,7 +286,9 @@ mod tests {
         // 1,000 bytes take 100 ms, and the backlog is limited to 500 ms.
         let arrivals: Vec<usize> = (0..10).map(|_| network.deliver(0, 0, 1, 1_000).len()).collect();
         assert_eq!(arrivals, [1, 1, 1, 1, 1, 1, 0, 0, 0, 0]);
-        let [arrives_ns] = network.deliver(10_000_000_000, 0, 1, 1_000)[..] else { panic!("once") };
+        let [arrives_ns] = network.deliver(10_000_000_000, 0, 1, 1_000)[..] else {
+            panic!("expected one delivery")
+        };
         assert!(arrives_ns >= 10_100_000_000);
     }
 }

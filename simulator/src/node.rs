@@ -54,20 +54,20 @@ pub struct Process {
     snapshots: SnapshotStore,
     pub inbox: Vec<ReplicaInput>,
     /// Whether a step is already scheduled.
-    pub is_awake: bool,
-    /// Whether its most recent role is that of the leader.
-    pub leads: bool,
+    pub is_step_scheduled: bool,
+    /// Whether the replica was the leader at its last reported role change.
+    pub is_leader: bool,
     /// Batches waiting to be written.
     queue: Vec<PersistBatch>,
     pub writing: Option<Vec<PersistBatch>>,
     pub compact_up_to: LogIndex,
     /// Snapshot jobs. The front one is in progress.
     pub jobs: VecDeque<SnapshotJob>,
-    /// Requests that have been accepted but not yet answered.
+    /// Requests that have been accepted and still await a reply.
     pub waiting: BTreeMap<Token, Requester>,
     next_token: u64,
     /// Remaining outputs of a step during which the process was paused.
-    pub rest: Vec<ReplicaOutput>,
+    pub remaining_outputs: Vec<ReplicaOutput>,
     /// The clock's reading when the process started.
     started_ns: u64,
 }
@@ -82,7 +82,7 @@ pub struct ExitCause {
 }
 
 impl ExitCause {
-    fn by_disk(status: &'static str, error: impl ToString) -> ExitCause {
+    fn disk_error(status: &'static str, error: impl ToString) -> ExitCause {
         ExitCause { status, may_be_disk: true, detail: error.to_string() }
     }
 }
@@ -114,7 +114,7 @@ impl SimulatedNode {
         self.disk = SimulatedDisk::new();
     }
 
-    /// Sets the disk's persistent failures to match the active faults. One-off sync failures are not included.
+    /// Sets the disk's persistent failures to match the active faults. A fault that fails only the next sync is not reapplied.
     pub fn apply_disk_faults(&self) {
         self.disk.clear_failures();
         for fault in self.failing.values() {
@@ -135,21 +135,21 @@ impl SimulatedNode {
         let (log, snapshots) = (Box::new(self.disk.clone()), Box::new(self.disk.clone()));
         let restored = catch_panic(|| restore(log, snapshots, &self.options))?;
         let Restored { wal, replica, store, .. } =
-            restored.map_err(|error| ExitCause::by_disk("does not start", error))?;
+            restored.map_err(|error| ExitCause::disk_error("does not start", error))?;
         self.process = Some(Process {
             replica,
             wal,
             snapshots: store,
             inbox: Vec::new(),
-            is_awake: false,
-            leads: false,
+            is_step_scheduled: false,
+            is_leader: false,
             queue: Vec::new(),
             writing: None,
             compact_up_to: LogIndex(0),
             jobs: VecDeque::new(),
             waiting: BTreeMap::new(),
             next_token: 1,
-            rest: Vec::new(),
+            remaining_outputs: Vec::new(),
             started_ns: self.clock.now_ns(world_ns),
         });
         Ok(())
@@ -168,7 +168,7 @@ impl SimulatedNode {
     pub fn step(&mut self, world_ns: u64) -> Result<Vec<ReplicaOutput>, ExitCause> {
         let now_ms = self.process_ms(world_ns);
         let Some(process) = &mut self.process else { return Ok(Vec::new()) };
-        process.is_awake = false;
+        process.is_step_scheduled = false;
         let mut outputs = Vec::new();
         let inputs = std::iter::once(ReplicaInput::Tick { now_ms }).chain(std::mem::take(&mut process.inbox));
         let replica = &mut process.replica;
@@ -194,7 +194,7 @@ impl SimulatedNode {
 }
 
 impl Process {
-    pub fn ask(&mut self, requester: Requester, request: ClientRequest) {
+    pub fn accept_request(&mut self, requester: Requester, request: ClientRequest) {
         let token = Token(self.next_token);
         self.next_token += 1;
         self.waiting.insert(token, requester);
@@ -219,7 +219,7 @@ impl Process {
     /// Completes the write in progress, and returns the last sequence number that is now durable.
     pub fn end_write(&mut self) -> Result<Option<Sequence>, ExitCause> {
         let Some(group) = self.writing.take() else { return Ok(None) };
-        let failed = |error: StorageError| ExitCause::by_disk("disk failure", error);
+        let failed = |error: StorageError| ExitCause::disk_error("disk failure", error);
         self.wal.write(&group).map_err(failed)?;
         self.wal.compact(self.compact_up_to).map_err(failed)?;
         let sequence = group.last().map(|batch| batch.sequence);
@@ -234,7 +234,7 @@ impl Process {
         let Some(job) = self.jobs.pop_front() else { return Ok(None) };
         let snapshots = &mut self.snapshots;
         let done = catch_panic(|| work(snapshots, id, job, &|| true))?;
-        done.map_err(|error| ExitCause::by_disk("disk failure", error))
+        done.map_err(|error| ExitCause::disk_error("disk failure", error))
     }
 }
 
@@ -251,9 +251,9 @@ pub fn is_in_store() -> bool {
 /// Turns a panic in the store into an exit of its simulated process.
 fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, ExitCause> {
     IN_STORE.set(true);
-    let ended = catch_unwind(AssertUnwindSafe(body));
+    let result = catch_unwind(AssertUnwindSafe(body));
     IN_STORE.set(false);
-    ended.map_err(|panic| {
+    result.map_err(|panic| {
         let message = panic.downcast_ref::<String>().cloned();
         let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         let detail = message.unwrap_or_else(|| "without a message".to_owned());

@@ -134,11 +134,12 @@ fn store_options(config: &TestConfig) -> Result<ServerOptions, ConfigError> {
 
 /// Parses the node flags as the store's own process would. They have already been validated.
 fn parsed_options(test: &TestConfig) -> Result<ServerOptions, ConfigError> {
-    let own = ["labrys-store", "--id=1", "--peers=1=n1:7000", "--data-dir=/simulated", "--seed=0"];
-    let arguments = own.into_iter().map(str::to_owned).chain(node_flags(test));
-    let wrong = |problem: String| invalid("--option", problem);
-    let arguments = Arguments::try_parse_from(arguments).map_err(|error| wrong(error.to_string()))?;
-    resolve(arguments.flags, |_| true).map_err(|error| wrong(error.to_string()))
+    let fixed_flags = ["labrys-store", "--id=1", "--peers=1=n1:7000", "--data-dir=/simulated", "--seed=0"];
+    let arguments = fixed_flags.into_iter().map(str::to_owned).chain(node_flags(test));
+    let invalid_option = |problem: String| invalid("--option", problem);
+    let arguments =
+        Arguments::try_parse_from(arguments).map_err(|error| invalid_option(error.to_string()))?;
+    resolve(arguments.flags, |_| true).map_err(|error| invalid_option(error.to_string()))
 }
 
 /// Why a run stopped early.
@@ -214,17 +215,17 @@ fn perform(world: &mut World, generator: &mut dyn Generator) -> Result<(), Stopp
         if !world.advance() {
             return Err(Stopped::Stuck);
         }
-        // A peek can change only at the time that it last returned, or after a completion.
+        // The generator's next operation can change only when the time that it last returned arrives, or when an operation completes.
         needs_peek = world.scheduled_ns.is_none() || !world.completed.is_empty();
     }
 }
 
-/// Advances the simulation until `holds` is true. Fails if that takes longer than `timeout_ns` or an oracle is violated.
+/// Advances the simulation until `condition` holds. Fails if that takes longer than `timeout_ns` or an oracle is violated.
 pub(crate) fn wait(
     world: &mut World,
     timeout_ns: u64,
     message: &str,
-    holds: impl Fn(&World) -> bool,
+    condition: impl Fn(&World) -> bool,
 ) -> Result<(), Ended> {
     let until_ns = world.now_ns.saturating_add(timeout_ns);
     let mut checked_ns = 0;
@@ -234,7 +235,7 @@ pub(crate) fn wait(
         }
         if world.now_ns >= checked_ns + CHECK_EVERY_NS {
             checked_ns = world.now_ns;
-            if holds(world) {
+            if condition(world) {
                 return Ok(());
             }
         }
@@ -264,14 +265,14 @@ impl World {
     fn follow_one_leader(&self, followers: usize, commit: u64) -> bool {
         let leaders = self.statuses().filter(|(_, status)| status.leader == Some(status.id));
         let Some((_, newest)) = leaders.max_by_key(|(_, status)| status.term) else { return false };
-        let knows =
+        let follows_leader =
             |(_, status): &(usize, Status)| (status.term, status.leader) == (newest.term, newest.leader);
-        self.statuses().filter(knows).count() >= followers && newest.commit.0 >= commit
+        self.statuses().filter(follows_leader).count() >= followers && newest.commit.0 >= commit
     }
 
     /// Describes the state of each node, for error messages.
     pub(crate) fn describe_nodes(&self) -> String {
-        let of = |node: usize| {
+        let describe = |node: usize| {
             let name = &self.nodes[node].name;
             let Some(status) = self.status_of(node) else { return format!("{name} is down") };
             let leader = status.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("n{leader}"));
@@ -280,7 +281,7 @@ impl World {
                 status.term, status.commit, status.last_index, status.applied
             )
         };
-        (0..self.nodes.len()).map(of).collect::<Vec<_>>().join("; ")
+        (0..self.nodes.len()).map(describe).collect::<Vec<_>>().join("; ")
     }
 
     /// Records each node's digest at the lowest applied index, and runs the oracles' final checks.
@@ -336,7 +337,8 @@ pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) ->
     })
 }
 
-/// Returns the simulated time that messages call zero: the start of the history, or of the simulation if the clients never started.
+/// Returns the simulated time from which violation messages count: the start of the history, or of the simulation if the clients never
+/// started.
 fn clock_origin_ns(world: &World) -> u64 {
     if world.origin_ns == u64::MAX { 0 } else { world.origin_ns }
 }

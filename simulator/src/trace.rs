@@ -116,12 +116,12 @@ impl Trace {
         }
     }
 
-    /// Records a reply to the operator.
-    pub(crate) fn answered(&mut self, at_ns: u64, node: usize, reply: &Reply) {
+    /// Marks the result of a membership change or leadership transfer that the simulated operator requested.
+    pub(crate) fn operator_reply(&mut self, at_ns: u64, node: usize, reply: &Reply) {
         match reply {
-            Reply::Ok(Success::MembershipChanged { .. }) => self.mark(at_ns, node, "members changed"),
+            Reply::Ok(Success::MembershipChanged { .. }) => self.mark(at_ns, node, "membership changed"),
             Reply::Ok(Success::Transferred { leader }) => {
-                self.mark(at_ns, node, &format!("handed over to n{leader}"));
+                self.mark(at_ns, node, &format!("transferred to n{leader}"));
             }
             Reply::Failed { error: AttemptError::NotYet | AttemptError::Malformed, detail } => {
                 self.mark(at_ns, node, &format!("refused: {detail}"));
@@ -131,39 +131,42 @@ impl Trace {
     }
 }
 
+/// Returns the label of a message's arrow. Narrow diagrams show only about 20 characters, so AppendEntries is shortened to `Append`.
 pub(crate) fn label_of(message: &Message) -> String {
     let term = message.term;
     match &message.body {
-        MessageBody::PreVote { .. } => format!("pre-vote? term {term}"),
-        MessageBody::PreVoteReply { granted: true } => format!("pre-vote, term {term}"),
-        MessageBody::PreVoteReply { granted: false } => "no pre-vote".to_owned(),
-        MessageBody::Vote { .. } => format!("vote? term {term}"),
-        MessageBody::VoteReply { granted: true } => format!("vote, term {term}"),
-        MessageBody::VoteReply { granted: false } => format!("no vote, term {term}"),
+        MessageBody::PreVote { .. } => format!("PreVote term={term}"),
+        MessageBody::PreVoteReply { granted: true } => format!("pre-vote ok, term={term}"),
+        MessageBody::PreVoteReply { granted: false } => "pre-vote denied".to_owned(),
+        MessageBody::Vote { .. } => format!("RequestVote term={term}"),
+        MessageBody::VoteReply { granted: true } => format!("vote granted, term={term}"),
+        MessageBody::VoteReply { granted: false } => format!("vote denied, term={term}"),
         MessageBody::Append { prev_index, entries, commit, .. } => match entries.last() {
-            None => format!("heartbeat, commit {commit}"),
-            Some(last) if entries.len() == 1 => format!("entry {}, commit {commit}", last.index),
-            Some(last) => format!("entries {}–{}, commit {commit}", prev_index.0 + 1, last.index),
+            None => format!("heartbeat, commit={commit}"),
+            Some(last) if entries.len() == 1 => format!("Append {}, commit={commit}", last.index),
+            Some(last) => format!("Append {}–{}, commit={commit}", prev_index.0 + 1, last.index),
         },
-        MessageBody::AppendReply { outcome: Ok(matched), .. } => format!("has {matched}"),
-        MessageBody::AppendReply { outcome: Err(rejection), .. } => format!("lacks {}", rejection.rejected),
-        MessageBody::InstallSnapshot { snapshot, offset, data, .. } => {
-            format!("snapshot {} from {offset}, {} bytes", snapshot.index(), data.len())
+        MessageBody::AppendReply { outcome: Ok(matched), .. } => format!("Append ok, match={matched}"),
+        MessageBody::AppendReply { outcome: Err(rejection), .. } => {
+            format!("Append rejected at {}", rejection.rejected)
         }
-        MessageBody::SnapshotReply { index, .. } => format!("snapshot {index}: more"),
-        MessageBody::TimeoutNow => "campaign now".to_owned(),
-        MessageBody::ReadIndex { request, .. } => format!("read index? {request}"),
-        MessageBody::ReadIndexReply { index, .. } => format!("read index {index}"),
-        MessageBody::Removed => "you were removed".to_owned(),
+        MessageBody::InstallSnapshot { snapshot, offset, data, .. } => {
+            format!("InstallSnapshot {}, offset={offset}, {} bytes", snapshot.index(), data.len())
+        }
+        MessageBody::SnapshotReply { index, .. } => format!("snapshot {index} incomplete"),
+        MessageBody::TimeoutNow => "TimeoutNow".to_owned(),
+        MessageBody::ReadIndex { request, .. } => format!("ReadIndex request={request}"),
+        MessageBody::ReadIndexReply { index, .. } => format!("ReadIndex ok, index={index}"),
+        MessageBody::Removed => "removed from the cluster".to_owned(),
     }
 }
 
 fn label_of_reply(reply: &Reply) -> String {
     match reply {
         Reply::Ok(_) => String::new(),
-        Reply::NotLeader { address: None, .. } => "knows no leader".to_owned(),
+        Reply::NotLeader { address: None, .. } => "no known leader".to_owned(),
         Reply::NotLeader { address: Some(address), .. } => {
-            format!("{} leads", address.split(':').next().unwrap_or_default())
+            format!("redirect to {}", address.split(':').next().unwrap_or_default())
         }
         Reply::Failed { error, .. } => error.to_string(),
     }
@@ -177,14 +180,14 @@ impl Trace {
         let mut routine = Vec::with_capacity(self.messages.len());
         for message in &self.messages {
             let is_heartbeat = message.label.starts_with("heartbeat");
-            if !is_heartbeat && !message.label.starts_with("has ") {
+            if !is_heartbeat && !message.label.starts_with("Append ok") {
                 routine.push(false);
                 continue;
             }
             let now = (message.label.as_str(), message.arrived_ns.is_some());
             let before = last.insert((message.from, message.to, is_heartbeat), now);
-            // The first message on a link is routine if its index is 0.
-            routine.push(before.map_or(message.label.ends_with(" 0"), |before| before == now));
+            // The first heartbeat or reply on a link is routine if the commit or match index that it reports is 0.
+            routine.push(before.map_or(message.label.ends_with("=0"), |before| before == now));
         }
         routine
     }
@@ -204,13 +207,13 @@ mod tests {
             label: label.to_owned(),
         };
         let messages = vec![
-            message("heartbeat, commit 0", Some(1)),
-            message("heartbeat, commit 3", Some(1)),
-            message("heartbeat, commit 3", Some(1)),
-            message("heartbeat, commit 3", None),
-            message("heartbeat, commit 3", None),
-            message("vote for term 2", None),
-            message("vote for term 2", None),
+            message("heartbeat, commit=0", Some(1)),
+            message("heartbeat, commit=3", Some(1)),
+            message("heartbeat, commit=3", Some(1)),
+            message("heartbeat, commit=3", None),
+            message("heartbeat, commit=3", None),
+            message("RequestVote term=2", None),
+            message("RequestVote term=2", None),
         ];
         let trace = Trace { is_kept: true, messages, ..Trace::default() };
         assert_eq!(trace.routine(), [true, false, true, false, true, false, false]);

@@ -9,7 +9,7 @@ use crate::world::{Event, World};
 const POLL_INTERVAL_NS: u64 = 5_000_000;
 /// Time before a client moves from an unresponsive node to the next.
 const FAILOVER_DELAY_NS: u64 = 300_000_000;
-/// Maximum revisions and bytes per batch.
+/// Limits of one batch of changes: (maximum revisions, maximum bytes).
 const BATCH: (usize, usize) = (1024, 256 * 1024);
 
 /// A client's watch.
@@ -30,7 +30,7 @@ impl World {
         self.schedule_in(after_ns, Event::PollWatch { client, watch });
     }
 
-    /// Polls a watch. Nothing else can complete its operation.
+    /// Polls a watch. This is the only place where a watch operation completes, so it also checks the deadline.
     pub(crate) fn poll_watch(&mut self, client: usize, mut watch: Watch) {
         let deadline_ms =
             self.clients[client].in_flight.as_ref().map_or(0, |in_flight| in_flight.deadline_ms);

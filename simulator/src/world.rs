@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_harness::config::{Checks, TestConfig};
 use labrys_harness::system::Observation;
-use labrys_history::{Draft, Event as Recorded};
+use labrys_history::{Draft, Event as HistoryEvent};
 use labrys_nemesis::{PowerLoss, Schedule};
 use labrys_seed::Rng;
 use labrys_store::client::AttemptError;
@@ -91,7 +91,7 @@ pub struct World {
     pub(crate) threads: Threads,
     pub(crate) nemesis: Nemesis,
     pub(crate) operator: Operator,
-    pub(crate) history: Vec<Recorded>,
+    pub(crate) history: Vec<HistoryEvent>,
     pub(crate) oracles: Oracles,
     /// Messages recorded for diagrams, if enabled.
     pub trace: Trace,
@@ -106,7 +106,7 @@ pub struct World {
     /// Clients whose next reply is lost.
     pub(crate) lost_replies: BTreeSet<usize>,
     /// Completions not yet delivered to the generator.
-    pub(crate) completed: Vec<(Thread, Recorded)>,
+    pub(crate) completed: Vec<(Thread, HistoryEvent)>,
 }
 
 const MILLISECOND: u64 = 1_000_000;
@@ -169,7 +169,7 @@ impl World {
         self.event_queue.push(self.now_ns + after_ns, event);
     }
 
-    pub(crate) fn record(&mut self, draft: Draft) -> Recorded {
+    pub(crate) fn record(&mut self, draft: Draft) -> HistoryEvent {
         let event = draft.at(self.history.len() as u64, self.time_ns());
         self.history.push(event.clone());
         event
@@ -287,8 +287,10 @@ impl World {
     pub(crate) fn wake(&mut self, node: usize) {
         let machine = &mut self.nodes[node];
         let incarnation = machine.incarnation;
-        let Some(process) = machine.process.as_mut().filter(|process| !process.is_awake) else { return };
-        process.is_awake = true;
+        let Some(process) = machine.process.as_mut().filter(|process| !process.is_step_scheduled) else {
+            return;
+        };
+        process.is_step_scheduled = true;
         let after_ns = duration_ns(self.config.simulation.wake_up_us, 1_000, &mut self.rng);
         self.schedule_in(after_ns, Event::Wake { node, incarnation });
     }
@@ -316,7 +318,7 @@ impl World {
         let mut outputs = outputs.into_iter();
         outputs.by_ref().take(done).for_each(|output| self.execute_output(node, output));
         if let Some(process) = &mut self.nodes[node].process {
-            process.rest = outputs.collect();
+            process.remaining_outputs = outputs.collect();
         }
         for (fault, process_fault) in pending_faults {
             self.inject(fault, node, process_fault);
@@ -327,7 +329,8 @@ impl World {
     }
 
     fn finish_step(&mut self, node: usize) {
-        let rest = self.nodes[node].process.as_mut().map(|process| std::mem::take(&mut process.rest));
+        let rest =
+            self.nodes[node].process.as_mut().map(|process| std::mem::take(&mut process.remaining_outputs));
         self.execute(node, rest.unwrap_or_default());
     }
 
@@ -335,9 +338,9 @@ impl World {
     pub(crate) fn resume(&mut self, node: usize) {
         self.finish_step(node);
         let held = self.held.remove(&node).unwrap_or_default();
-        let (checks, arrivals): (Vec<_>, Vec<_>) =
+        let (timers, arrivals): (Vec<_>, Vec<_>) =
             held.into_iter().partition(|event| matches!(event, Event::Tick { .. } | Event::Wake { .. }));
-        for event in arrivals.into_iter().chain(checks) {
+        for event in arrivals.into_iter().chain(timers) {
             self.schedule_in(0, event);
         }
     }
@@ -376,8 +379,8 @@ impl World {
                 self.send(node, message);
             }
             ReplicaOutput::Answer { token, reply } => match process.waiting.remove(&token) {
-                Some(requester) => self.answer(node, requester, reply),
-                None => self.answer_operator(node, &reply),
+                Some(requester) => self.check_and_reply(node, requester, reply),
+                None => self.reply_to_operator(node, &reply),
             },
             ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
                 let is_valid = self.nodes[node].process_ms(now_ns) < valid_until_ms;
@@ -386,22 +389,26 @@ impl World {
                 }
                 let process = self.nodes[node].process.as_mut();
                 if let Some(requester) = process.and_then(|process| process.waiting.remove(&token)) {
-                    self.answer(node, requester, if is_valid { reply } else { Reply::lease_expired() });
+                    self.check_and_reply(
+                        node,
+                        requester,
+                        if is_valid { reply } else { Reply::lease_expired() },
+                    );
                 }
             }
             ReplicaOutput::RoleChanged { term, role, .. } => {
                 let leads = role == Role::Leader;
-                let led = std::mem::replace(&mut process.leads, leads);
+                let was_leader = std::mem::replace(&mut process.is_leader, leads);
                 if leads {
                     self.trace.mark(now_ns, node, &format!("leads term {term}"));
                     let name = self.nodes[node].name.clone();
                     self.record(Observation::Leader { node: name, term: term.0 }.draft());
                     if self.operator.is_active {
-                        // A new leader has not committed anything yet, so it must reject these.
+                        // A new leader has not committed an entry of its term yet, so it must reject these membership changes.
                         self.request_changes(node);
                     }
                 }
-                if leads || led {
+                if leads || was_leader {
                     let node = self.nodes[node].name.clone();
                     self.record(Observation::Role { node, leads, term: term.0 }.draft());
                 }
@@ -461,12 +468,12 @@ impl World {
         match process.end_write() {
             Err(cause) => self.exited(node, cause),
             Ok(sequence) => {
-                let again = process.begin_write();
+                let has_more_work = process.begin_write();
                 if let Some(sequence) = sequence {
                     self.oracles.durability.durable(node, sequence);
                 }
                 self.wake(node);
-                if again {
+                if has_more_work {
                     self.schedule_write(node);
                 }
             }
@@ -485,14 +492,14 @@ impl World {
         match process.end_job(id) {
             Err(cause) => self.exited(node, cause),
             Ok(event) => {
-                let again = !process.jobs.is_empty();
+                let has_more_work = !process.jobs.is_empty();
                 if let Some(event) = event {
                     if let SnapshotEvent::Taken(snapshot) | SnapshotEvent::Received(snapshot, _) = &event {
                         self.oracles.durability.snapshot_durable(node, snapshot.index());
                     }
                     self.enqueue(node, ReplicaInput::Snapshot(event));
                 }
-                if again {
+                if has_more_work {
                     self.schedule_snapshot_job(node, incarnation);
                 }
             }
@@ -510,12 +517,12 @@ impl World {
             return;
         }
         if let Some(process) = &mut self.nodes[node].process {
-            process.ask(requester, attempt.body);
+            process.accept_request(requester, attempt.body);
             self.wake(node);
         }
     }
 
-    fn answer(&mut self, node: usize, requester: Requester, reply: Reply) {
+    fn check_and_reply(&mut self, node: usize, requester: Requester, reply: Reply) {
         if let Reply::Ok(Success::Written(written)) = &reply {
             self.oracles.acknowledged(self.now_ns, node, written.index);
         }
@@ -533,7 +540,7 @@ impl World {
         self.schedule_in(after_ns, Event::Reply { client, generation, request, reply });
     }
 
-    pub(crate) fn ask(&mut self, client: usize, attempt: Attempt) {
+    pub(crate) fn send_request(&mut self, client: usize, attempt: Attempt) {
         let generation = self.clients[client].generation;
         let requester = Requester { client, generation, request: attempt.request };
         let clients = self.nodes.len();
@@ -551,11 +558,12 @@ impl World {
         let mut choose = |limit: u64| if is_exact { 0 } else { rng.random_range(0..=limit) };
         let requesters = self.nodes[node].kill(&mut choose);
         if let Some(loss) = power {
-            // Keep all or none of an unsynced write as often as a part of it. With uniformly random lengths, a write that has its
-            // full length but lacks some blocks would almost never occur.
+            // Choose "nothing survives" and "everything survives" each a quarter of the time, and a random part otherwise. With uniformly
+            // random lengths, a write that has its full length but lacks some blocks would almost never occur.
             self.nodes[node].disk.lose_power(&mut |limit| match loss {
                 PowerLoss::Everything => 0,
-                // The disk passes this limit for each block of the surviving prefix, where 0 would mean a hole.
+                // The disk calls this with `HOLE_LIMIT` for each block of the surviving prefix. A torn write has no holes, so never return
+                // 0.
                 PowerLoss::Torn if limit == SimulatedDisk::HOLE_LIMIT => limit,
                 PowerLoss::Torn | PowerLoss::Reordered => match choose(3) {
                     0 => 0,
@@ -583,7 +591,7 @@ impl World {
             log_file: None,
         };
         self.record(exit.draft());
-        self.trace.mark(self.now_ns, node, "dies");
+        self.trace.mark(self.now_ns, node, "exits");
         self.nemesis.note_exit(node, is_fault);
         self.kill(node, None);
     }
@@ -611,8 +619,8 @@ impl World {
     }
 }
 
-/// Step between the member IDs of one node. A node that rejoins gets an ID above all earlier ones: n3 is member 3, then 1003. No
-/// cluster has this many nodes.
+/// Step between the member IDs of one node. A node that rejoins gets an ID above all earlier ones: n3 is member 3, then 1003. The step
+/// exceeds any cluster's node count, so IDs of different nodes never collide.
 pub(crate) const ID_STEP: u64 = 1_000;
 
 /// Returns the index of the node that hosts `member`.

@@ -36,7 +36,7 @@ enum Command {
     Heal {
         #[command(flatten)]
         node: NodeDirectory,
-        /// Undo them even if the run is still running
+        /// Undo the faults even if the run is still in progress
         #[arg(long)]
         force: bool,
     },
@@ -58,8 +58,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
         }
         Command::Serve(_) => run_agent().map_err(Failure::environment),
         Command::Clock { directory, words } => {
-            let done = machine_clock::execute(directory, &mut ThisMachine, words);
-            println!("{}", done?);
+            let output = machine_clock::execute(directory, &mut ThisMachine, words);
+            println!("{}", output?);
             Ok(0)
         }
         Command::Heal { node, force } => {

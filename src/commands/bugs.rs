@@ -1,4 +1,4 @@
-//! `labrys system bugs`: reproduces published bugs, each next to a control that must be valid.
+//! `labrys system bugs`: reproduces published bugs, each with a control run in which the bug must not occur.
 
 use std::path::PathBuf;
 
@@ -20,7 +20,7 @@ Examples:
   labrys system bugs --system nats --test-count 1
   labrys system bugs --install      install the missing versions and test all bugs
 
-Exit codes: 0 all bugs found and all controls valid, 1 otherwise (also if one was skipped), 254 usage error, 255 a run had no verdict.";
+Exit codes: 0 all bugs found and all controls valid, 1 otherwise (including a skipped bug), 254 usage error, 255 a run had no verdict.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -109,7 +109,7 @@ fn selected(arguments: &Arguments) -> Result<Vec<Bug>, Failure> {
     }
     selected.retain(|bug| arguments.bug.as_ref().is_none_or(|name| *name == bug.name));
     if selected.is_empty() {
-        return Err(Failure::usage(anyhow!("no such bug. `labrys system bugs --list` lists them")));
+        return Err(Failure::usage(anyhow!("no such bug. `labrys system bugs --list` lists the bugs")));
     }
     Ok(selected)
 }
@@ -134,14 +134,14 @@ fn test(bug: &Bug, arguments: &Arguments, series: &Series, runner: &Runner) -> R
     }
     let run = |is_control: bool| {
         // Nothing after the first violation matters.
-        let own = TestOptions {
+        let overrides = TestOptions {
             out: Some(arguments.out.clone()),
             fail_fast: (!is_control).then_some(true),
             ..TestOptions::default()
         };
         let kind = if is_control { " control" } else { "" };
         let print = |run: &RunResult| eprintln!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed);
-        runner.run_series(&own.or(bug.options(is_control)), series, print)
+        runner.run_series(&overrides.or(bug.options(is_control)), series, print)
     };
     Row { runs: run(false), controls: run(true), ..row(bug, None) }
 }

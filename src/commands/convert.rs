@@ -27,7 +27,7 @@ standard error what the other format cannot keep; see docs/formats.md.
 Exit codes: 0 converted, 254 wrong usage or an input that cannot be read, 255 an output that cannot be written.";
 
 /// The path for standard input and standard output.
-const STANDARD: &str = "-";
+const STDIO_PATH: &str = "-";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -122,7 +122,7 @@ enum Target<'a> {
 impl<'a> Target<'a> {
     fn of(arguments: &'a Arguments) -> anyhow::Result<Target<'a>> {
         let path = arguments.target.as_path();
-        if path == Path::new(STANDARD) {
+        if path == Path::new(STDIO_PATH) {
             return Ok(Target::StandardOutput);
         }
         match path.metadata() {

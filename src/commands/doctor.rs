@@ -51,16 +51,16 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
 }
 
-fn report(diagnosis: &Diagnosis, json: bool, command: &str, place: &str) -> Outcome {
+fn report(diagnosis: &Diagnosis, json: bool, command: &str, machines: &str) -> Outcome {
     if json {
         print_json(diagnosis)?;
     } else {
         diagnosis.probes.iter().for_each(print_probe);
         if diagnosis.can_run_tests() {
-            println!("\n`{command}` can run on {place}.");
+            println!("\n`{command}` can run on {machines}.");
         } else {
             let missing = diagnosis.missing().join(", ");
-            println!("\n`{command}` cannot run on {place}. Missing: {missing}.");
+            println!("\n`{command}` cannot run on {machines}. Missing: {missing}.");
         }
     }
     Ok(diagnosis.exit_code())

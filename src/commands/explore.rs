@@ -1,4 +1,4 @@
-//! `labrys scenario explore`: checks every state that a small cluster can reach.
+//! `labrys scenario explore`: bounded model checking of a small Raft cluster.
 
 use std::path::PathBuf;
 

@@ -19,7 +19,7 @@ const EXAMPLES: &str = "\
 Examples:
   labrys gate gate.toml                               run the campaigns until the budget is spent
   labrys gate gate.toml --budget 2h                   search longer, e.g. nightly
-  labrys gate gate.toml --seed 20261121 --shard 3/10  a tenth of that day's runs
+  labrys gate gate.toml --seed 20261121 --shard 3/10  the third of ten shards of that day's runs
 
 See docs/gate.md. Exit codes: 0 no new failure, 1 a new failure, 2 unknown or interrupted, 254 usage, 255 a run had no verdict.";
 
@@ -28,7 +28,7 @@ Example:
   labrys gate merge shard-*/
 
 A shard may appear twice, e.g. after a retry; the worse result of each run counts. Exit codes are those of `labrys gate`. A missing shard \
-is 255, unless there is a new failure.";
+gives exit code 255, unless there is a new failure.";
 
 const SUBMIT_EXAMPLES: &str = "\
 Examples:
@@ -41,8 +41,8 @@ const WORKER_EXAMPLES: &str = "\
 Example:
   labrys gate worker --queue nats://10.0.0.1:4222
 
-A worker executes one run at a time until it is stopped; another worker then repeats its last run. For simulated runs, start one worker per \
-core. Paths in a campaign are relative to the worker's working directory.";
+A worker executes one run at a time until it is stopped; another worker then repeats its unfinished run. For simulated runs, start one \
+worker per core. Paths in a campaign are relative to the worker's working directory.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]

@@ -86,7 +86,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     Ok(code)
 }
 
-/// Lists the hosts of a foreign journal, and fails unless the user agrees to connect to them.
+/// Lists the hosts in a journal that another user or machine wrote, and fails unless the user agrees to connect to them.
 fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Failure> {
     let inventory = &config.inventory;
     eprintln!(
@@ -173,7 +173,7 @@ fn end(testbed: &NetnsTestbedConfig) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// `open` is the number of faults that the journal lists as still applied.
+/// Returns the message for a run that has already ended. `open` is the number of faults that the journal lists as still applied.
 fn nothing_to_undo(open: usize) -> String {
     let faults = match open {
         0 => return "nothing to undo: the run has ended".to_owned(),

@@ -9,7 +9,8 @@ pub struct Reading {
     /// from the values]
     #[arg(long, hide_short_help = true)]
     independent: bool,
-    /// Order of the events: their order in the file (record) or their times (time) [default: both, if they differ]
+    /// Order events by their position in the file (record) or by their timestamps (time). If the two orders give different verdicts, the
+    /// result is unknown [default: check both ways]
     #[arg(long, value_name = "record|time", value_parser = order, hide_short_help = true)]
     order_by: Option<OrderBy>,
     /// Read the file's field NAME as a standard field, e.g. request.k=key or t0=start_ms; repeatable
@@ -29,7 +30,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Adds these options to `options`, overriding those that it has.
+    /// Adds these options to `options`, overriding existing values.
     pub fn apply(&self, options: &mut ReadOptions) {
         options.independent = self.independent.then_some(true).or(options.independent);
         options.order_by = self.order_by.or(options.order_by);

@@ -24,7 +24,7 @@ use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::Pipeline;
 
-/// `docs/results.md` shows what this many runs find.
+/// The number of runs to suggest. `docs/results.md` shows how many bugs a series of this length finds.
 const RECOMMENDED_RUNS: usize = 10;
 
 /// The result of a single run.
@@ -96,7 +96,7 @@ pub fn print_coverage(options: &TestOptions, runs: &[TestConfig], system: &Syste
     }
 }
 
-/// Returns the options that the user or the system has set, if the others are randomized.
+/// Returns the options that the user or the system's defaults have fixed, or `None` if randomization is off.
 fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions> {
     (options.swarm == Some(true)).then(|| options.clone().or(system.description.defaults.clone()))
 }

@@ -1,4 +1,4 @@
-//! `labrys scenario`: runs scenarios from the literature, those of Raft in the simulator and the others on real nodes.
+//! `labrys scenario`: runs scenarios from the literature: Raft scenarios in the simulator, and textbook scenarios on real nodes.
 
 use std::fs;
 use std::os::unix::process::CommandExt;

@@ -87,8 +87,8 @@ fn is_simulated(options: &TestOptions) -> bool {
     options.testbed.as_deref() == Some(SIMULATOR)
 }
 
-/// Moves the first of `count` seeds to the start of a block, whose seeds differ as much as possible. Shorter series stay unaligned, because
-/// some workloads occur only at certain positions in a block.
+/// Rounds the first seed down to the start of a block; the seeds of one block get options that differ as much as possible. A series that is
+/// shorter than a block stays unaligned, because some workloads occur only at certain positions in a block.
 fn align(first: Seed, count: u64) -> Seed {
     if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
 }
@@ -107,7 +107,7 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
     // The first invalid run, or else the first unknown one.
     let worst =
         runs.iter().rev().filter(|run| run.validity > Some(Validity::Valid)).max_by_key(|run| run.validity);
-    // Showing a simulated run means repeating it, which a signal would cut short.
+    // Showing a simulated run means simulating it again, which cannot finish after an interrupt.
     let worst = worst.filter(|run| run.run_directory.is_some() || interrupt::received().is_none());
     let (directory, written) = match worst.map(|run| show(run, options, pipeline)).transpose() {
         Ok(directory) => (directory, Ok(())),
@@ -213,7 +213,7 @@ fn show(
     Ok(directory)
 }
 
-/// Adds a suite for each run with a directory, and one for all others. `shown` has the file that repeats those.
+/// Adds a suite for each run that has a directory, and one suite for all other runs. The campaign file in `shown` can repeat the latter.
 fn add_suites<'a>(
     runs: impl Iterator<Item = &'a RunResult>,
     first: &TestConfig,

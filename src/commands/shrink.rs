@@ -29,8 +29,8 @@ Examples:
   labrys shrink --seed 7 --defect quorum-off-by-one         shrink this run of `labrys sim`
   labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
-The reference store is shrunk in the simulator, unless --testbed names another. Other systems run on real nodes.
-Exit codes: 0 written, 2 the failure does not come back, 254 usage error, 255 environment failure.";
+The reference store is shrunk in the simulator, unless --testbed says otherwise. Other systems run on real nodes.
+Exit codes: 0 written, 2 the failure could not be reproduced, 254 usage error, 255 environment failure.";
 
 const DOES_NOT_FAIL: u8 = 2;
 const SIMULATED_REPEATS: u64 = 20;
@@ -56,11 +56,12 @@ pub struct Arguments {
     /// Time to spend on real nodes
     #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
     budget: Duration,
-    /// Number of runs for each candidate; more if a failure on real nodes is rare
+    /// Number of runs for each candidate; raised automatically if the failure is rare on real nodes
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
         value_parser = at_least_one)]
     seeds_per_step: u64,
-    /// Number of runs in which the failure must come back, and for measuring the result [default: 20 simulated, 10 real]
+    /// Maximum number of attempts to reproduce the failure, and number of runs that measure how often the shrunk run fails [default: 20
+    /// simulated, 10 real]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     repeat: Option<u64>,
     /// Output file [default: RUN_DIR/shrunk.toml]
@@ -98,7 +99,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let system = given.system.as_ref().or(file.as_ref().and_then(|file| file.system.as_ref()));
     let is_real = system.is_some_and(|system| system != reference_store::NAME)
         || given.testbed.as_ref().is_some_and(|testbed| testbed != SIMULATOR);
-    // Dropping an option does not change the size, so skip repeated lines.
+    // Some shrinking steps, such as dropping an option, leave the size unchanged. Do not print the same size twice.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
         if std::mem::replace(&mut printed, size.describe()) != printed {
@@ -285,7 +286,7 @@ mod tests {
     fn a_misspelt_property_gets_a_suggestion() {
         check_name("leader-completeness").expect("a property");
         check_name("replicas-agree").expect("a checker");
-        let error = check_name("replica-agree").expect_err("neither").to_string();
+        let error = check_name("replica-agree").expect_err("an unknown name").to_string();
         assert!(error.starts_with("--property: unknown property or checker `replica-agree`"), "{error}");
         assert!(error.ends_with("Did you mean `replicas-agree`?"), "{error}");
     }

@@ -28,7 +28,7 @@ Examples:
 
 const MORE_EXAMPLES: &str = "
   labrys sim --budget 10m --seed 5000 --keep-going       as many seeds as fit into ten minutes
-  labrys sim --test-count 100000 --shard 3/10            the third tenth of the seeds
+  labrys sim --test-count 100000 --shard 3/10            the third of ten shards of the seeds
   labrys sim shrunk.toml                                 replay a run that `labrys shrink` wrote";
 
 #[derive(clap::Args)]
@@ -53,7 +53,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
 /// Merges the command line with a campaign file, for the simulator.
 ///
 /// # Errors
-/// The command line names another testbed. The file may, because it can come from a real run.
+/// The command line names another testbed. A testbed in the file is ignored, because the file can come from a real run.
 pub(super) fn simulated_options(
     given: &TestOptions,
     file: Option<TestOptions>,
@@ -101,7 +101,7 @@ fn write_run(directory: &RunDirectory, config: &TestConfig, simulated: &Simulate
         schedule.append(fault)?;
     }
     directory.write_verdict(&simulated.verdict)?;
-    // The diagram needs a second simulation, which a signal would cut short.
+    // The diagram needs a second simulation, which cannot finish after an interrupt.
     if simulated.verdict.validity == Validity::Invalid && interrupt::received().is_none() {
         diagram::trace_failure(config, directory)?;
     }

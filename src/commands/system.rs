@@ -85,7 +85,7 @@ struct CheckArguments {
     /// How long the nodes may take to start, and to recover
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, default_value = "30s")]
     recovery_timeout: Duration,
-    /// Directory for the nodes. The parent process passes it, and removes it however this one ends
+    /// Directory for the nodes. The parent process passes it, and removes it even if this process is killed
     #[arg(long, hide = true, value_name = "DIR")]
     directory: Option<PathBuf>,
 }
@@ -133,7 +133,12 @@ pub fn run(arguments: Arguments) -> Outcome {
 
 fn show(system: &System) -> Outcome {
     let description = &system.description;
-    println!("{}: {}\n", system.name, description.summary);
+    // Most summaries already name their system.
+    if description.summary.to_lowercase().contains(&system.name.to_lowercase()) {
+        println!("{}\n", description.summary);
+    } else {
+        println!("{}: {}\n", system.name, description.summary);
+    }
     println!("workloads: {}", description.supported_workloads().join(", "));
     let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
         .iter()
@@ -156,12 +161,11 @@ fn show(system: &System) -> Outcome {
     for (name, option) in &description.options {
         let default =
             option.default.as_deref().map(|default| format!(" [default: {default}]")).unwrap_or_default();
-        let values =
-            if option.values.is_empty() { String::new() } else { format!(": {}", option.values.join(", ")) };
+        let values = if option.values.is_empty() { "VALUE".to_owned() } else { option.values.join("|") };
         let drawn: Vec<&str> = option.draw.iter().map(|choice| choice.value.as_str()).collect();
         let drawn =
             if drawn.is_empty() { String::new() } else { format!(" [randomized: {}]", drawn.join(", ")) };
-        println!("  --option {name}=…  {}{values}{default}{drawn}", option.help);
+        println!("  --option {name}={values}  {}{default}{drawn}", option.help);
     }
     if description.other_options.is_some() {
         println!("  --option NAME=VALUE  any other flag of `{}`", description.program());
@@ -210,7 +214,7 @@ fn check(arguments: &CheckArguments) -> Outcome {
     let mut inside: Vec<OsString> = std::env::args_os().skip(1).collect();
     inside.extend(["--directory".into(), directory.path().into()]);
     match supervisor::enter(Some(inside))? {
-        Entered::Inside(_) => unreachable!("the process inside has a directory"),
+        Entered::Inside(_) => unreachable!("the child process is started with --directory"),
         Entered::Finished { exit_code, message, was_asked_to_end } => {
             if exit_code == exit::ENVIRONMENT && !was_asked_to_end {
                 // Keep the logs, which explain the failure.

@@ -135,7 +135,7 @@ pub(super) fn execute(
         true => report(&config, &record(&config, &system, None)?, json, pipeline)?,
         false => run_in_namespaces(&config, &system, json, pipeline)?,
     };
-    // Inside the namespaces, the parent process is about to print it.
+    // The child process in the namespaces leaves printing the coverage to its parent.
     if exit_code == 0 && supervisor::test_namespaces()?.is_none() {
         run_output::print_coverage(options, &[config], &system);
     }
@@ -155,7 +155,7 @@ fn run_in_namespaces(
     json: bool,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
-    // The original arguments would not do: they may name a pipe that was already read, and the seed may be random.
+    // The original arguments cannot be reused: they may name a pipe that was already read, and the seed may be random.
     let mut inside: Vec<OsString> = vec!["test".into(), "--resolved".into(), config.to_toml().into()];
     inside.extend(json.then(|| "--json".into()));
     let results = pipeline.file_for_inside(&config.out)?;

@@ -26,7 +26,7 @@ func main() {
 		}
 		client := http.Client{Timeout: op.Timeout * time.Millisecond}
 		request, _ := http.NewRequest(method, "http://"+os.Args[1]+"/"+string(op.Key), bytes.NewReader(body))
-		answer := map[string]any{"type": "info"} // Unknown outcome, unless shown otherwise below.
+		reply := map[string]any{"type": "info"} // Unknown outcome, unless shown otherwise below.
 		response, err := client.Do(request)
 		var found []byte
 		if err == nil {
@@ -34,17 +34,17 @@ func main() {
 			response.Body.Close()
 		}
 		if err != nil {
-			answer["error"] = err.Error()
+			reply["error"] = err.Error()
 			if op.F == "read" || errors.Is(err, syscall.ECONNREFUSED) {
-				answer["type"] = "fail" // A read has no effect, and a refused connection sent nothing.
+				reply["type"] = "fail" // A read has no effect, and a refused connection sent nothing.
 			}
 		} else if response.StatusCode == 409 {
-			answer = map[string]any{"type": "fail", "error": "precondition-failed"}
+			reply = map[string]any{"type": "fail", "error": "precondition-failed"}
 		} else if response.StatusCode == 200 && op.F == "read" {
-			answer = map[string]any{"type": "ok", "value": json.RawMessage(found)}
+			reply = map[string]any{"type": "ok", "value": json.RawMessage(found)}
 		} else if response.StatusCode == 200 {
-			answer = map[string]any{"type": "ok"}
+			reply = map[string]any{"type": "ok"}
 		}
-		out.Encode(answer)
+		out.Encode(reply)
 	}
 }

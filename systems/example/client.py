@@ -18,13 +18,13 @@ for line in sys.stdin:
         response = server.getresponse()
         body = response.read()
         if response.status == 409:
-            answer = {"type": "fail", "error": "precondition-failed"}
+            reply = {"type": "fail", "error": "precondition-failed"}
         elif response.status != 200:
             raise HTTPException(response.status)
         else:
-            answer = {"type": "ok", "value": json.loads(body)} if read else {"type": "ok"}
+            reply = {"type": "ok", "value": json.loads(body)} if read else {"type": "ok"}
     except (OSError, ValueError, HTTPException) as error:
         # An unsent operation or a read definitely had no effect. A write that was sent may have.
-        answer = {"type": "info" if sent and op["f"] != "read" else "fail", "error": repr(error)}
+        reply = {"type": "info" if sent and op["f"] != "read" else "fail", "error": repr(error)}
         server = None
-    print(json.dumps({"id": op["id"], **answer}), flush=True)
+    print(json.dumps({"id": op["id"], **reply}), flush=True)

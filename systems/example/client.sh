@@ -4,7 +4,7 @@ while read -r op; do
   f=$(jq -r .f <<< "$op") url="http://$1/$(jq -r .key <<< "$op")"
   timeout=$(jq '.timeout_ms / 1000' <<< "$op")
   if [ "$f" = read ]; then
-    body=$(curl -sf -m "$timeout" "$url") && echo "{\"type\":\"ok\",\"value\":$body}" || echo '{"type":"fail","error":"no answer"}'
+    body=$(curl -sf -m "$timeout" "$url") && echo "{\"type\":\"ok\",\"value\":$body}" || echo '{"type":"fail","error":"no reply"}'
     continue
   fi
   status=$(curl -s -m "$timeout" -X PUT -d "$(jq -c .value <<< "$op")" -o /dev/null -w '%{http_code}' "$url")

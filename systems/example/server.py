@@ -15,7 +15,7 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
-    def answer(self, status, value):
+    def reply(self, status, value):
         body = json.dumps(value).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
@@ -25,7 +25,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         with lock:
             value = values.get(self.path)
-        self.answer(200, value)
+        self.reply(200, value)
 
     def do_PUT(self):
         """The body is the new value, or [expected, new] for a compare-and-set, which returns 409 on a mismatch."""
@@ -34,12 +34,12 @@ class Handler(BaseHTTPRequestHandler):
             if isinstance(value, list):
                 expected, value = value
                 if values.get(self.path) != expected:
-                    return self.answer(409, values.get(self.path))
+                    return self.reply(409, values.get(self.path))
             log.write(json.dumps({self.path: value}) + "\n")
             log.flush()
             os.fsync(log.fileno())
             values[self.path] = value
-        self.answer(200, value)
+        self.reply(200, value)
 
     def log_message(self, *_):
         pass

@@ -28,7 +28,7 @@ def deliver(line):
 
 
 def send_to(peer):
-    """Sends the peer's messages. Those that queued up while it could not be reached are lost."""
+    """Sends the messages for one peer. Messages that queued up while the peer was unreachable are dropped."""
     outbox = outboxes[peer]
     while True:
         line = outbox.get()

@@ -39,8 +39,8 @@ for line in sys.stdin:
         connection.sendall(json.dumps({"dest": node, "body": body}).encode() + b"\n")
         while (reply := json.loads(replies.readline())["body"]).get("in_reply_to") != op["id"]:
             pass
-        answer = completion(op["f"], reply)
+        result = completion(op["f"], reply)
     except (OSError, ValueError) as error:
-        answer = {"type": "info" if is_sent and op["f"] != "read" else "fail", "error": repr(error)}
+        result = {"type": "info" if is_sent and op["f"] != "read" else "fail", "error": repr(error)}
         connection = None
-    print(json.dumps({"id": op["id"], **answer}), flush=True)
+    print(json.dumps({"id": op["id"], **result}), flush=True)

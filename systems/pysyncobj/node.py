@@ -9,14 +9,14 @@ address, port, data, peers, compact_after = sys.argv[1:]
 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
 
 class Store(SyncObjConsumer):
-    """A consumer, because it is complete before the library's thread starts to load the dump into it."""
+    """A SyncObjConsumer, not a SyncObj subclass, so that it is fully initialized before the library's thread loads the dump into it."""
     def __init__(self):
         super().__init__()
         self.values = {}
 
     @replicated
     def apply(self, f, key, value):
-        """Returns the result. For `cas`, that is whether it has matched."""
+        """Returns the result. For `cas`, that is whether the expected value matched."""
         if f == "read":
             return copy.copy(self.values.get(key, value))
         if f == "write":
@@ -60,7 +60,7 @@ class Server(ThreadingTCPServer):
     request_queue_size = 128
 
     def handle_error(self, *_):
-        """Clients hang up when they time out."""
+        """Ignores connection errors, because clients disconnect when they time out."""
         if not isinstance(sys.exc_info()[1], ConnectionError):
             super().handle_error(*_)
 

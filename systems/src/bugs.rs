@@ -57,8 +57,9 @@ impl Bug {
 
 /// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
 pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
-    let plain = system.split('@').next().unwrap_or_default();
-    let mut bugs = if super::names().contains(&plain) { embedded(plain) } else { on_disk(system) }?;
+    let unversioned = system.split('@').next().unwrap_or_default();
+    let mut bugs =
+        if super::names().contains(&unversioned) { embedded(unversioned) } else { on_disk(system) }?;
     bugs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(bugs)
 }

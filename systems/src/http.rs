@@ -53,9 +53,9 @@ pub struct Http {
 enum Meaning {
     /// The operation succeeded.
     Ok,
-    /// The key does not exist. A read returns nil; other operations are rejected.
+    /// The key does not exist. A read returns nil; other operations count as rejected.
     Missing,
-    /// The key has a different value. A mismatch for compare-and-set; other operations are rejected.
+    /// The key has a different value. For a compare-and-set this is a mismatch; other operations count as rejected.
     PreconditionFailed,
     /// The request should be sent to the node in the `Location` header.
     Redirect,
@@ -128,7 +128,7 @@ impl RegisterProtocol for Http {
         let response = connection.requests.send_request(request).await.map_err(|error| error.to_string())?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, MAX_REPLY_BYTES).collect().await.map_err(|error| error.to_string())?;
-        self.answer(op, head.status, &head.headers, &body.to_bytes())
+        self.interpret(op, head.status, &head.headers, &body.to_bytes())
     }
 }
 
@@ -160,7 +160,7 @@ impl Http {
     }
 
     /// Interprets an HTTP response.
-    fn answer(
+    fn interpret(
         &self,
         op: &RegisterOp,
         status: StatusCode,
@@ -221,15 +221,15 @@ fn location(headers: &HeaderMap) -> Option<String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, outcomes,
-        outcomes_at, unused_address,
+        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, node, outcomes, outcomes_at,
+        replies_and_closes, replies_with, unused_address,
     };
 
     const SETTINGS: &str =
         "read = 'GET /{key}'\nwrite = 'PUT /{key} {value}'\ncas = 'PUT /{key} [{expected}, {new}]'";
 
     fn response(status: &str, body: &str) -> Reaction {
-        answers(format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len()))
+        replies_with(format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len()))
     }
 
     #[tokio::test]
@@ -247,12 +247,12 @@ mod tests {
             (response("412 Precondition Failed", ""), ["fail [:r", "fail [:r", "fail :precondition-failed"]),
             (response("500 Internal Server Error", ""), UNKNOWN),
             (response("503 Service Unavailable", ""), UNKNOWN),
-            (answers("hello\r\n\r\n"), UNKNOWN),
-            (ends("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n7"), UNKNOWN),
-            (ends("HTTP/1.0 200 OK\r\n\r\n7"), ["ok 7", "ok 1", "ok [1 2]"]),
-            (ends("HTTP/1.0 200 OK\r\n\r\n"), ["fail [:no-answer", "ok 1", "ok [1 2]"]),
-            (ends(""), UNKNOWN),
-            (answers(""), TIMED_OUT),
+            (replies_with("hello\r\n\r\n"), UNKNOWN),
+            (replies_and_closes("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n7"), UNKNOWN),
+            (replies_and_closes("HTTP/1.0 200 OK\r\n\r\n7"), ["ok 7", "ok 1", "ok [1 2]"]),
+            (replies_and_closes("HTTP/1.0 200 OK\r\n\r\n"), ["fail [:no-answer", "ok 1", "ok [1 2]"]),
+            (replies_and_closes(""), UNKNOWN),
+            (replies_with(""), TIMED_OUT),
         ] {
             assert_prefixes(&outcomes::<Http>(SETTINGS, &[reaction]).await, expected);
         }
@@ -279,7 +279,7 @@ mod tests {
     #[tokio::test]
     async fn the_client_follows_a_bounded_number_of_redirects() {
         let redirect = |to: &str| {
-            answers(format!(
+            replies_with(format!(
                 "HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{to}/3\r\ncontent-length: 0\r\n\r\n"
             ))
         };

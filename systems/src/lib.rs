@@ -38,7 +38,8 @@ static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR");
 /// File name of a system's description.
 pub const DESCRIPTION: &str = "system.toml";
 
-/// Builds a protocol from a description's settings. The second argument holds a valid sample value for each variable in them.
+/// Builds a protocol from a description's settings. The second argument holds a valid sample value for each variable that the settings may
+/// use.
 type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, String>;
 
 /// The built-in client protocols, by name.
@@ -66,10 +67,12 @@ pub fn names() -> Vec<&'static str> {
 /// # Errors
 /// The system does not exist or its description is invalid.
 pub fn find(name: &str) -> Result<System, ConfigError> {
-    let Some((plain, version)) = name.split_once('@').filter(|(plain, _)| names().contains(plain)) else {
-        return find_plain(name);
+    let Some((base_name, version)) =
+        name.split_once('@').filter(|(base_name, _)| names().contains(base_name))
+    else {
+        return find_unversioned(name);
     };
-    let system = find_plain(plain)?;
+    let system = find_unversioned(base_name)?;
     let (program, directory) = program_of(&system, version)?;
     if !program.exists() {
         let directory = directory.display();
@@ -106,11 +109,11 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
 /// Installs `NAME@VERSION` for [`find`] unless it is already installed. Returns the path of the program.
 pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
     let failed = |problem: String| invalid("install", problem);
-    let (plain, version) = name.split_once('@').ok_or_else(|| unknown(name))?;
-    if !names().contains(&plain) {
-        return Err(unknown(plain));
+    let (base_name, version) = name.split_once('@').ok_or_else(|| unknown(name))?;
+    if !names().contains(&base_name) {
+        return Err(unknown(base_name));
     }
-    let system = find_plain(plain)?;
+    let system = find_unversioned(base_name)?;
     let (program, directory) = program_of(&system, version)?;
     if program.exists() {
         return Ok(program);
@@ -125,7 +128,7 @@ pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
     }
 }
 
-fn find_plain(name: &str) -> Result<System, ConfigError> {
+fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     let built_in =
         DIRECTORIES.get_file(Path::new(name).join(DESCRIPTION)).and_then(|file| file.contents_utf8());
     if let Some(text) = built_in {
@@ -398,7 +401,11 @@ mod tests {
             resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0
         };
         let config = resolved("");
-        assert_eq!((config.nodes, config.has_faults().expect("known")), (1, false), "it has more by default");
+        assert_eq!(
+            (config.nodes, config.has_faults().expect("known")),
+            (1, false),
+            "the system's defaults must not apply"
+        );
         assert!(resolved("nemesis = ['partition']\n").has_faults().expect("known"));
     }
 

@@ -18,12 +18,12 @@ use crate::registers::{RegisterProtocol, protocol};
 pub struct Reaction(Vec<u8>, bool);
 
 /// Replies with `bytes`. If they are empty, the node stays silent.
-pub fn answers(bytes: impl Into<Vec<u8>>) -> Reaction {
+pub fn replies_with(bytes: impl Into<Vec<u8>>) -> Reaction {
     Reaction(bytes.into(), false)
 }
 
 /// Replies with `bytes` and closes the connection.
-pub fn ends(bytes: impl Into<Vec<u8>>) -> Reaction {
+pub fn replies_and_closes(bytes: impl Into<Vec<u8>>) -> Reaction {
     Reaction(bytes.into(), true)
 }
 
@@ -56,11 +56,11 @@ pub async fn unused_address() -> String {
 
 async fn react(mut stream: TcpStream, reactions: Vec<Reaction>) {
     let mut request = vec![0; 1 << 12];
-    for Reaction(bytes, is_end) in reactions {
+    for Reaction(bytes, closes) in reactions {
         if stream.read(&mut request).await.unwrap_or(0) == 0 {
             return;
         }
-        if stream.write_all(&bytes).await.is_err() || is_end {
+        if stream.write_all(&bytes).await.is_err() || closes {
             return;
         }
     }
@@ -87,8 +87,8 @@ async fn outcome<P: RegisterProtocol>(settings: &str, address: &str, op: Op) -> 
     let settings = toml::Value::Table(settings.parse().expect("a table"));
     let made = protocol::<P>(&settings, &Variables::default()).expect("settings");
     let clients = made.clients(&endpoints(address)).expect("clients");
-    let mut client = clients.open(0, 0).await.expect("it connects later");
-    // Long enough for any reply, but also the duration of every test that expects a timeout.
+    let mut client = clients.open(0, 0).await.expect("clients connect lazily");
+    // Long enough for any reply, but kept short, because tests that expect a timeout wait this long.
     format_outcome(&mut *client, &op.on_key(Value::Int(3)), Duration::from_secs(2)).await
 }
 

@@ -229,8 +229,8 @@ fn describe(error: &Error) -> String {
 mod tests {
     use super::*;
     use crate::loopback::{
-        self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, ends, node, outcomes,
-        outcomes_at, unused_address,
+        self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, node, outcomes, outcomes_at,
+        replies_and_closes, unused_address,
     };
 
     /// Body of a `RowDescription` with one text column, `v`.
@@ -244,12 +244,12 @@ mod tests {
         bytes.collect()
     }
 
-    fn answers(of: &[(u8, &str)]) -> Reaction {
-        loopback::answers(messages(of))
+    fn replies_with(of: &[(u8, &str)]) -> Reaction {
+        loopback::replies_with(messages(of))
     }
 
     fn accepts() -> Reaction {
-        answers(&[(b'R', "\0\0\0\0"), (b'S', "server_version\x0015\0"), (b'Z', "I")])
+        replies_with(&[(b'R', "\0\0\0\0"), (b'S', "server_version\x0015\0"), (b'Z', "I")])
     }
 
     fn error(code: &str) -> String {
@@ -258,11 +258,11 @@ mod tests {
 
     #[tokio::test]
     async fn replies_map_to_the_documented_outcomes() {
-        let fails = |code: &str| answers(&[(b'E', error(code).as_str()), (b'Z', "I")]);
-        let shuts_down = ends(messages(&[(b'E', error("57P01").as_str())]));
+        let fails = |code: &str| replies_with(&[(b'E', error(code).as_str()), (b'Z', "I")]);
+        let shuts_down = replies_and_closes(messages(&[(b'E', error("57P01").as_str())]));
         for (reaction, expected) in [
             (
-                answers(&[
+                replies_with(&[
                     (b'T', ONE_COLUMN),
                     (b'D', "\0\x01\0\0\0\x017"),
                     (b'C', "UPDATE 1\0"),
@@ -271,20 +271,20 @@ mod tests {
                 ["ok 7", "ok 1", "ok [1 2]"],
             ),
             (
-                answers(&[(b'C', "UPDATE 0\0"), (b'Z', "I")]),
+                replies_with(&[(b'C', "UPDATE 0\0"), (b'Z', "I")]),
                 ["ok nil", "fail [:refused", "fail :precondition-failed"],
             ),
-            (answers(&[(b'C', "INSERT 0 1\0"), (b'Z', "I")]), ["ok nil", "ok 1", "ok [1 2]"]),
-            (ends(messages(&[(b'E', error("53100").as_str())])), UNKNOWN),
+            (replies_with(&[(b'C', "INSERT 0 1\0"), (b'Z', "I")]), ["ok nil", "ok 1", "ok [1 2]"]),
+            (replies_and_closes(messages(&[(b'E', error("53100").as_str())])), UNKNOWN),
             (fails("25006"), REFUSED),
             (fails("40001"), REFUSED),
             (fails("40003"), UNKNOWN),
             (fails("XX000"), UNKNOWN),
             (shuts_down, UNKNOWN),
-            (answers(&[(b'Z', "I")]), UNKNOWN),
-            (answers(&[(b'h', "ello")]), UNKNOWN),
-            (ends(""), UNKNOWN),
-            (answers(&[]), TIMED_OUT),
+            (replies_with(&[(b'Z', "I")]), UNKNOWN),
+            (replies_with(&[(b'h', "ello")]), UNKNOWN),
+            (replies_and_closes(""), UNKNOWN),
+            (replies_with(&[]), TIMED_OUT),
         ] {
             assert_prefixes(&outcomes::<PostgreSql>("", &[accepts(), reaction]).await, expected);
         }
@@ -293,8 +293,11 @@ mod tests {
     #[tokio::test]
     async fn multi_statement_operations_count_only_mutations_and_may_commit_before_an_error() {
         let run = async |sql: &str, reply: &[(u8, &str)]| {
-            outcomes::<PostgreSql>(&format!("write = '{sql}'\ncas = '{sql}'"), &[accepts(), answers(reply)])
-                .await
+            outcomes::<PostgreSql>(
+                &format!("write = '{sql}'\ncas = '{sql}'"),
+                &[accepts(), replies_with(reply)],
+            )
+            .await
         };
         let (begin, commit, ready) = ((b'C', "BEGIN\0"), (b'C', "COMMIT\0"), (b'Z', "I"));
         let (none, one) = ((b'C', "UPDATE 0\0"), (b'C', "UPDATE 1\0"));
@@ -314,9 +317,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_client_responds_to_a_scram_challenge() {
-        let challenge = answers(&[(b'R', "\0\0\0\x0aSCRAM-SHA-256\0\0")]);
+        let challenge = replies_with(&[(b'R', "\0\0\0\x0aSCRAM-SHA-256\0\0")]);
         // The node sends this only after the client's first SASL message.
-        let rejection = answers(&[(b'E', error("28P01").as_str())]);
+        let rejection = replies_with(&[(b'E', error("28P01").as_str())]);
         let outcomes = outcomes::<PostgreSql>("password = 'x'", &[challenge, rejection]).await;
         assert_prefixes(&outcomes, UNSENT);
         assert!(outcomes.iter().all(|outcome| outcome.contains("28P01")), "{outcomes:?}");
@@ -336,21 +339,21 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_is_sent_before_the_node_accepts_the_client() {
-        let is_starting = answers(&[(b'E', error("57P03").as_str())]);
-        for reaction in [is_starting, ends("")] {
+        let is_starting = replies_with(&[(b'E', error("57P03").as_str())]);
+        for reaction in [is_starting, replies_and_closes("")] {
             assert_prefixes(&outcomes::<PostgreSql>("", &[reaction]).await, UNSENT);
         }
-        assert_prefixes(&outcomes::<PostgreSql>("", &[answers(&[])]).await, ["fail :timeout"; 3]);
+        assert_prefixes(&outcomes::<PostgreSql>("", &[replies_with(&[])]).await, ["fail :timeout"; 3]);
         assert_prefixes(&outcomes_at::<PostgreSql>("", &unused_address().await).await, UNSENT);
-        let asks = answers(&[(b'R', "\0\0\0\x03")]);
-        let done = answers(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
-        let outcomes = outcomes::<PostgreSql>("password = 'x'", &[asks, accepts(), done]).await;
+        let asks_for_password = replies_with(&[(b'R', "\0\0\0\x03")]);
+        let done = replies_with(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
+        let outcomes = outcomes::<PostgreSql>("password = 'x'", &[asks_for_password, accepts(), done]).await;
         assert_prefixes(&outcomes, ["ok nil", "ok 1", "ok [1 2]"]);
     }
 
     #[tokio::test]
     async fn writes_go_to_the_primary_and_reads_to_the_configured_node() {
-        let done = answers(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
+        let done = replies_with(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
         let primary = node(vec![accepts(), done]).await;
         let own = unused_address().await;
         for (reads, expected) in [("primary", "ok nil"), ("own", "fail [:cannot-connect")] {

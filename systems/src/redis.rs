@@ -66,9 +66,9 @@ impl RegisterProtocol for Redis {
         if self.sentinel.as_deref() != Some(address) {
             return Ok(connection);
         }
-        let question = ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
-        match call(&mut connection, &question).await? {
-            Reply::List(place) => Ok(BufReader::new(tcp(&place.join(":")).await?)),
+        let command = ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
+        match call(&mut connection, &command).await? {
+            Reply::List(host_and_port) => Ok(BufReader::new(tcp(&host_and_port.join(":")).await?)),
             other => Err(format!("Sentinel at {address} does not know `{}`: {other:?}", self.primary_name)),
         }
     }
@@ -190,26 +190,26 @@ fn length(head: &str) -> Result<usize, String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, outcomes, outcomes_at,
-        unused_address,
+        REFUSED, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, node, outcomes, outcomes_at,
+        replies_and_closes, replies_with, unused_address,
     };
 
     #[tokio::test]
     async fn replies_map_to_the_documented_outcomes() {
         for (reaction, expected) in [
-            (answers("$1\r\n7\r\n"), ["ok 7", "ok 1", "ok [1 2]"]),
-            (answers("$-1\r\n"), ["ok nil", "ok 1", "fail :precondition-failed"]),
-            (answers(":0\r\n"), ["ok 0", "ok 1", "fail :precondition-failed"]),
-            (answers("-READONLY You can't write against a read only replica.\r\n"), REFUSED),
-            (answers("-LOADING Redis is loading the dataset in memory\r\n"), REFUSED),
-            (answers("-ERR the proposal timed out\r\n"), UNKNOWN),
-            (answers("-ERR unknown command in the second step\r\n"), UNKNOWN),
-            (answers("hello\r\n"), UNKNOWN),
-            (answers("$many\r\n"), UNKNOWN),
-            (answers("$99999999\r\n"), UNKNOWN),
-            (ends("$5\r\n12"), UNKNOWN),
-            (ends(""), UNKNOWN),
-            (answers(""), TIMED_OUT),
+            (replies_with("$1\r\n7\r\n"), ["ok 7", "ok 1", "ok [1 2]"]),
+            (replies_with("$-1\r\n"), ["ok nil", "ok 1", "fail :precondition-failed"]),
+            (replies_with(":0\r\n"), ["ok 0", "ok 1", "fail :precondition-failed"]),
+            (replies_with("-READONLY You can't write against a read only replica.\r\n"), REFUSED),
+            (replies_with("-LOADING Redis is loading the dataset in memory\r\n"), REFUSED),
+            (replies_with("-ERR the proposal timed out\r\n"), UNKNOWN),
+            (replies_with("-ERR unknown command in the second step\r\n"), UNKNOWN),
+            (replies_with("hello\r\n"), UNKNOWN),
+            (replies_with("$many\r\n"), UNKNOWN),
+            (replies_with("$99999999\r\n"), UNKNOWN),
+            (replies_and_closes("$5\r\n12"), UNKNOWN),
+            (replies_and_closes(""), UNKNOWN),
+            (replies_with(""), TIMED_OUT),
         ] {
             assert_prefixes(&outcomes::<Redis>("", &[reaction]).await, expected);
         }
@@ -218,23 +218,23 @@ mod tests {
 
     #[tokio::test]
     async fn the_client_follows_moved_redirects() {
-        let other = node(vec![answers(":1\r\n")]).await;
-        let moved = answers(format!("-MOVED 3999 {other}\r\n"));
+        let other = node(vec![replies_with(":1\r\n")]).await;
+        let moved = replies_with(format!("-MOVED 3999 {other}\r\n"));
         assert_prefixes(&outcomes::<Redis>("", &[moved]).await, ["ok 1", "ok 1", "ok [1 2]"]);
-        let moved = answers(format!("-MOVED 3999 {}\r\n", unused_address().await));
+        let moved = replies_with(format!("-MOVED 3999 {}\r\n", unused_address().await));
         assert_prefixes(&outcomes::<Redis>("", &[moved]).await, UNSENT);
     }
 
     #[tokio::test]
     async fn nothing_is_sent_until_the_sentinel_names_the_primary() {
-        let primary = node(vec![answers(":1\r\n")]).await;
+        let primary = node(vec![replies_with(":1\r\n")]).await;
         let (host, port) = primary.split_once(':').expect("a port");
         let named = format!("*2\r\n${}\r\n{host}\r\n${}\r\n{port}\r\n", host.len(), port.len());
         for (reaction, expected) in [
-            (answers(named), ["ok 1", "ok 1", "ok [1 2]"]),
-            (answers("*-1\r\n"), UNSENT),
-            (ends(""), UNSENT),
-            (answers(""), ["fail :timeout"; 3]),
+            (replies_with(named), ["ok 1", "ok 1", "ok [1 2]"]),
+            (replies_with("*-1\r\n"), UNSENT),
+            (replies_and_closes(""), UNSENT),
+            (replies_with(""), ["fail :timeout"; 3]),
         ] {
             let settings = format!("sentinel = '{}'", node(vec![reaction]).await);
             assert_prefixes(&outcomes_at::<Redis>(&settings, &unused_address().await).await, expected);

@@ -173,8 +173,8 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
         };
         let key = op.key.as_ref().map_or_else(String::new, Value::to_string);
         let (is_read, mut is_sent) = (parsed == RegisterOp::Read, false);
-        let answer = tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
-        let error = match answer {
+        let response = tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
+        let error = match response {
             Ok(Ok(Response::Done(value))) => {
                 return Outcome::Ok(if is_read { value } else { op.value.clone() });
             }
@@ -205,15 +205,15 @@ impl<P: RegisterProtocol> RegisterClient<P> {
             let mut connection = self.connection(&address).await?;
             self.last_address = P::peer(&connection).or(self.last_address.take());
             *is_sent = true;
-            let answer = self.protocol.perform(&mut connection, key, op).await?;
-            if matches!(answer, Response::Refused(_)) {
+            let response = self.protocol.perform(&mut connection, key, op).await?;
+            if matches!(response, Response::Refused(_)) {
                 // Drop the connection, so that the next operation can find a new primary.
-                return Ok(answer);
+                return Ok(response);
             }
             self.idle.insert(address, connection);
-            address = match answer {
+            address = match response {
                 Response::Redirected(other) => other,
-                answer => return Ok(answer),
+                response => return Ok(response),
             };
             *is_sent = false;
         }

@@ -20,17 +20,17 @@ class Aurora(Quorums):
         """Fills a new disk with whatever the other replicas still have."""
         if "rebuilt" not in self.disk:
             for replica in self.replicas:
-                for key, (version, value) in await self.insist(replica, self.copies):
+                for key, (version, value) in await self.call_until_reply(replica, self.copies):
                     self.store(key, version, value)
             self.disk["rebuilt"] = True
 
     def copies(self):
         return list(self.disk.table("copy").items())
 
-    def answer(self, key):
+    def load_if_rebuilt(self, key):
         if "rebuilt" not in self.disk:
             raise Rejected("an incomplete replica must not count toward a read quorum")
         return self.load(key)
 
     async def newest(self, key):
-        return max(await self.quorum(self.read_quorum, self.answer, key), key=lambda copy: copy[0])
+        return max(await self.quorum(self.read_quorum, self.load_if_rebuilt, key), key=lambda copy: copy[0])

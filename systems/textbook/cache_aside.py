@@ -1,7 +1,7 @@
 """A real Redis, on n2, as a cache beside a real PostgreSQL, on n1. Every node is an application server.
 
-Each flaw is one order of updating the two. The repair combines memcache's leases (Nishtala et al., NSDI 2013) with a count of
-the writes in progress, during which nothing is cached.
+Each flaw is one order of updating the cache and the database. The repair combines memcache's leases (Nishtala et al., NSDI 2013)
+with a count of the writes in progress, during which nothing is cached.
 """
 import json
 
@@ -36,7 +36,7 @@ class CacheAside(Node):
         lease = unique()
         await self.script(LEASE, key, lease)
         value = await self.read(key)
-        await self.script(FILL, key, lease, value, TTL_MS)  # A write that has begun since has revoked the lease.
+        await self.script(FILL, key, lease, value, TTL_MS)  # Any write that began in the meantime has revoked the lease.
         return value
 
     async def put(self, key, value):

@@ -4,7 +4,7 @@ import json, socket, sys
 address, server = (sys.argv[1], int(sys.argv[2])), None
 for line in sys.stdin:
     op, sent = json.loads(line), False
-    timeout = 0.9 * op["timeout_ms"] / 1000  # Answer before Labrys gives up and starts another client.
+    timeout = 0.9 * op["timeout_ms"] / 1000  # Reply before Labrys gives up and starts another client.
     try:
         server = server or socket.create_connection(address, timeout)
         server.settimeout(timeout)

@@ -24,11 +24,11 @@ class Clock:
                 with open(self.file) as file:
                     command = json.load(file)
                 if command != self.command:
-                    self._obey(command, is_first)
+                    self._apply(command, is_first)
             is_first = False
             await asyncio.sleep(0.02)
 
-    def _obey(self, command, is_first):
+    def _apply(self, command, is_first):
         """Applies a command, and reports the readings before and after it, from which Labrys verifies the fault."""
         machine = time.time_ns()
         before = self._reading(machine)

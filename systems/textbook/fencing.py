@@ -39,7 +39,7 @@ class Fencing(Node):
         return self.disk.get(("count", key), 0)
 
     def load(self, key, token):
-        self.fence(key, token)  # Reads, too: or the old holder could write between the new holder's read and write.
+        self.fence(key, token)  # Fence reads too, or the old holder could write between the new holder's read and write.
         return self.count(key)
 
     def store(self, key, token, count):

@@ -1,4 +1,4 @@
-"""A grow-only set that replicas spread by gossip (Demers et al., PODC 1987). Every node answers from its own replica."""
+"""A grow-only set that replicas spread by gossip (Demers et al., PODC 1987). Every node serves reads from its replica."""
 import random
 
 from node import Node
@@ -16,7 +16,7 @@ class Gossip(Node):
         if f == "read":
             return self.elements(key)
         self.merge([[key, [value]]])
-        for peer in self.peers:  # Direct mail is fast, but nobody notices if it is lost.
+        for peer in self.peers:  # Sending an update directly ("direct mail") is fast, but a lost message goes unnoticed.
             self.spawn(self.call(peer, self.merge, [[key, [value]]]))
 
     async def anti_entropy(self):

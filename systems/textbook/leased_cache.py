@@ -33,15 +33,15 @@ class LeasedCache(Node):
             self.cache[key] = {**entry, "block": block}
 
     async def fetch(self, key):
-        until = time.monotonic() + LEASE  # Counted from the request, so it ends here before it ends on the server.
+        until = time.monotonic() + LEASE  # Counted from the request, so the lease expires here before it does on the server.
         try:
             lease, block = await self.call(SERVER, self.grant, self.me, key)
         except Rejected:
             return await asyncio.sleep(0.02)
         self.cache[key] = {"lease": lease, "until": until, "block": block}
-        self.spawn(self.give_back(key, lease))
+        self.spawn(self.release(key, lease))
 
-    async def give_back(self, key, lease):
+    async def release(self, key, lease):
         await asyncio.sleep(KEEP)
         async with self.locks[key]:
             if key in self.cache and self.cache[key]["lease"] == lease:
@@ -71,7 +71,7 @@ class LeasedCache(Node):
     def write_back(self, key, lease, block):
         if self.holds(key, lease):
             self.disk.update({("block", key): block, ("lease", key): None})
-        elif self.flaw == "late-write-back":  # A plain disk knows nothing of leases.
+        elif self.flaw == "late-write-back":  # An ordinary disk does not check leases.
             self.disk["block", key] = block
 
     def replay(self, node):

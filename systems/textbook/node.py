@@ -83,7 +83,7 @@ class Node(asyncio.DatagramProtocol):
             raise Rejected(reply.result()["rejected"])
         return reply.result()["result"]
 
-    async def insist(self, node, method, *arguments):
+    async def call_until_reply(self, node, method, *arguments):
         """Repeats a call until it gets a reply. The method may run more than once."""
         while True:
             try:
@@ -144,9 +144,9 @@ class Node(asyncio.DatagramProtocol):
                 reply.set_result(message)
         elif message["call"] not in self._seen:
             self._seen.add(message["call"])
-            self.spawn(self._answer(message, sender))
+            self.spawn(self._handle_call(message, sender))
 
-    async def _answer(self, message, sender):
+    async def _handle_call(self, message, sender):
         try:
             result = getattr(self, message["method"])(*message["arguments"])
             reply = {"result": await result if inspect.isawaitable(result) else result}
@@ -174,7 +174,7 @@ class Node(asyncio.DatagramProtocol):
         await self.start()
         await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, (self.addresses[self.me], self.port))
         if "formed" not in self.disk:  # At the first start, a slow peer must not be taken for a failed one.
-            await asyncio.gather(*(self.insist(node, self.ping) for node in self.nodes))
+            await asyncio.gather(*(self.call_until_reply(node, self.ping) for node in self.nodes))
             self.disk["formed"] = True
         self._formed.set()
         server = await asyncio.start_server(self._serve_client, self.addresses[self.me], self.port)

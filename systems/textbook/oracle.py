@@ -32,14 +32,14 @@ class Oracle(Node):
                 if self.flaw == "saves-current-value":
                     self.last = await self.call(STORAGE, self.advance, self.last, 0)
                 else:
-                    # Storage gets the end of the batch before any of it is used. A successor starts above it.
+                    # Save the end of the batch before using any of it, so that a successor starts above it.
                     self.last = await self.call(STORAGE, self.advance, self.last, BATCH)
                 self.limit = self.last + BATCH
             self.last += 1
             return self.last
 
     def advance(self, at_least, reserved):
-        """Returns where to go on counting, and saves that number plus `reserved`."""
+        """Returns the number from which to continue counting, and saves that number plus `reserved`."""
         start = max(at_least, self.disk.get("saved", 0))
         self.disk["saved"] = start + reserved
         return start

@@ -25,7 +25,7 @@ class Outbox(Node):
             try:
                 await self.call(STOCK, self.sell, order, product)
             except Timeout:
-                raise Rejected("rolled back")  # The order is, but the message cannot be.
+                raise Rejected("rolled back")  # The order is rolled back, but the message cannot be recalled.
             self.disk["order", order] = product
         else:
             self.disk.update({("order", order): product, ("outbox", order): product})  # One local transaction.
@@ -36,7 +36,7 @@ class Outbox(Node):
                 self.sending[order] = self.spawn(self.deliver(order, product))
 
     async def deliver(self, order, product):
-        await self.insist(STOCK, self.sell, order, product)  # At least once.
+        await self.call_until_reply(STOCK, self.sell, order, product)  # At least once.
         self.disk["outbox", order] = None
 
     async def audit(self, product):

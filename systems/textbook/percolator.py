@@ -1,6 +1,6 @@
 """Transfers with snapshot isolation and no coordinator log (Percolator: Peng and Dabek, OSDI 2010).
 
-A transaction locks its cells, and commits by replacing its first lock, the primary, with a version. Whoever meets an abandoned lock
+A transaction locks its cells, and commits by replacing its first lock, the primary, with a version. A reader that finds an abandoned lock
 asks the primary cell what became of the transaction. A cell is an account of one key. n1 hands out the timestamps.
 """
 import asyncio, time

@@ -1,20 +1,20 @@
 """Primary-backup replication with one failover, after VMware FT (Scales, Nelson and Venkitachalam, 2010).
 
-n1 is the primary, n2 the backup, and n3 the shared storage, which decides who may go on alone.
+n1 is the primary, n2 the backup, and n3 the shared storage, which decides which of them may continue alone.
 """
 import asyncio, time
 
 from node import Node, Rejected, Timeout, apply
 
 PRIMARY, BACKUP, STORAGE = 1, 2, 3
-HEARTBEAT, SILENCE = 0.2, 1.0  # seconds
+HEARTBEAT, PEER_TIMEOUT = 0.2, 1.0  # seconds
 
 
 class PrimaryBackup(Node):
     flaws = ["asynchronous", "no-test-and-set"]
 
     async def start(self):
-        self.lock, self.unsent, self.heard = asyncio.Lock(), self.disk.table("value"), None
+        self.lock, self.unsent, self.last_heard = asyncio.Lock(), self.disk.table("value"), None
         self.every(HEARTBEAT, self.tick)
 
     async def request(self, f, key, value):
@@ -41,7 +41,7 @@ class PrimaryBackup(Node):
         if "alone" not in self.disk:
             changes, self.unsent = list(self.unsent.items()), {}
             try:
-                return await self.call(BACKUP, self.receive, changes, timeout=SILENCE)
+                return await self.call(BACKUP, self.receive, changes, timeout=PEER_TIMEOUT)
             except (Rejected, Timeout):
                 pass
         await self.go_alone()
@@ -49,7 +49,7 @@ class PrimaryBackup(Node):
     def receive(self, changes):
         if "alone" in self.disk:
             raise Rejected("the backup is taking over")
-        self.heard = time.monotonic()
+        self.last_heard = time.monotonic()
         if changes:
             self.disk.update({("value", key): value for key, value in changes})
 
@@ -60,18 +60,18 @@ class PrimaryBackup(Node):
             async with self.lock:
                 await self.replicate()
         elif self.me == BACKUP:
-            self.heard = self.heard or time.monotonic()
-            if time.monotonic() - self.heard > SILENCE:
+            self.last_heard = self.last_heard or time.monotonic()
+            if time.monotonic() - self.last_heard > PEER_TIMEOUT:
                 await self.go_alone()
 
     async def go_alone(self):
-        """The peer is dead or cut off, and nobody can tell which. It may be running this very method."""
+        """The peer is either dead or cut off, and the two cases look the same. It may be running this method too."""
         if "survivor" not in self.disk:
             self.disk["alone"] = True
             if self.flaw == "no-test-and-set":
                 self.disk["survivor"] = self.me
             else:
-                self.disk["survivor"] = await self.insist(STORAGE, self.test_and_set, self.me)
+                self.disk["survivor"] = await self.call_until_reply(STORAGE, self.test_and_set, self.me)
 
     def test_and_set(self, candidate):
         if "survivor" not in self.disk:

@@ -41,7 +41,7 @@ class Quorums(Node):
         except Timeout:
             if self.flaw != "always-available":
                 raise
-            self.alone_until = time.monotonic() + 2  # Consider the others down, and make do with this node's replica.
+            self.alone_until = time.monotonic() + 2  # Consider the others down, and use only this node's replica.
             return [method(*arguments)]
 
     def load(self, key):

@@ -102,7 +102,7 @@ class PostgreSQL(Server):
                 value = body[6:].decode()
             elif kind == b"E":
                 error = next(field[1:].decode() for field in body.split(b"\0") if field.startswith(b"M"))
-            elif kind == b"Z" and error:  # The server is still there, so the statement was rolled back.
+            elif kind == b"Z" and error:  # The server is still connected, so the statement was rolled back.
                 raise Rejected(error)
             elif kind == b"Z":
                 return value

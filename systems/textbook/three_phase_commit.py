@@ -1,7 +1,7 @@
 """Three-phase commit (Skeen, 1981), with the timeout rules that most courses give.
 
 An extra round tells the participants that all have voted yes, so that each can decide alone when the coordinator falls silent.
-That never blocks, but it takes silence for a crash. The flaw is the protocol itself, so there is no switch.
+That never blocks, but it assumes that silence means a crash. The flaw is the protocol itself, so no `flaw` option enables it.
 """
 from node import Rejected
 from two_phase_commit import TwoPhaseCommit
@@ -18,5 +18,5 @@ class ThreePhaseCommit(TwoPhaseCommit):
             raise Rejected("aborted")
         self.disk["prepared", key] = self.prepared[key] = {**self.prepared[key], "pre-committed": True}
 
-    async def on_silence(self, key, prepared):
+    async def on_timeout(self, key, prepared):
         self.finish(key, prepared["txn"], commit="pre-committed" in prepared)

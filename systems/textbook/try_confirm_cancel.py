@@ -44,7 +44,7 @@ class TryConfirmCancel(Node):
     async def complete(self, txn):
         key, steps = self.disk["open", txn]
         outcome = self.confirm if ("confirmed", txn) in self.disk else self.cancel
-        await asyncio.gather(*(self.insist(self.owner(account), outcome, txn, key, account, amount) for account, amount in steps))
+        await asyncio.gather(*(self.call_until_reply(self.owner(account), outcome, txn, key, account, amount) for account, amount in steps))
         self.disk["open", txn] = None
 
     async def audit(self, key, initial):

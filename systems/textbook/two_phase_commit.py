@@ -7,7 +7,7 @@ import asyncio, time
 
 from node import Node, Rejected, Timeout, unique
 
-PATIENCE = 0.6  # How long a participant waits for the coordinator's next message, in seconds.
+PARTICIPANT_TIMEOUT = 0.6  # How long a participant waits for the coordinator's next message, in seconds.
 
 
 class TwoPhaseCommit(Node):
@@ -72,7 +72,7 @@ class TwoPhaseCommit(Node):
                 raise Rejected("locked")
             await asyncio.sleep(0.005)
         self.prepared[key] = {"txn": txn, "coordinator": coordinator, "amounts": amounts}
-        self.deadlines[key] = time.monotonic() + PATIENCE
+        self.deadlines[key] = time.monotonic() + PARTICIPANT_TIMEOUT
         if self.flaw != "vote-not-logged":
             self.disk["prepared", key] = self.prepared[key]  # Voting yes is a promise, which must survive a crash.
         return {account: self.balance(key, account) for account in amounts}
@@ -86,10 +86,10 @@ class TwoPhaseCommit(Node):
     async def check_deadlines(self):
         for key, prepared in self.prepared.items():
             if time.monotonic() > self.deadlines.get(key, 0):
-                self.spawn(self.on_silence(key, prepared))
+                self.spawn(self.on_timeout(key, prepared))
 
-    async def on_silence(self, key, prepared):
+    async def on_timeout(self, key, prepared):
         if self.flaw == "aborts-alone":
             return self.finish(key, prepared["txn"], False)
-        # Only the coordinator knows. While it is unreachable, the lock stays held: two-phase commit blocks.
+        # Only the coordinator knows the decision. While it is unreachable, the lock stays held: two-phase commit blocks.
         self.finish(key, prepared["txn"], await self.call(prepared["coordinator"], self.decision, prepared["txn"]))

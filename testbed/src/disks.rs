@@ -21,7 +21,7 @@ pub fn disk_program() -> Vec<String> {
 /// The name of the mount point in a node's directory.
 pub const DISK_DIRECTORY: &str = "disk";
 
-/// The directories of a node that can hold its data: the plain one, and the mount point of the fault-injecting disk.
+/// The directories of a node that can hold its data: the ordinary data directory, and the mount point of the fault-injecting disk.
 pub(crate) const DATA_DIRECTORIES: [&str; 2] = ["data", DISK_DIRECTORY];
 
 /// Returns the disk's mount point for a node's `directory`.

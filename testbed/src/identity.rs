@@ -106,13 +106,13 @@ impl TestbedIdentity {
     }
 
     fn is_init(&self, pid: i32) -> bool {
-        let is_first = std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| {
+        let is_pid_1 = std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| {
             let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
             numbers.and_then(|numbers| numbers.split_ascii_whitespace().last()) == Some("1")
         });
-        let lives = process::state_and_start(pid)
+        let is_alive = process::state_and_start(pid)
             .is_some_and(|(state, start)| state != 'Z' && start == self.init_start_ticks);
-        is_first && lives
+        is_pid_1 && is_alive
     }
 }
 

@@ -51,8 +51,8 @@ pub struct DaemonExit {
     pub exit_code: Option<i32>,
     /// The signal that killed it.
     pub killed_by: Option<i32>,
-    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal or exited with 0. A panic
-    /// during shutdown is not expected.
+    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal or exited with 0. A panic during
+    /// shutdown therefore counts as unexpected.
     pub expected: bool,
     /// Whether it was sent SIGTERM, regardless of how it exited.
     pub got_sigterm: bool,
@@ -102,14 +102,14 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
         }
         // The status is unknown if the parent died first. Assume that the signal worked.
         let is_unseen = exit_code.is_none() && killed_by.is_none();
-        let has_ended = |signal: Signal| {
+        let was_caused_by = |signal: Signal| {
             exit_code == Some(0) || killed_by == Some(system_signal(signal).as_raw()) || is_unseen
         };
         exits.push(DaemonExit {
             process,
             exit_code,
             killed_by,
-            expected: signals_to(process).any(has_ended),
+            expected: signals_to(process).any(was_caused_by),
             got_sigterm: signals_to(process).any(|signal| signal == Signal::Terminate),
             unix_ms,
         });

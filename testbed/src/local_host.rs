@@ -6,7 +6,7 @@
 //!
 //! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from Labrys's
 //! own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork remains its
-//! descendant. Neither needs privileges.
+//! descendant. Finding these processes needs no privileges.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::ErrorKind;
@@ -60,7 +60,7 @@ pub struct LocalHost {
     /// The daemon, if it is managed externally.
     process: Option<RunningProcess>,
     /// Whether its commands have CPU priority over the nodes.
-    is_urgent: bool,
+    has_cpu_priority: bool,
 }
 
 impl LocalHost {
@@ -90,7 +90,7 @@ impl LocalHost {
             directory: directory.to_owned(),
             environment: Vec::new(),
             process: None,
-            is_urgent: false,
+            has_cpu_priority: false,
         };
         std::fs::create_dir_all(directory).map_err(|source| host.file_error(directory, source))?;
         Ok(host)
@@ -109,7 +109,7 @@ impl LocalHost {
 
     /// Gives the host's commands [CPU priority](start_high_priority_session).
     pub fn with_urgent_commands(self) -> LocalHost {
-        LocalHost { is_urgent: true, ..self }
+        LocalHost { has_cpu_priority: true, ..self }
     }
 
     /// Returns whether the daemon is managed externally, and so must be left running.
@@ -140,7 +140,7 @@ impl LocalHost {
     /// Makes `command` start in the node's network namespace and in a new session. Its whole process group can then be
     /// killed, and it gets its own CPU share, as each node does (sched(7), "The autogroup feature").
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
-    fn enter_before_exec(&self, command: &mut Command, is_urgent: bool) {
+    fn enter_before_exec(&self, command: &mut Command, has_cpu_priority: bool) {
         let namespace = self.namespace.clone();
         command.envs(self.environment.iter().cloned());
         // SAFETY: the closure makes only async-signal-safe system calls and does not allocate, even when it converts an
@@ -148,7 +148,7 @@ impl LocalHost {
         unsafe {
             command.pre_exec(move || {
                 enter_network(namespace.as_deref())?;
-                if is_urgent {
+                if has_cpu_priority {
                     start_high_priority_session()?;
                 } else {
                     setsid()?;
@@ -214,7 +214,7 @@ impl LocalHost {
         command.spawn().map_err(|error| failed(error.to_string()))
     }
 
-    /// Records the new daemon's identity. This must happen before it can be reaped, while its PID cannot be reused.
+    /// Records the new daemon's identity. This must happen before the daemon is reaped, because its PID could be reused afterwards.
     fn register(&self, child: &Child) -> Result<ProcessIdentity, HostError> {
         let pid = child.id().cast_signed();
         let unread = ProcessIdentity { pid, start_ticks: 0 };
@@ -254,8 +254,8 @@ impl LocalHost {
             // Kill the daemon's remaining processes, which may hold ports that its successor needs. Until the daemon is
             // reaped, its PID is still its group's ID.
             let pid = Pid::from_child(&child);
-            let ended = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
-            if ended.is_ok() {
+            let exited = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+            if exited.is_ok() {
                 let _ = kill_process_group(pid, rustix::process::Signal::KILL);
                 send_to_all(&host.detached_processes(), Signal::Kill);
             }
@@ -293,7 +293,8 @@ impl LocalHost {
         }
     }
 
-    /// Returns whether a process of the node listens on `port`, or may: the sockets of another user's process cannot be listed.
+    /// Returns whether a process of the node listens on `port`. Also returns `true` if that is unknown, because the sockets of
+    /// another user's process cannot be listed.
     fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
         // `tcp6` is missing without IPv6.
         let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
@@ -351,7 +352,7 @@ impl Host for LocalHost {
         };
         let mut command = Command::new(program);
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        self.enter_before_exec(&mut command, self.is_urgent);
+        self.enter_before_exec(&mut command, self.has_cpu_priority);
         let child = command.spawn().map_err(|error| failed(error.to_string()))?;
         let output = output_within(child, within).map_err(|error| failed(error.to_string()))?;
         if output.status.success() {
@@ -393,7 +394,7 @@ impl Host for LocalHost {
         let recorded = self.recorded_daemon()?;
         let Some(process) = &self.process else { return Ok(recorded) };
         match recorded {
-            // It may still be paused, in which case a command that asks it for its PID would hang.
+            // Prefer the recorded daemon: it may still be paused, and a command that queries it for its PID would then hang.
             Some(daemon) if self.process_state(daemon)? != ProcessState::Gone => Ok(Some(daemon)),
             _ => process.find(self),
         }
@@ -402,7 +403,7 @@ impl Host for LocalHost {
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError> {
         Ok(match process::state_and_start(process.pid) {
             Some((_, start)) if start != process.start_ticks => ProcessState::Gone,
-            // It is not gone until its ports are free.
+            // A zombie with live threads still holds its ports, so it does not count as gone yet.
             Some(('Z', _)) if process::has_other_threads(process.pid) => ProcessState::Running,
             None | Some(('Z' | 'X' | 'x', _)) => ProcessState::Gone,
             Some(('T' | 't', _)) => ProcessState::Stopped,
@@ -508,6 +509,6 @@ fn output_within(child: Child, within: Duration) -> std::io::Result<Output> {
     let detail = if gone { "it was killed" } else { "it cannot be killed" };
     Err(std::io::Error::new(
         ErrorKind::TimedOut,
-        format!("it did not end within {:.1} s; {detail}", within.as_secs_f64()),
+        format!("it did not exit within {:.1} s; {detail}", within.as_secs_f64()),
     ))
 }

@@ -1,4 +1,4 @@
-//! [`NetnsTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the harness's own.
+//! [`NetnsTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the harness's network namespace.
 //!
 //! ```text
 //!   harness 10.0.0.254 (clients) and 10.0.0.253 (observer) on the bridge `labrys` (the switch's namespace)
@@ -150,7 +150,7 @@ pub(crate) fn nodes_of(count: usize, nodes_directory: &Path) -> Vec<TestbedNode>
     numbers.map(node).collect()
 }
 
-/// Retries until `node` answers: new links take a moment to come up.
+/// Retries until `node` responds: new links take a moment to come up.
 fn reach(from: &str, node: &TestbedNode) -> Result<()> {
     const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
     let target = SocketAddr::from((node.address, DISCARD_PORT));

@@ -96,11 +96,11 @@ pub fn not_tested(detail: impl Into<String>) -> Problem {
     Problem { status: ProbeStatus::NotTested, detail: detail.into(), fix: String::new() }
 }
 
-/// Grades an amount: missing below `least`, degraded below `plenty`.
-pub fn enough(amount: u64, (least, plenty): (u64, u64), detail: String, fix: &str) -> ProbeResult {
+/// Grades an amount: missing if it is below `minimum`, degraded if it is below `recommended`.
+pub fn enough(amount: u64, (minimum, recommended): (u64, u64), detail: String, fix: &str) -> ProbeResult {
     match amount {
-        _ if amount >= plenty => Ok(detail),
-        _ if amount >= least => Err(degraded(detail, fix)),
+        _ if amount >= recommended => Ok(detail),
+        _ if amount >= minimum => Err(degraded(detail, fix)),
         _ => Err(missing(detail, fix)),
     }
 }

@@ -34,8 +34,8 @@ pub fn wait_for<T, E>(
 }
 
 /// Returns whether the condition becomes true `within` the timeout.
-pub(crate) fn eventually(within: Duration, mut holds: impl FnMut() -> bool) -> bool {
-    matches!(wait_for(within, || Ok::<_, ()>(holds().then_some(()))), Ok(Some(())))
+pub(crate) fn eventually(within: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    matches!(wait_for(within, || Ok::<_, ()>(condition().then_some(()))), Ok(Some(())))
 }
 
 /// Returns a process's start time in clock ticks since boot, which together with the PID identifies it. Works for
@@ -52,7 +52,7 @@ pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
 }
 
 /// Returns whether a process has threads besides its main one. The main thread of a dying process can be a zombie while
-/// others still release its memory, and only then its files and ports. With a gigabyte, that takes most of a second.
+/// others still release its memory, and only then its files and ports. With a gigabyte of memory, that takes most of a second.
 pub(crate) fn has_other_threads(pid: i32) -> bool {
     // Use the count rather than `/proc/PID/task`, whose listing can end early if a thread exits.
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -76,9 +76,9 @@ fn live_processes() -> Vec<(i32, ProcessIdentity)> {
     let with_parent = all().unwrap_or_default().into_iter().filter_map(|number| {
         let stat = std::fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
         let field = |field| stat_field(&stat, field);
-        let lives = !matches!(field(STATE)?, "Z" | "X" | "x");
+        let is_alive = !matches!(field(STATE)?, "Z" | "X" | "x");
         let identity = ProcessIdentity { pid: number, start_ticks: field(START_TIME)?.parse().ok()? };
-        lives.then_some((field(PARENT)?.parse::<i32>().ok()?, identity))
+        is_alive.then_some((field(PARENT)?.parse::<i32>().ok()?, identity))
     });
     with_parent.collect()
 }
@@ -89,7 +89,7 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
     let mut found: Vec<ProcessIdentity> = Vec::new();
     let mut parents = vec![pid];
     while let Some(parent) = parents.pop() {
-        let children = all.iter().filter(|(of, _)| *of == parent).map(|(_, child)| *child);
+        let children = all.iter().filter(|(parent_pid, _)| *parent_pid == parent).map(|(_, child)| *child);
         for child in children {
             found.push(child);
             parents.push(child.pid);
@@ -98,9 +98,10 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
     found
 }
 
-/// Returns the live processes in a network namespace that neither run this program nor descend from a process that does, init aside.
+/// Returns the live processes in a network namespace, except those that run this executable and their descendants. Init runs this
+/// executable too, but its descendants are not excluded, because it adopts all orphans.
 ///
-/// The result is empty for the namespace of this process, which it shares with processes that are none of its business.
+/// The result is empty for the namespace of this process, because unrelated processes may share that namespace.
 pub(crate) fn detached_in_network(namespace: &File) -> Vec<ProcessIdentity> {
     let identify = |metadata: Metadata| (metadata.dev(), metadata.ino());
     let inode =
@@ -195,7 +196,7 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let temporary = path.with_file_name(name);
     let written = std::fs::write(&temporary, content).and_then(|()| std::fs::rename(&temporary, path));
     if written.is_err() {
-        // Do not leave a partial file, least of all on a full disk.
+        // Remove the partial file, which would waste space on a disk that may be full.
         let _ = std::fs::remove_file(&temporary);
     }
     written
@@ -233,7 +234,7 @@ mod tests {
         for process in descendants(pid) {
             assert_eq!(send(process, Signal::Kill), Ok(()));
         }
-        shell.wait().expect("it ends with its children");
+        shell.wait().expect("the shell exits after its children");
         assert_eq!(descendants(pid), []);
     }
 
@@ -246,7 +247,7 @@ mod tests {
         assert!(!has_other_threads(pid));
         child.kill().expect("kill");
         child.wait().expect("wait");
-        assert!(!has_other_threads(pid), "nor one that is gone");
+        assert!(!has_other_threads(pid), "a process that has exited has no threads");
     }
 
     #[test]

@@ -87,19 +87,22 @@ mod tests {
 
     fn kill(host: &LocalHost, process: ProcessIdentity) {
         host.signal(process, Signal::Kill).expect("killed");
-        let is_gone = || host.process_state(process).expect("asked") == ProcessState::Gone;
-        assert!(process::eventually(FIND_TIMEOUT, is_gone), "it is still there");
+        let is_gone = || host.process_state(process).expect("the query succeeds") == ProcessState::Gone;
+        assert!(process::eventually(FIND_TIMEOUT, is_gone), "the process did not exit");
     }
 
     #[test]
     fn an_external_process_is_restarted_without_the_marker() {
         let directory = tempfile::tempdir().expect("a directory");
         let host = host(directory.path());
-        assert_eq!(host.daemon().expect("asked"), None, "there is no file `pid` yet");
+        assert_eq!(host.daemon().expect("the query succeeds"), None, "there is no file `pid` yet");
         let first = host.start_daemon(&DaemonSpec::default()).expect("started");
-        assert_eq!(host.daemon().expect("asked"), Some(first));
+        assert_eq!(host.daemon().expect("the query succeeds"), Some(first));
         let environment = std::fs::read(format!("/proc/{}/environ", first.pid)).expect("its environment");
-        assert!(!String::from_utf8_lossy(&environment).contains(AGENT_MARKER), "the agent would kill it");
+        assert!(
+            !String::from_utf8_lossy(&environment).contains(AGENT_MARKER),
+            "the agent would kill a process with its marker"
+        );
         kill(&host, first);
         let second = host.start_daemon(&DaemonSpec::default()).expect("started again");
         assert_ne!(second, first);
@@ -113,9 +116,13 @@ mod tests {
         let process = host.start_daemon(&DaemonSpec::default()).expect("started");
         host.signal(process, Signal::Stop).expect("paused");
         std::fs::remove_file(directory.path().join("pid")).expect("removed");
-        assert_eq!(host.daemon().expect("asked"), Some(process), "it could not be continued");
+        assert_eq!(
+            host.daemon().expect("the query succeeds"),
+            Some(process),
+            "a paused process must be found, so that it can be resumed"
+        );
         kill(&host, process);
-        assert_eq!(host.daemon().expect("asked"), None);
+        assert_eq!(host.daemon().expect("the query succeeds"), None);
     }
 
     #[test]

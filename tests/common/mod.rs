@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Exit codes.
+// Exit codes.
 pub const INVALID: i32 = 1;
 pub const UNKNOWN: i32 = 2;
 pub const USAGE: i32 = 254;
@@ -83,7 +83,11 @@ impl Finished {
         let is_error = |line: &&str| {
             line.starts_with("error: ") || line.starts_with("labrys: ") && !line.starts_with("labrys: note: ")
         };
-        assert_eq!(stderr.lines().filter(is_error).count(), 1, "one error is printed once:\n{stderr}");
+        assert_eq!(
+            stderr.lines().filter(is_error).count(),
+            1,
+            "expected exactly one error message:\n{stderr}"
+        );
         finished
     }
 
@@ -121,7 +125,7 @@ pub fn labrys(directory: &Path, arguments: &str) -> Command {
     command("labrys", directory, arguments)
 }
 
-/// The same for any binary of this workspace.
+/// Like `labrys`, for any binary of this workspace.
 pub fn command(program: &str, directory: &Path, arguments: &str) -> Command {
     let mut command = Command::new(binary(program));
     command.args(arguments.split_whitespace()).current_dir(directory).stdin(Stdio::null());

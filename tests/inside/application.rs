@@ -56,7 +56,7 @@ impl Fixture {
     }
 }
 
-fn of_n2(command: NodeCommandName) -> Fault<Nodes> {
+fn command_on_n2(command: NodeCommandName) -> Fault<Nodes> {
     Fault::Application { target: vec!["n2".to_owned()], command }
 }
 
@@ -68,10 +68,12 @@ fn commands(fixture: &Fixture) -> Result {
     for value in ["1", "2"] {
         fixture.ctl(1, &["put", "x", value])?;
     }
-    eventually("n2 has applied them", || fixture.status_of(1).is_ok_and(|status| status.key_count == 1))?;
+    eventually("n2 has applied the writes", || {
+        fixture.status_of(1).is_ok_and(|status| status.key_count == 1)
+    })?;
 
-    let report = client.apply(0, of_n2(NodeCommandName::Snapshot))?;
-    same(&format!("it took effect: {:?}", report.evidence), report.evidence.took_effect, true)?;
+    let report = client.apply(0, command_on_n2(NodeCommandName::Snapshot))?;
+    same(&format!("the fault took effect: {:?}", report.evidence), report.evidence.took_effect, true)?;
     let taken = snapshots()?;
     same(
         "n2 has a snapshot, and only n2",
@@ -80,25 +82,25 @@ fn commands(fixture: &Fixture) -> Result {
     )?;
 
     same("nothing is compacted", fixture.ctl(1, &["get", "x"])?["compacted"].clone(), 0.into())?;
-    let report = client.apply(2, of_n2(NodeCommandName::Compact))?;
-    same("there is too little to compact", report.evidence.took_effect, false)?;
+    let report = client.apply(2, command_on_n2(NodeCommandName::Compact))?;
+    same("compaction took effect with too few revisions", report.evidence.took_effect, false)?;
     // Keep only one revision before the latest.
     let mut daemon = fixture.daemon(1);
     let commands = daemon.commands.get_or_insert_default();
     let compact = commands.by_name.get_mut("compact").ok_or("no such command")?;
     compact.run.0.iter_mut().filter(|word| *word == "100").for_each(|word| *word = "0".to_owned());
     client.set_daemons([("n2".to_owned(), daemon)].into())?;
-    let report = client.apply(3, of_n2(NodeCommandName::Compact))?;
-    same("it took effect", report.evidence.took_effect, true)?;
+    let report = client.apply(3, command_on_n2(NodeCommandName::Compact))?;
+    same("the fault took effect", report.evidence.took_effect, true)?;
     same("the first revision is compacted", fixture.ctl(0, &["get", "x"])?["compacted"].clone(), 2.into())?;
 
-    let report = client.apply(4, of_n2(NodeCommandName::Command("raise".to_owned())))?;
+    let report = client.apply(4, command_on_n2(NodeCommandName::Command("raise".to_owned())))?;
     same("the user's command ran", (report.evidence.took_effect, fixture.flag.exists()), (true, true))?;
     client.undo(4)?;
     same("the flag exists after the undo", fixture.flag.exists(), false)?;
 
     client.apply(5, Fault::Kill { target: vec!["n2".to_owned()] })?;
-    let report = client.apply(6, of_n2(NodeCommandName::Defrag))?;
+    let report = client.apply(6, command_on_n2(NodeCommandName::Defrag))?;
     let refused =
         report.evidence.details.iter().any(|seen| matches!(seen.effect, Effect::CommandFailed { .. }));
     same("a command to a dead node fails", (refused, report.evidence.took_effect), (true, false))?;
@@ -117,18 +119,18 @@ fn failpoints(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     fixture.ctl(1, &["put", "x", "1"])?;
     let report = client.apply(0, failpoint("n2", "before-step", "pause 600000"))?;
-    same(&format!("it is set: {report:?}"), report.failures.len(), 0)?;
-    same("it has no known effect yet", report.evidence.took_effect, false)?;
+    same(&format!("failures while setting the failpoint: {report:?}"), report.failures.len(), 0)?;
+    same("the fault took effect before the failpoint was hit", report.evidence.took_effect, false)?;
     eventually("a thread pauses at the failpoint", || {
         fixture.failpoint(1, "before-step").is_ok_and(|point| point["hits"] == 1)
     })?;
     let get = ["--only", "get", "x", "--read-mode", "local"];
-    same("n2 answers a client", fixture.ctl_within(1, "300", &get).is_ok(), false)?;
+    same("n2 serves a read while paused", fixture.ctl_within(1, "300", &get).is_ok(), false)?;
     let others = [fixture.ctl(0, &get).is_err(), fixture.ctl(2, &get).is_err()];
-    same("n1 answers, and n3", others, [false, false])?;
+    same("reads through n1 and n3 fail", others, [false, false])?;
     let report = client.undo(0)?;
-    same(&format!("it took effect: {}", report.evidence), report.evidence.took_effect, true)?;
-    same("n2 does not answer", fixture.ctl(1, &get).is_err(), false)?;
+    same(&format!("the fault took effect: {}", report.evidence), report.evidence.took_effect, true)?;
+    same("a read through n2 fails after the undo", fixture.ctl(1, &get).is_err(), false)?;
 
     let host = fixture.host(2)?;
     for (fault, action) in [(1, "exit"), (2, "error")] {
@@ -143,14 +145,14 @@ fn failpoints(fixture: &Fixture) -> Result {
             |seen: &Effect| matches!(seen, Effect::FailpointEnded { process, .. } if *process == daemon);
         let seen = report.evidence.details.iter().any(|seen| is_reported(&seen.effect));
         same(
-            &format!("it took effect: {}", report.evidence),
+            &format!("the fault took effect: {}", report.evidence),
             (seen, report.evidence.took_effect),
             (true, true),
         )?;
         fixture.recovers()?;
     }
-    fixture.wait_for_expected_exits("its exits are observed", |ends| ends.len() == 2)?;
-    same("nothing is set any more", fixture.is_clear()?, true)
+    fixture.wait_for_expected_exits("both exits of n3 are observed", |ends| ends.len() == 2)?;
+    same("all failpoints are cleared", fixture.is_clear()?, true)
 }
 
 fn failpoint_orphans(fixture: &Fixture) -> Result {
@@ -160,13 +162,13 @@ fn failpoint_orphans(fixture: &Fixture) -> Result {
         let set = fixture.failpoint(0, "before-wal-sync")?;
         same("the failpoint is set on n1", set["action"].as_str(), Some("pause 600000"))
     })?;
-    same("nothing is set any more", fixture.is_clear()?, true)?;
+    same("all failpoints are cleared", fixture.is_clear()?, true)?;
 
     // If the nemesis itself is killed, the journal suffices.
     let mut client = fixture.nemesis()?;
     client.apply(7, failpoint("n1", "before-intake", "pause 600000"))?;
     fixture.kill_nemesis()?;
-    same("all failpoints are clear", fixture.is_clear()?, false)?;
+    same("failpoints are cleared before healing", fixture.is_clear()?, false)?;
     fixture.heals(1)?;
-    same("healed", fixture.is_clear()?, true)
+    same("failpoints are cleared after healing", fixture.is_clear()?, true)
 }

@@ -20,7 +20,7 @@ pub const TESTS: &[FixtureTest] = &[
 ];
 
 /// Much longer than a normal response, but short enough to wait out.
-const NO_ANSWER_FOR: Duration = Duration::from_millis(400);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 
 fn cut(fixture: &Fixture, link: &Link) -> Result {
     let mut client = fixture.nemesis()?;
@@ -28,10 +28,10 @@ fn cut(fixture: &Fixture, link: &Link) -> Result {
     let mut as_client = StatusClient::new(&address)?;
     let new_as_client = || StatusClient::new(&address);
     let mut as_observer = new_as_client()?.from_address(IpAddr::V4(OBSERVER_ADDRESS));
-    let answers =
-        |asker: &mut StatusClient, within| fixture.runtime.block_on(asker.status(None, within)).is_ok();
-    same("a client is answered before", answers(&mut as_client, TIMEOUT), true)?;
-    same("the observer is answered before", answers(&mut as_observer, TIMEOUT), true)?;
+    let gets_reply =
+        |sender: &mut StatusClient, within| fixture.runtime.block_on(sender.status(None, within)).is_ok();
+    same("a client gets a reply before the cut", gets_reply(&mut as_client, TIMEOUT), true)?;
+    same("the observer gets a reply before the cut", gets_reply(&mut as_observer, TIMEOUT), true)?;
 
     let cut = Fault::Partition(Cut {
         description: "of a client".to_owned(),
@@ -39,9 +39,9 @@ fn cut(fixture: &Fixture, link: &Link) -> Result {
         content_only: false,
     });
     client.apply(0, cut)?;
-    same("answered over the established connection", answers(&mut as_client, NO_ANSWER_FOR), false)?;
-    same("answered over a new one", answers(&mut new_as_client()?, NO_ANSWER_FOR), false)?;
-    same("the observer is answered", answers(&mut as_observer, TIMEOUT), true)?;
+    same("reply on the established connection", gets_reply(&mut as_client, SHORT_TIMEOUT), false)?;
+    same("reply on a new connection", gets_reply(&mut new_as_client()?, SHORT_TIMEOUT), false)?;
+    same("the observer gets a reply during the cut", gets_reply(&mut as_observer, TIMEOUT), true)?;
     eventually("n2 follows a leader", || {
         let status = fixture.runtime.block_on(as_observer.status(None, TIMEOUT));
         status.is_ok_and(|status| status.leader.is_some())
@@ -52,7 +52,7 @@ fn cut(fixture: &Fixture, link: &Link) -> Result {
             && matches!(&seen.effect, Effect::PacketsDropped { from, packets, .. } if *from == link.from && *packets > 0)
     });
     same("packets of the link were seen to be dropped", has_taken_effect, true)?;
-    same("a client is answered afterwards", answers(&mut new_as_client()?, TIMEOUT), true)?;
+    same("a client gets a reply after the undo", gets_reply(&mut new_as_client()?, TIMEOUT), true)?;
     fixture.recovers()?;
 
     let hosts = hosts_from(&fixture.config.testbed)?;

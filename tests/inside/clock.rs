@@ -45,14 +45,14 @@ impl Fixture {
     }
 }
 
-fn of_n2(change: ClockChange) -> Fault<Nodes> {
+fn change_n2_clock(change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: vec!["n2".to_owned()], change }
 }
 
 /// Runs a scenario, and checks that it leaves nothing in the host's `/dev/shm`.
 pub fn in_directory(identity: Identity, scenario: &str) -> Result {
     store::in_directory(identity, scenario)?;
-    same("what is left in shared memory", left_in_shared_memory()?, Vec::new())
+    same("leftover files in /dev/shm", left_in_shared_memory()?, Vec::new())
 }
 
 fn left_in_shared_memory() -> Result<Vec<String>> {
@@ -65,27 +65,31 @@ fn left_in_shared_memory() -> Result<Vec<String>> {
 fn jumps_freezes_and_drifts(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
 
-    let report = client.apply(0, of_n2(ClockChange::JumpMs(JUMP_MS)))?;
-    same("an hour at one moment", jump_us(&report), Some(3_600_000_000))?;
-    same("it is an hour ahead", fixture.reading_ms()? >= JUMP_MS, true)?;
+    let report = client.apply(0, change_n2_clock(ClockChange::JumpMs(JUMP_MS)))?;
+    same("the size of the jump", jump_us(&report), Some(3_600_000_000))?;
+    same("n2's clock is an hour ahead", fixture.reading_ms()? >= JUMP_MS, true)?;
     client.undo(0)?;
-    same("it never runs back", fixture.reading_ms()? >= JUMP_MS, true)?;
+    same("n2's clock keeps the jump after the undo", fixture.reading_ms()? >= JUMP_MS, true)?;
 
-    let report = client.apply(1, of_n2(ClockChange::Freeze))?;
-    same("it took effect", report.evidence.took_effect, true)?;
+    let report = client.apply(1, change_n2_clock(ClockChange::Freeze))?;
+    same("the fault took effect", report.evidence.took_effect, true)?;
     let frozen_at = fixture.reading_ms()?;
     eventually("another node's clock advances", || fixture.other_clock_advances())?;
-    same("it is frozen", fixture.reading_ms()?, frozen_at)?;
+    same("n2's frozen clock", fixture.reading_ms()?, frozen_at)?;
     let report = client.undo(1)?;
-    same("it is right", matches!(effects(&report).last(), Some(Effect::ClockRight { .. })), true)?;
-    eventually("it advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    same(
+        "the clock runs normally after the undo",
+        matches!(effects(&report).last(), Some(Effect::ClockRight { .. })),
+        true,
+    )?;
+    eventually("n2's clock advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
 
-    let report = client.apply(2, of_n2(ClockChange::DriftPercent(-50)))?;
+    let report = client.apply(2, change_n2_clock(ClockChange::DriftPercent(-50)))?;
     let lost = effects(&report).into_iter().find_map(|effect| match effect {
         Effect::ClockWrong { from_us, to_us, within_us } => Some((from_us - to_us, within_us.cast_signed())),
         _ => None,
     });
-    let (lost_us, within_us) = lost.ok_or("its clock was not read")?;
+    let (lost_us, within_us) = lost.ok_or("n2's clock was not read")?;
     same("half of the time is lost", (lost_us * 2 - within_us).abs() <= 4, true)?;
     same("the drift was measured over 10 ms or more", within_us >= 10_000, true)?;
     client.undo(2)?;
@@ -110,41 +114,41 @@ fn jump_us(report: &FaultReport) -> Option<i64> {
 
 fn wrong_clock_after_restart(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
-    client.apply(0, of_n2(ClockChange::JumpMs(JUMP_MS)))?;
+    client.apply(0, change_n2_clock(ClockChange::JumpMs(JUMP_MS)))?;
     client.apply(1, Fault::Kill { target: vec!["n2".to_owned()] })?;
-    let report = client.apply(2, of_n2(ClockChange::Freeze))?;
-    same("a dead node does not read its clock", effects(&report), vec![&Effect::ClockUnread])?;
-    same("and it had no effect", report.evidence.took_effect, false)?;
+    let report = client.apply(2, change_n2_clock(ClockChange::Freeze))?;
+    same("effects on a dead node", effects(&report), vec![&Effect::ClockUnread])?;
+    same("the fault took effect on a dead node", report.evidence.took_effect, false)?;
     client.undo(1)?;
-    eventually("it serves", || fixture.reading_ms().is_ok())?;
+    eventually("n2 responds after its restart", || fixture.reading_ms().is_ok())?;
     let reading = fixture.reading_ms()?;
-    same("the jump was its predecessor's", reading < JUMP_MS, true)?;
+    same("the restarted process does not inherit the jump", reading < JUMP_MS, true)?;
     eventually("another node's clock advances", || fixture.other_clock_advances())?;
-    same("it is frozen from the start", fixture.reading_ms()?, reading)?;
+    same("the restarted node's frozen clock", fixture.reading_ms()?, reading)?;
     client.undo_all()?;
     fixture.assert_clean()
 }
 
 fn frozen_by_killed_harness(fixture: &Fixture) -> Result {
     let mut frozen_at = 0;
-    fixture.kill_harness_after(vec![of_n2(ClockChange::Freeze)], |_| {
+    fixture.kill_harness_after(vec![change_n2_clock(ClockChange::Freeze)], |_| {
         frozen_at = fixture.reading_ms()?;
         eventually("another node's clock advances", || fixture.other_clock_advances())?;
-        same("it is frozen", fixture.reading_ms()?, frozen_at)
+        same("n2's frozen clock", fixture.reading_ms()?, frozen_at)
     })?;
-    eventually("it advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    eventually("n2's clock advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
     fixture.assert_clean()
 }
 
 fn clock_healed(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
-    client.apply(0, of_n2(ClockChange::Freeze))?;
+    client.apply(0, change_n2_clock(ClockChange::Freeze))?;
     fixture.kill_nemesis()?;
     let frozen_at = fixture.reading_ms()?;
     eventually("another node's clock advances", || fixture.other_clock_advances())?;
-    same("it is frozen", fixture.reading_ms()?, frozen_at)?;
+    same("n2's frozen clock", fixture.reading_ms()?, frozen_at)?;
     fixture.heals(1)?;
-    eventually("it advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    eventually("n2's clock advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
     fixture.recovers()?;
     fixture.assert_clean()
 }

@@ -17,15 +17,15 @@ pub const TESTS: &[FixtureTest] = &[
     ("all_nodes_lose_power_at_once_and_the_cluster_comes_back", all_without_power),
     ("a_node_exits_with_a_full_disk_and_is_restarted_when_there_is_space", full_disk),
     ("disks_are_healed_from_the_journal_alone", disk_healed),
-    ("disks_are_healed_after_the_harness_was_killed", disk_of_orphans),
+    ("disks_are_healed_after_the_harness_was_killed", disk_fault_after_harness_kill),
 ];
 
 /// Tests on a real file system, which need root.
 pub const ROOT_TESTS: &[FixtureTest] = &[
     ("all_nodes_lose_power_at_once_on_ext4_and_the_cluster_comes_back", ext4_without_power),
     ("nodes_on_ext4_are_healed_from_the_journal_alone", ext4_healed),
-    ("nodes_on_ext4_are_healed_after_the_harness_was_killed", ext4_of_orphans),
-    ("ext4_mounts_and_loop_devices_vanish_with_the_namespaces", ext4_left_alone),
+    ("nodes_on_ext4_are_healed_after_the_harness_was_killed", ext4_after_harness_kill),
+    ("ext4_mounts_and_loop_devices_vanish_with_the_namespaces", ext4_without_cleanup),
 ];
 
 pub const BODIES: &[Body] = &[("disk", |_, arguments| {
@@ -65,7 +65,7 @@ pub fn in_directory(identity: Identity, scenario: &str) -> Result {
 
 fn leaves_nothing() -> Result {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
-    same("mounted outside", mounts.contains("labrys-disk"), false)
+    same("a disk is mounted outside the namespaces", mounts.contains("labrys-disk"), false)
 }
 
 /// Like `in_directory`, and also checks that no loop device is left.
@@ -73,7 +73,7 @@ pub fn on_ext4(identity: Identity, scenario: &str) -> Result {
     let directory = open_directory()?;
     store::in_this_directory(identity, scenario, directory.path())?;
     leaves_nothing()?;
-    eventually("its loop devices are free", || loop_files(directory.path()).is_empty())
+    eventually("the scenario's loop devices are free", || loop_files(directory.path()).is_empty())
 }
 
 /// Returns the files below `directory` that back a loop device.
@@ -84,7 +84,7 @@ fn loop_files(directory: &Path) -> Vec<String> {
     files.filter(|file| Path::new(file).starts_with(directory)).collect()
 }
 
-fn of_n2(fault: DiskFault) -> Fault<Nodes> {
+fn disk_fault_on_n2(fault: DiskFault) -> Fault<Nodes> {
     Fault::Disk { target: vec!["n2".to_owned()], fault }
 }
 
@@ -105,13 +105,13 @@ impl Fixture {
         let errors = self.disks.as_mut().ok_or("no disks")?.stop();
         same("errors", errors.iter().map(ToString::to_string).collect::<Vec<_>>(), Vec::new())?;
         let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
-        same("mounted inside", mounts.contains("labrys-disk"), false)?;
+        same("a disk is still mounted", mounts.contains("labrys-disk"), false)?;
         for node in &self.config.testbed.nodes {
             same("the command file exists", disks::command_file(&node.directory).exists(), false)?;
             let image = node.directory.join("disk.json.ext4");
-            same("an image", image.exists(), false)?;
+            same("the disk image exists", image.exists(), false)?;
             let data = disks::mount_point(&node.directory).join("data");
-            same("what the node wrote", data.join("identity.json").exists(), true)?;
+            same("the node's data exists", data.join("identity.json").exists(), true)?;
         }
         Ok(())
     }
@@ -131,7 +131,7 @@ fn all_without_power(fixture: &Fixture) -> Result {
 
 fn full_disk(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
-    client.apply(0, of_n2(DiskFault::Full))?;
+    client.apply(0, disk_fault_on_n2(DiskFault::Full))?;
     // A restart forces a write, which fails.
     client.apply(1, Fault::Kill { target: vec!["n2".to_owned()] })?;
     client.undo(1)?;
@@ -139,9 +139,9 @@ fn full_disk(fixture: &Fixture) -> Result {
         ends.iter().any(|end| end == "exit code 6")
     })?;
     let report = client.undo(0)?;
-    same("it took effect", report.evidence.took_effect, true)?;
+    same("the fault took effect", report.evidence.took_effect, true)?;
     let restarted = effects(&report).into_iter().any(|effect| matches!(effect, Effect::Restarted { .. }));
-    same("it was started again", restarted, true)
+    same("n2 was restarted", restarted, true)
 }
 
 fn disk_healed(fixture: &Fixture) -> Result {
@@ -149,15 +149,15 @@ fn disk_healed(fixture: &Fixture) -> Result {
     let without_power =
         Fault::PowerCut { target: vec!["n1".to_owned(), "n2".to_owned()], loss: PowerLoss::Torn };
     client.apply(0, without_power)?;
-    client.apply(1, of_n2(DiskFault::SyncsFail))?;
+    client.apply(1, disk_fault_on_n2(DiskFault::SyncsFail))?;
     fixture.kill_nemesis()?;
     fixture.heals(2)
 }
 
-fn disk_of_orphans(fixture: &Fixture) -> Result {
+fn disk_fault_after_harness_kill(fixture: &Fixture) -> Result {
     let probe = disks::mount_point(&fixture.config.testbed.nodes[1].directory).join("probe");
-    fixture.kill_harness_after(vec![of_n2(DiskFault::WritesFail)], |_| {
-        same("a file can be made", std::fs::write(&probe, "x").is_ok(), false)
+    fixture.kill_harness_after(vec![disk_fault_on_n2(DiskFault::WritesFail)], |_| {
+        same("a file can be created", std::fs::write(&probe, "x").is_ok(), false)
     })?;
     std::fs::write(&probe, "x")?;
     Ok(())
@@ -186,12 +186,12 @@ fn ext4_healed(fixture: &Fixture) -> Result {
     fixture.heals(1)
 }
 
-fn ext4_of_orphans(fixture: &Fixture) -> Result {
+fn ext4_after_harness_kill(fixture: &Fixture) -> Result {
     fixture.kill_harness_after(vec![without_power(PowerLoss::Everything)], |_| Ok(()))
 }
 
 /// Exits without cleaning up, so that the kernel has to.
-fn ext4_left_alone(fixture: &Fixture) -> Result {
+fn ext4_without_cleanup(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     client.apply(0, without_power(PowerLoss::Everything))?;
     let directory = fixture.flag.parent().ok_or("no directory")?;

@@ -26,8 +26,8 @@ use super::store::{cluster_on, runtime};
 pub const BODIES: &[Body] = &[
     ("nemesis", serve_faults),
     ("harness_that_is_killed", harness_that_is_killed),
-    ("packets", |_, arguments| Ok(hold_packets(place(arguments)?)?)),
-    ("cpu", |_, arguments| Ok(limit_cpu(place(arguments)?)?)),
+    ("packets", |_, arguments| Ok(hold_packets(path_argument(arguments)?)?)),
+    ("cpu", |_, arguments| Ok(limit_cpu(path_argument(arguments)?)?)),
 ];
 
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -83,7 +83,7 @@ pub fn run_with_fixture(
         NodeEnvironment::Disks(kind) => Some((&program[..], kind)),
         _ => None,
     };
-    let fixture = Fixture::set(namespaces, place(arguments)?, clock, disk)?;
+    let fixture = Fixture::set(namespaces, path_argument(arguments)?, clock, disk)?;
     test(&fixture)?;
     fixture.close()
 }
@@ -213,7 +213,7 @@ impl Fixture {
         check(&reports)?;
         harness.kill()?;
         harness.wait()?;
-        eventually("the nemesis undoes them", || self.outstanding().is_ok_and(|count| count == 0))?;
+        eventually("the nemesis undoes the faults", || self.outstanding().is_ok_and(|count| count == 0))?;
         self.recovers()
     }
 }
@@ -240,7 +240,7 @@ fn start(scenario: &str, config: &NemesisConfig, stdin: Stdio) -> Result<Child> 
 }
 
 fn harness_that_is_killed(_: &TestNamespaces, arguments: &[String]) -> Result {
-    let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
+    let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no configuration")?)?;
     let (_process, mut client) = nemesis(&config)?;
     let applied = (0..).zip(config.faults).map(|(id, fault)| client.apply(id, fault));
     let reports = applied.collect::<Result<Vec<FaultReport>, _>>()?;
@@ -248,11 +248,11 @@ fn harness_that_is_killed(_: &TestNamespaces, arguments: &[String]) -> Result {
     std::fs::write(&draft, serde_json::to_vec(&reports)?)?;
     std::fs::rename(draft, &config.ready_file)?;
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
-    Err("it was not killed".into())
+    Err("the harness was not killed".into())
 }
 
 fn serve_faults(_: &TestNamespaces, arguments: &[String]) -> Result {
-    let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
+    let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no configuration")?)?;
     ignore_terminal_signals()?;
     let socket = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     let hosts = hosts_from(&config.testbed)?;
@@ -260,6 +260,6 @@ fn serve_faults(_: &TestNamespaces, arguments: &[String]) -> Result {
     Ok(())
 }
 
-fn place(arguments: &[String]) -> Result<&Path> {
+fn path_argument(arguments: &[String]) -> Result<&Path> {
     Ok(Path::new(arguments.first().ok_or("no commands")?))
 }

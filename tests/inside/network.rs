@@ -23,11 +23,11 @@ fn with_fault(fixture: &Fixture, fault: LinkFault) -> Result {
     eventually("n2 knows no leader, and says so to a client", || {
         fixture.status_of(1).is_ok_and(|status| status.leader.is_none())
     })?;
-    eventually("the others have one", || fixture.status_of(0).is_ok_and(|status| status.leader.is_some()))?;
+    eventually("n1 knows a leader", || fixture.status_of(0).is_ok_and(|status| status.leader.is_some()))?;
     let recovery = fixture.runtime.block_on(fixture.db.recovery())?;
     same("recovered", recovery.is_ok(), false)?;
     let report = client.undo(0)?;
-    same("it took effect", report.evidence.took_effect, true)?;
+    same("the fault took effect", report.evidence.took_effect, true)?;
     fixture.recovers()?;
 
     let hosts = hosts_from(&fixture.config.testbed)?;

@@ -22,7 +22,7 @@ pub const FLAG: &str = "--scenario";
 /// The result of a test.
 pub type Result<T = (), E = Box<dyn Error + Send + Sync>> = std::result::Result<T, E>;
 
-/// Nothing here normally takes a tenth of this.
+/// Time limit for a condition. Normal waits take less than a tenth of it.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 const NOBODY: u32 = 65_534;

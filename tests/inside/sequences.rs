@@ -104,22 +104,23 @@ fn swizzle(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     // This seed isolates at least two nodes.
     let faults = planned("partition-swizzle", 1)?;
-    let mut shut_off = Vec::new();
+    let mut isolated_counts = Vec::new();
     execute(fixture, &mut client, &faults, |active| {
-        let mut alone = BTreeSet::new();
+        let mut isolated = BTreeSet::new();
         for fault in active {
             let nodes = targets(fault)?;
             same("nodes that one step cuts off", nodes.len(), 1)?;
-            alone.extend(nodes);
+            isolated.extend(nodes);
         }
-        let expected = all_links().filter(|(from, to)| alone.contains(from) || alone.contains(to)).collect();
+        let expected =
+            all_links().filter(|(from, to)| isolated.contains(from) || isolated.contains(to)).collect();
         same("links that are cut", links_that_are_cut(fixture)?, expected)?;
-        shut_off.push(alone.len());
+        isolated_counts.push(isolated.len());
         Ok(())
     })?;
     let rises = (1..=faults.len()).chain((0..faults.len()).rev()).collect();
-    same("one by one", shut_off, rises)?;
-    same("two nodes at least", faults.len() >= 2, true)
+    same("isolated nodes after each step", isolated_counts, rises)?;
+    same("at least two nodes were isolated", faults.len() >= 2, true)
 }
 
 fn flapping(fixture: &Fixture) -> Result {
@@ -135,7 +136,7 @@ fn flapping(fixture: &Fixture) -> Result {
         seen.push(active.len());
         Ok(())
     })?;
-    same("again and again", seen, vec![1, 0, 1, 0, 1, 0])
+    same("active faults after each step", seen, vec![1, 0, 1, 0, 1, 0])
 }
 
 /// A reading of a node's clock, and the interval in which it was taken.
@@ -168,13 +169,13 @@ fn strobe(fixture: &Fixture) -> Result {
     const CERTAIN_MS: i64 = 5;
     let mut client = fixture.nemesis()?;
     // Find a plan that spares at least one node.
-    let (faults, wrong) = (0..20)
+    let (faults, targeted) = (0..20)
         .map(|seed| -> Result<_> {
             let faults = planned("clock-strobe", seed)?;
-            let wrong = targets(&faults[0])?;
-            Ok((faults, wrong))
+            let targeted = targets(&faults[0])?;
+            Ok((faults, targeted))
         })
-        .find(|planned| planned.as_ref().map_or(true, |(_, wrong)| wrong.len() < NODES))
+        .find(|planned| planned.as_ref().map_or(true, |(_, targeted)| targeted.len() < NODES))
         .ok_or("all strobes hit all nodes")??;
     let mut gains = Vec::new();
     execute(fixture, &mut client, &faults[..4], |active| {
@@ -188,15 +189,15 @@ fn strobe(fixture: &Fixture) -> Result {
                 *drift = fixture.clock_of(node).map_or((0, 0), |second| gained_and_lost_ms(&first, &second));
                 drift.0.max(drift.1) > CERTAIN_MS
             };
-            if wrong.contains(&node) {
-                eventually("a clock goes wrong", || check(&mut drift))?;
+            if targeted.contains(&node) {
+                eventually("a targeted clock drifts", || check(&mut drift))?;
                 gains.push(drift.0 > CERTAIN_MS);
             } else {
-                same("a clock that is not hit goes wrong", check(&mut drift), false)?;
+                same("a clock that is not targeted drifts", check(&mut drift), false)?;
             }
         }
         Ok(())
     })?;
-    let turns = [true, false, true, false].into_iter().flat_map(|gains| vec![gains; wrong.len()]);
-    same("it gains and loses by turns", gains, turns.collect())
+    let turns = [true, false, true, false].into_iter().flat_map(|gains| vec![gains; targeted.len()]);
+    same("whether each clock ran fast, step by step", gains, turns.collect())
 }

@@ -150,7 +150,7 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     let is_another = |name: &String| *name != killed;
     observe_until(&db, &mut seen, "another leader", |_| db.primaries().first().is_some_and(is_another))
         .await?;
-    observe_until(&db, &mut seen, "the end of the killed node", |seen| {
+    observe_until(&db, &mut seen, "the exit of the killed node", |seen| {
         let exit = |one: &Observation| {
             matches!(one, Observation::Exit { node, status, expected: true, .. }
                 if *node == killed && status == "signal 9")
@@ -212,7 +212,7 @@ async fn paused_node(db: Arc<Cluster>) -> Result {
     db.tear_down(follower).await?;
     let late = wait_until_ready(&db, Duration::from_millis(50)).await.expect_err("one of three is gone");
     contains(late, "labrys-store was not ready after")?;
-    contains(db.pause(follower).await.expect_err("it is gone"), "no daemon is running")
+    contains(db.pause(follower).await.expect_err("the daemon has exited"), "no daemon is running")
 }
 
 async fn exits_at_start(db: Arc<Cluster>) -> Result {
@@ -224,7 +224,7 @@ async fn exits_at_start(db: Arc<Cluster>) -> Result {
     }
     // The exit is also recorded as an observation.
     let mut seen = Vec::new();
-    observe_until(&db, &mut seen, "the unexpected end", |seen| {
+    observe_until(&db, &mut seen, "the unexpected exit", |seen| {
         seen.iter().any(|one| {
             matches!(one, Observation::Exit { node, expected: false, log, .. }
             if node == "n2" && !log.is_empty())
@@ -250,7 +250,7 @@ fn with_defect(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let db = cluster(namespaces, arguments, 1, &["follower-read"])?;
     runtime()?.block_on(set_up_and_start(&db, TIMEOUT))?;
     let log = &db.daemon_spec(0).log_file;
-    eventually("the log says so", || {
+    eventually("the log names the defect", || {
         std::fs::read_to_string(log).is_ok_and(|log| log.contains("\"defects\":\"follower-read\""))
     })
 }

@@ -222,7 +222,7 @@ fn leave_orphans(_: &TestNamespaces, _: &[String]) -> Result {
     let script = "sh -c 'while [ -e /proc/$0 ]; do :; done; exit 7' $$ & exit 0";
     let status = Command::new("sh").args(["-c", script]).status()?;
     same("the shell's exit", status.code(), Some(0))?;
-    eventually("the orphan's end is noted", || {
+    eventually("the orphan's exit is recorded", || {
         let notes = std::fs::read_to_string(ORPHANS_FILE).unwrap_or_default();
         notes
             .lines()
@@ -280,10 +280,10 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 /// A process in the testbed, with its PIDs outside and inside.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Seen {
+struct TestbedProcess {
     pid: i32,
     start_ticks: String,
-    number_inside: i32,
+    pid_inside: i32,
 }
 
 fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
@@ -293,7 +293,7 @@ fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
     let parked: Parked = serde_json::from_str(&running.line()?)?;
 
     let before = members(&parked.identity)?;
-    let inside: BTreeSet<i32> = before.iter().map(|seen| seen.number_inside).collect();
+    let inside: BTreeSet<i32> = before.iter().map(|seen| seen.pid_inside).collect();
     for (what, number) in
         [("init", 1), ("the harness", parked.harness_pid_inside), ("the daemon", parked.daemon_pid_inside)]
     {
@@ -302,7 +302,7 @@ fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
     same("the host has none of the devices", host_devices()?, Vec::<String>::new())?;
     same("the host does not see the mount", mounts_below(&directory_name)?, 0)?;
 
-    let pid_of = |number: i32| before.iter().find(|seen| seen.number_inside == number).map(|seen| seen.pid);
+    let pid_of = |number: i32| before.iter().find(|seen| seen.pid_inside == number).map(|seen| seen.pid);
     let target = match victim {
         Victim::Supervisor => running.pid(),
         Victim::Init => pid_of(1).ok_or("no init")?,
@@ -342,7 +342,7 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     let mut running = Scenario::new(identity, "park", &[&directory_name]).start()?;
     let parked: Parked = serde_json::from_str(&running.line()?)?;
     let Liveness::Alive { init, others } = parked.identity.liveness()? else {
-        return Err("a living testbed is said to be gone".into());
+        return Err("a running testbed is reported as gone".into());
     };
     let names: Vec<&str> = others.iter().map(|other| other.name.as_str()).collect();
     same("the daemon is named among the others", names.contains(&"sleep"), true)?;
@@ -356,9 +356,9 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
         same("another testbed", other.liveness()?, Liveness::Gone)?;
         same("another testbed is ended", other.end()?, false)?;
     }
-    same("first ending", parked.identity.end()?, true)?;
+    same("the first call ends the testbed", parked.identity.end()?, true)?;
     same("exit code", running.finish()?.code, Some(255))?;
-    same("second ending", parked.identity.end()?, false)?;
+    same("the second call ends the testbed", parked.identity.end()?, false)?;
     same("liveness", parked.identity.liveness()?, Liveness::Gone)
 }
 
@@ -382,16 +382,16 @@ fn parent_of(pid: i32) -> Result<i32> {
 }
 
 /// The processes in the testbed's PID namespace.
-fn members(identity: &TestbedIdentity) -> Result<BTreeSet<Seen>> {
+fn members(identity: &TestbedIdentity) -> Result<BTreeSet<TestbedProcess>> {
     let mut members = BTreeSet::new();
     for pid in processes()? {
         let inode = namespace_inode(Path::new(&format!("/proc/{pid}/ns/pid")));
         if inode.is_ok_and(|inode| inode == identity.pid_namespace)
             && let (Some(start_ticks), Some(numbers)) = (start_ticks(pid), status_line(pid, "NSpid:"))
-            && let Some(number_inside) =
+            && let Some(pid_inside) =
                 numbers.split_ascii_whitespace().last().and_then(|last| last.parse().ok())
         {
-            members.insert(Seen { pid, start_ticks, number_inside });
+            members.insert(TestbedProcess { pid, start_ticks, pid_inside });
         }
     }
     Ok(members)
@@ -399,7 +399,7 @@ fn members(identity: &TestbedIdentity) -> Result<BTreeSet<Seen>> {
 
 /// Returns the processes that are in one of the testbed's namespaces or hold it open. Ignores those started after the
 /// testbed's last process, because the kernel reuses inode numbers.
-fn holders(identity: &TestbedIdentity, before: &BTreeSet<Seen>) -> Result<Vec<i32>> {
+fn holders(identity: &TestbedIdentity, before: &BTreeSet<TestbedProcess>) -> Result<Vec<i32>> {
     let ticks = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
     let last_start = before.iter().map(|seen| ticks(&seen.start_ticks)).max().unwrap_or(0);
     let mut inodes = identity.network_namespaces.clone();

@@ -81,8 +81,9 @@ fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     // The child holds the pipes too, so killing only the shell would hang.
     let number = directory_of(arguments)?.join("number");
     let script = format!("sleep 100000 & echo $! > {}; wait", number.display());
-    let error = host.run_within(Duration::from_secs(2), "sh", &["-c", &script]).expect_err("it sleeps");
-    contains(error, "it did not end within 2.0 s; it was killed")?;
+    let error =
+        host.run_within(Duration::from_secs(2), "sh", &["-c", &script]).expect_err("the command times out");
+    contains(error, "it did not exit within 2.0 s; it was killed")?;
     let child = std::fs::read_to_string(&number)?;
     eventually("the shell's child is gone, too", || !Path::new("/proc").join(child.trim()).exists())?;
     same("commands that end", host.run("echo", &["hello"])?.as_str(), "hello\n")
@@ -138,36 +139,38 @@ fn daemon(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
     let spec = shell(directory, "echo $GREETING in $PWD; ip -oneline address show dev eth0; exec sleep 1000");
     let first = host.start_daemon(&spec)?;
-    same("who it is", host.daemon()?, Some(first))?;
+    same("the current daemon", host.daemon()?, Some(first))?;
     same("state", host.process_state(first)?, ProcessState::Running)?;
     eventually("the daemon's output is in its log", || {
         let written = std::fs::read_to_string(&log).unwrap_or_default();
         written.contains(&format!("hello in {}", spec.directory.display())) && written.contains("10.0.0.1/24")
     })?;
     let session = nix::unistd::getsid(Some(nix::unistd::Pid::from_raw(first.pid)))?;
-    same("it leads a session of its own", session.as_raw(), first.pid)?;
-    contains(host.start_daemon(&spec).expect_err("one is alive"), "still alive")?;
+    same("the daemon's session ID", session.as_raw(), first.pid)?;
+    contains(host.start_daemon(&spec).expect_err("a daemon is already running"), "still alive")?;
 
     host.signal(first, Signal::Stop)?;
-    eventually("it is stopped", || {
+    eventually("the daemon is stopped", || {
         host.process_state(first).is_ok_and(|state| state == ProcessState::Stopped)
     })?;
     host.signal(first, Signal::Continue)?;
-    eventually("it runs again", || {
+    eventually("the daemon runs again", || {
         host.process_state(first).is_ok_and(|state| state == ProcessState::Running)
     })?;
     host.signal(first, Signal::Kill)?;
-    eventually("it is gone", || host.process_state(first).is_ok_and(|state| state == ProcessState::Gone))?;
-    contains(host.signal(first, Signal::Continue).expect_err("it is gone"), "is gone")?;
+    eventually("the daemon exits", || {
+        host.process_state(first).is_ok_and(|state| state == ProcessState::Gone)
+    })?;
+    contains(host.signal(first, Signal::Continue).expect_err("the daemon has exited"), "is gone")?;
 
     let second = host.start_daemon(&spec)?;
-    same("the new one is another", first == second, false)?;
-    same("who it is", host.daemon()?, Some(second))?;
+    same("the new daemon equals the old one", first == second, false)?;
+    same("the current daemon", host.daemon()?, Some(second))?;
     // Simulate PID reuse: the same PID with an earlier start time.
     let earlier = labrys_nemesis::ProcessIdentity { pid: second.pid, start_ticks: second.start_ticks - 1 };
     same("an earlier process", host.process_state(earlier)?, ProcessState::Gone)?;
-    host.signal(earlier, Signal::Kill).expect_err("another process has its number");
-    same("the new one lives", host.process_state(second)?, ProcessState::Running)
+    host.signal(earlier, Signal::Kill).expect_err("the PID belongs to another process");
+    same("the new daemon's state", host.process_state(second)?, ProcessState::Running)
 }
 
 fn exits(host: &Arc<dyn Host>, config: &NetnsTestbedConfig) -> Vec<(Option<i32>, Option<i32>, bool)> {
@@ -185,13 +188,13 @@ fn unexpected_end(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     {
         host.start_daemon(&shell(directory, script))?;
         wanted.push((exit_code, killed_by, false));
-        eventually("the end is noted", || exits(host, testbed.config()) == wanted)?;
+        eventually("the exit is recorded", || exits(host, testbed.config()) == wanted)?;
     }
     for (signal, number) in [(Signal::Kill, 9), (Signal::Terminate, 15)] {
         let daemon = host.start_daemon(&shell(directory, "exec sleep 1000"))?;
         host.signal(daemon, signal)?;
         wanted.push((None, Some(number), true));
-        eventually("the end is noted as intended", || exits(host, testbed.config()) == wanted)?;
+        eventually("the exit is recorded as expected", || exits(host, testbed.config()) == wanted)?;
     }
     let missing = DaemonSpec { program: "/no/such/program".into(), ..shell(directory, "") };
     contains(host.start_daemon(&missing).expect_err("no program"), "`/no/such/program -c ` failed: No such")
@@ -269,16 +272,16 @@ fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
         (Some(0), ""),
     )?;
 
-    same("my daemon", host.process_state(mine)?, ProcessState::Gone)?;
+    same("the first daemon's state", host.process_state(mine)?, ProcessState::Gone)?;
     let theirs = host.daemon()?.ok_or("no daemon")?;
-    same("the daemon is another", theirs == mine, false)?;
-    eventually("the end of mine is noted as intended", || {
+    same("the new daemon equals the old one", theirs == mine, false)?;
+    eventually("the first daemon's exit is recorded as expected", || {
         exits(host, testbed.config()) == [(None, Some(9), true)]
     })?;
 
     // The new daemon is an orphan, so only init sees its exit.
     host.write_file(&directory.join("data/stop"), b"")?;
-    eventually("the end of theirs is noted as not intended", || {
+    eventually("the second daemon's exit is recorded as unexpected", || {
         exits(host, testbed.config()) == [(None, Some(9), true), (Some(42), None, false)]
     })?;
 
@@ -295,7 +298,7 @@ fn share_as_nemesis(_: &TestNamespaces, arguments: &[String]) -> Result {
     let hosts = hosts_from(&config)?;
     let found = hosts[0].daemon()?.ok_or("no daemon")?;
     hosts[0].signal(found, Signal::Kill)?;
-    eventually("it is gone", || {
+    eventually("the daemon exits", || {
         hosts[0].process_state(found).is_ok_and(|state| state == ProcessState::Gone)
     })?;
     let script = "while [ ! -e stop ]; do sleep 0.01; done; exit 42";
@@ -317,7 +320,7 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let error = host.start_daemon(&shell(directory, "exec sleep 1000")).expect_err("a full disk");
     let HostError::File { ref path, ref source, .. } = error else { return Err(format!("{error:?}").into()) };
     same("reason", source.kind(), ErrorKind::StorageFull)?;
-    same("place", path.starts_with(nodes.join("n1")), true)?;
+    same("the path is in n1's directory", path.starts_with(nodes.join("n1")), true)?;
     contains(&error, "No space left on device")?;
     let sleepers = Command::new("ps").args(["-eo", "comm="]).output()?;
     same("a daemon is left", String::from_utf8_lossy(&sleepers.stdout).contains("sleep"), false)

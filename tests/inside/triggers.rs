@@ -23,7 +23,7 @@ const ENDS_MS: u64 = 1_000_000_000;
 
 impl Fixture {
     /// Returns the trigger signals. The first call starts polling the nodes.
-    fn known(&self) -> Result<ClusterSignals> {
+    fn current_signals(&self) -> Result<ClusterSignals> {
         self.runtime.block_on(self.db.observe())?;
         Ok(self.db.signals())
     }
@@ -31,12 +31,12 @@ impl Fixture {
     fn eventually_signalled(
         &self,
         what: &str,
-        is_it: impl Fn(&ClusterSignals) -> bool,
+        condition: impl Fn(&ClusterSignals) -> bool,
     ) -> Result<ClusterSignals> {
         let mut last = ClusterSignals::default();
         eventually(what, || {
-            last = self.known().unwrap_or_default();
-            is_it(&last)
+            last = self.current_signals().unwrap_or_default();
+            condition(&last)
         })?;
         Ok(last)
     }
@@ -56,7 +56,8 @@ fn no_leader(fixture: &Fixture) -> Result {
         let leader = fixture.position(&before)?;
         fixture.runtime.block_on(fixture.db.kill(leader))?;
         let is_over = |signals: &ClusterSignals| signals.leader != before.leader;
-        let after = fixture.eventually_signalled("the leader is not seen to lead any more", is_over)?;
+        let after =
+            fixture.eventually_signalled("the killed node is no longer reported as the leader", is_over)?;
         was_seen |= after.leader.is_none();
         let next = |signals: &ClusterSignals| signals.newest_term_led > before.newest_term_led;
         fixture
@@ -64,13 +65,13 @@ fn no_leader(fixture: &Fixture) -> Result {
         fixture.runtime.block_on(fixture.db.start(leader))?;
         fixture.recovers()?;
     }
-    same("that no node leads was seen between two leaders", was_seen, true)
+    same("a period without a leader was observed", was_seen, true)
 }
 
 /// A fault that is triggered by a new leader, fed with the real cluster's signals.
 struct Waiting {
     generator: BoxGenerator,
-    known: Arc<Mutex<ClusterSignals>>,
+    current_signals: Arc<Mutex<ClusterSignals>>,
     readings: u64,
 }
 
@@ -81,19 +82,19 @@ impl Waiting {
             trigger: Some(Trigger::After(TriggerEvent::NewLeader)),
             ..Scheduled::at(0, 1_000, Fault::Pause { target: Target::One })
         };
-        let known = Arc::new(Mutex::new(fixture.known()?));
-        let shared = Arc::clone(&known);
+        let current_signals = Arc::new(Mutex::new(fixture.current_signals()?));
+        let shared = Arc::clone(&current_signals);
         let signals: Signals =
             Arc::new(move || shared.lock().unwrap_or_else(PoisonError::into_inner).clone());
         let planned = PlannedFaults::new(&Schedule { faults: vec![fault] }, ENDS_MS, signals);
-        let mut waiting = Waiting { generator: planned.boxed(), known, readings: 0 };
-        same("it begins at once", waiting.begins(fixture)?, false)?;
+        let mut waiting = Waiting { generator: planned.boxed(), current_signals, readings: 0 };
+        same("the fault starts as soon as it is armed", waiting.begins(fixture)?, false)?;
         Ok(waiting)
     }
 
     /// Returns whether the fault would start now.
     fn begins(&mut self, fixture: &Fixture) -> Result<bool> {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = fixture.known()?;
+        *self.current_signals.lock().unwrap_or_else(PoisonError::into_inner) = fixture.current_signals()?;
         self.readings += 1;
         // Triggers are polled every 10 ms.
         let now_ns = self.readings * 10_000_000;
@@ -107,21 +108,23 @@ fn hidden_leader(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     let before = fixture.eventually_signalled("a leader", |signals| signals.leader.is_some())?;
     let leader = fixture.position(&before)?;
-    let mut began_in_sight = Waiting::new(fixture)?;
+    let mut armed_before_outage = Waiting::new(fixture)?;
     // Hide the leader from the observer only.
     let (host, observer) = (fixture.host(leader)?, OBSERVER_ADDRESS.to_string());
     let rule = |change: &str| host.run("iptables", &["-w", change, "INPUT", "-s", &observer, "-j", "DROP"]);
     rule("-I")?;
-    fixture.eventually_signalled("the leader is out of sight", |signals| signals.leader.is_none())?;
-    let mut began_out_of_sight = Waiting::new(fixture)?;
+    fixture
+        .eventually_signalled("the observer cannot reach the leader", |signals| signals.leader.is_none())?;
+    let mut armed_during_outage = Waiting::new(fixture)?;
     rule("-D")?;
-    let back = fixture.eventually_signalled("the leader is in sight", |signals| signals.leader.is_some())?;
+    let back = fixture
+        .eventually_signalled("the observer reaches the leader again", |signals| signals.leader.is_some())?;
     same("the same leader", (back.leader, back.newest_term_led), (before.leader, before.newest_term_led))?;
-    same("a trigger armed before the outage fires", began_in_sight.begins(fixture)?, false)?;
-    same("a trigger armed during the outage fires", began_out_of_sight.begins(fixture)?, false)?;
+    same("a trigger armed before the outage fires", armed_before_outage.begins(fixture)?, false)?;
+    same("a trigger armed during the outage fires", armed_during_outage.begins(fixture)?, false)?;
 
     client.apply(0, Fault::Kill { target: vec![host.name().to_owned()] })?;
-    for waiting in [&mut began_in_sight, &mut began_out_of_sight] {
+    for waiting in [&mut armed_before_outage, &mut armed_during_outage] {
         eventually("the next leader is new", || waiting.begins(fixture).unwrap_or(false))?;
     }
     client.undo(0)?;

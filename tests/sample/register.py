@@ -19,7 +19,7 @@ class Replica:
 
 
 async def delay():
-    """Makes one of four requests slow: the other clients take 20 turns first. No clock is involved, so a seed repeats a run."""
+    """Makes one request in four slow: the other clients take 20 turns first. No clock is involved, so a seed repeats a run."""
     for _ in range(random.choice([0, 0, 0, 20])):
         await asyncio.sleep(0)
 

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use labrys_history::{Draft, Event, EventKind, Process, Text, Value};
 use thiserror::Error;
 
-/// Further fields of an operation or an outcome, by name.
+/// Extra fields of an operation or an outcome, by name.
 pub type Fields = Vec<(Text, Value)>;
 
 /// Errors with which a healthy system rejects an operation because of its state.
@@ -42,7 +42,7 @@ impl Op {
         Op { key: Some(key), ..self }
     }
 
-    /// Adds a further field.
+    /// Adds an extra field.
     pub fn with_field(mut self, name: &str, value: Value) -> Op {
         self.fields.push((name.into(), value));
         self
@@ -57,8 +57,8 @@ impl Op {
 
 /// The outcome of an operation, as far as the client knows.
 ///
-/// `Fail` is a promise: the operation has not happened and never will. Where a client cannot promise that, it says
-/// `Info`; a wrong `Fail` makes a correct system look broken, a needless `Info` only makes the checker's work harder.
+/// `Fail` is a promise: the operation has not happened and never will. Where a client cannot promise that, it returns `Info`. A wrong
+/// `Fail` makes a correct system look broken, whereas a needless `Info` only makes the checker's work harder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "`error` is the reason")]
 pub enum Outcome {
@@ -68,12 +68,12 @@ pub enum Outcome {
     Fail { error: Value },
     /// The outcome is unknown.
     Info { error: Value },
-    /// One of the above, with further fields for the model and the report, e.g. the version that a write created.
+    /// One of the above, with extra fields for the model and the report, e.g. the version that a write created.
     WithFields(Box<Outcome>, Fields),
 }
 
 impl Outcome {
-    /// Returns the outcome without its further fields.
+    /// Returns the outcome without its extra fields.
     pub fn without_fields(self) -> Outcome {
         match self {
             Outcome::WithFields(outcome, _) => outcome.without_fields(),
@@ -129,8 +129,8 @@ pub struct OpenError {
 /// One process's connection to the system. Operations come one at a time.
 #[async_trait]
 pub trait Client: Send {
-    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if necessary. Shortly after that, the interpreter
-    /// records `Info` and drops the client.
+    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if necessary. If it has not returned shortly after the
+    /// timeout, the interpreter records `Info` and drops the client.
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome;
 
     /// Returns the node that the last operation was sent to, as a name, a host or `host:port`. `None` means the node that the

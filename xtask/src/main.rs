@@ -32,7 +32,7 @@ const DEMO: &str =
 /// Followers lag behind the leader even without faults, so every run exposes this defect.
 const DEMO_DEFECT: &str = "follower-read";
 
-/// Makes the tests that scale run at full size under `--all`.
+/// Environment variables that make tests with a configurable size run at full size under `--all`.
 const FULL_SIZE: [(&str, &str); 2] = [("LABRYS_CONSECUTIVE_RUNS", "24"), ("LABRYS_READER_CASES", "10000")];
 
 fn main() -> ExitCode {
@@ -68,7 +68,7 @@ fn demo() -> Result<()> {
     succeed(&mut cargo(&["build", "--profile", "quick"]))?;
     println!("\n1/2: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
     demo_run("--name demo-correct", 0)?;
-    println!("\n2/2: The same test, but followers answer reads from their own state. Expected: invalid.");
+    println!("\n2/2: The same test, but followers serve reads from their own state. Expected: invalid.");
     demo_run(&format!("--name demo-buggy --defect {DEMO_DEFECT}"), 1)?;
     let report = Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
     println!("\nBoth runs ended as expected: Labrys passed the correct store and caught the bug.");

@@ -74,7 +74,7 @@ impl Campaign {
         self.seeds.remaining()
     }
 
-    /// Lists the runs that have no directory, for the index.
+    /// Writes `runs.json`, which lists the runs without a directory for the index.
     pub fn write_list(&self, runs: &[RunResult]) -> anyhow::Result<()> {
         crate::runs::write_list(
             &self.directory,
@@ -126,7 +126,7 @@ impl Campaign {
             }
         };
         if run.run_directory.is_none() {
-            run.run_directory = repeated.iter().find_map(|again| again.run_directory.clone());
+            run.run_directory = repeated.iter().find_map(|repetition| repetition.run_directory.clone());
         }
         // The file includes the randomized options, so that later releases repeat the same run.
         let (config, _) = configure(&TestOptions { out: None, ..self.options.clone() }, Seed(run.seed))?;
@@ -137,8 +137,9 @@ impl Campaign {
             if let Err(error) = self.shrink_into(&file, &config, violation) {
                 runner.warn(&format!("{error:#}"));
             }
-            let is_same =
-                |again: &&RunResult| again.violates.iter().any(|other| other.name == violation.name);
+            let is_same = |repetition: &&RunResult| {
+                repetition.violates.iter().any(|other| other.name == violation.name)
+            };
             let (repetitions, failed) =
                 (repeated.len() as u64, repeated.iter().filter(is_same).count() as u64);
             reproductions

@@ -35,7 +35,7 @@ pub struct GateFile {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct Written {
+struct RawGateFile {
     #[serde(default, with = "humantime_serde")]
     budget: Option<Duration>,
     test_count: Option<u64>,
@@ -54,7 +54,7 @@ enum Campaign {
 impl GateFile {
     /// Reads a gate file with its campaigns and findings, whose paths are relative to its directory.
     ///
-    /// A file without any key of a gate is read as a single campaign, named after the file.
+    /// A file without `campaigns`, `budget` or `test-count` is read as a single campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
@@ -66,32 +66,29 @@ impl GateFile {
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let campaign = Campaign::File(path.file_name().unwrap_or_default().into());
         GateFile::validate(
-            Written { campaigns: BTreeMap::from([(name, campaign)]), ..Written::default() },
+            RawGateFile { campaigns: BTreeMap::from([(name, campaign)]), ..RawGateFile::default() },
             path,
         )
     }
 
-    fn validate(written: Written, path: &Path) -> anyhow::Result<GateFile> {
+    fn validate(raw: RawGateFile, path: &Path) -> anyhow::Result<GateFile> {
         let file = path.display();
-        ensure!(!written.campaigns.is_empty(), "{file}: no campaign. Add a table [campaigns.NAME]");
-        ensure!(
-            written.test_count != Some(0),
-            "{file}: test-count = 0 leaves nothing to run. Use at least 1"
-        );
+        ensure!(!raw.campaigns.is_empty(), "{file}: no campaign. Add a table [campaigns.NAME]");
+        ensure!(raw.test_count != Some(0), "{file}: test-count = 0 leaves nothing to run. Use at least 1");
         let directory = path.parent().unwrap_or(Path::new(""));
         let mut campaigns = BTreeMap::new();
-        for (name, campaign) in written.campaigns {
+        for (name, campaign) in raw.campaigns {
             let options = campaign.options(&name, directory);
             let options = options.with_context(|| format!("{file}: campaign `{name}`"))?;
             campaigns.insert(name, options);
         }
-        let findings = written.findings.as_deref().unwrap_or(Path::new("findings.toml"));
+        let findings = raw.findings.as_deref().unwrap_or(Path::new("findings.toml"));
         Ok(GateFile {
-            budget: written.budget,
-            test_count: written.test_count,
-            repetitions: written.repetitions.unwrap_or(DEFAULT_REPETITIONS),
-            shrink_runs: written.shrink_runs.unwrap_or(Limits::default().runs),
-            findings: findings::read(&directory.join(findings), written.findings.is_some())?,
+            budget: raw.budget,
+            test_count: raw.test_count,
+            repetitions: raw.repetitions.unwrap_or(DEFAULT_REPETITIONS),
+            shrink_runs: raw.shrink_runs.unwrap_or(Limits::default().runs),
+            findings: findings::read(&directory.join(findings), raw.findings.is_some())?,
             campaigns,
         })
     }
@@ -187,13 +184,13 @@ mod tests {
         let text = "budget = '1m'\n[campaigns.none]\n[campaigns.some]\nnodes = 3\n[campaigns.drawn]\nnodes = 3\nswarm = true";
         std::fs::write(&file, text).expect("written");
         let campaigns = GateFile::read(&file).expect("a gate").campaigns;
-        let are_drawn = ["none", "some", "drawn"].map(|name| campaigns[name].swarm == Some(true));
-        assert_eq!(are_drawn, [true, false, true]);
+        let are_randomized = ["none", "some", "drawn"].map(|name| campaigns[name].swarm == Some(true));
+        assert_eq!(are_randomized, [true, false, true]);
     }
 
     #[test]
     fn errors_name_their_location() {
-        for (text, words) in [
+        for (text, expected) in [
             ("budget = '1m'\n[campaigns]", "gate.toml: no campaign"),
             ("budget = '1m'\ntest-count = 0\n[campaigns.a]", "gate.toml: test-count = 0"),
             ("budget = 'long'\n[campaigns.a]", "line 1"),
@@ -204,7 +201,7 @@ mod tests {
             ("budget = '1m'\nfindings = 'absent.toml'\n[campaigns.a]", "absent.toml"),
         ] {
             let problem = problem(text);
-            assert!(problem.contains(words), "{text}: {problem}");
+            assert!(problem.contains(expected), "{text}: {problem}");
         }
     }
 
@@ -218,12 +215,12 @@ mod tests {
             .map(|rest| rest.split("```").next().unwrap_or_default())
             .collect();
         let [gate, findings] = examples[..] else { panic!("{} examples", examples.len()) };
-        let gate: Written = toml::from_str(gate).unwrap_or_else(|error| panic!("{error}"));
+        let gate: RawGateFile = toml::from_str(gate).unwrap_or_else(|error| panic!("{error}"));
         assert!(gate.campaigns.len() > 1);
         let findings: Findings = toml::from_str(findings).unwrap_or_else(|error| panic!("{error}"));
-        let is_of_gate = |signature: &String| {
+        let names_campaign = |signature: &String| {
             signature.split_once('/').is_some_and(|(campaign, _)| gate.campaigns.contains_key(campaign))
         };
-        assert!(!findings.is_empty() && findings.keys().all(is_of_gate), "{:?}", findings.keys());
+        assert!(!findings.is_empty() && findings.keys().all(names_campaign), "{:?}", findings.keys());
     }
 }

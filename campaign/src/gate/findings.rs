@@ -14,7 +14,7 @@ use toml::value::{Date, Datetime};
 pub type Findings = BTreeMap<String, Finding>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Written")]
+#[serde(try_from = "RawFinding")]
 pub struct Finding {
     pub since: Day,
     /// Issue number or URL.
@@ -26,22 +26,22 @@ pub struct Finding {
 /// The fields are optional here so that one error can name all missing ones.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct RawFinding {
     since: Option<Day>,
     ticket: Option<String>,
     expires: Option<Day>,
 }
 
-impl TryFrom<Written> for Finding {
+impl TryFrom<RawFinding> for Finding {
     type Error = String;
 
-    fn try_from(Written { since, ticket, expires }: Written) -> Result<Finding, String> {
+    fn try_from(RawFinding { since, ticket, expires }: RawFinding) -> Result<Finding, String> {
         let fields =
             [("`since`", since.is_some()), ("`ticket`", ticket.is_some()), ("`expires`", expires.is_some())];
         if let (Some(since), Some(ticket), Some(expires)) = (since, ticket, expires) {
             return Ok(Finding { since, ticket, expires });
         }
-        let missing = fields.into_iter().filter(|(_, is_there)| !is_there).map(|(name, _)| name);
+        let missing = fields.into_iter().filter(|(_, is_present)| !is_present).map(|(name, _)| name);
         Err(format!("missing: {}", missing.collect::<Vec<_>>().join(", ")))
     }
 }

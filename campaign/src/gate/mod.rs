@@ -95,8 +95,8 @@ impl Gate {
             self.record(index, runs);
         }
         while may_start() {
-            let open = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
-            let Some(index) = open.min_by_key(|index| self.campaigns[*index].spent) else { break };
+            let unfinished = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
+            let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else { break };
             let runs = self.turn(index, on_result);
             self.record(index, runs);
         }

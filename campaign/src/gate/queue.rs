@@ -30,7 +30,7 @@ const WORKERS: &str = "workers";
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A run that has been delivered this often gets no verdict: it may be what kills the workers, e.g. by exhausting their memory.
 const MAX_DELIVERIES: i64 = 5;
-/// Workers drop the runs of a gate that has not polled for results for this long, because its submitter was killed.
+/// If a gate has not polled for results for this long, its submitter is presumed dead and workers drop its runs.
 const SUBMITTER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum age of a message.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
@@ -44,7 +44,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct QueuedRun {
     pub campaign: String,
     pub seed: u64,
-    /// The campaign file.
+    /// The contents of the campaign file, as TOML.
     pub options: String,
 }
 
@@ -90,13 +90,13 @@ pub async fn submit(
             queue.collect(&gate, &consumer, runs, &mut results, on_result)
         )
     };
-    let ended = tokio::select! {
-        ended = timeout(budget, all) => ended.ok(),
+    let outcome = tokio::select! {
+        outcome = timeout(budget, all) => outcome.ok(),
         _ = interrupt::wait() => None,
     };
-    // Workers drop the remaining runs. If the server does not answer, it deletes the consumer later.
+    // Workers drop the remaining runs. If the server does not respond, it deletes the consumer later.
     let _ = queue.stream.delete_consumer(&gate).await;
-    match ended {
+    match outcome {
         Some(Err(error)) => Err(error),
         _ => Ok(results),
     }
@@ -129,8 +129,8 @@ pub async fn serve(
             retry(log, || queue.store(&subject, result.clone())).await;
             log(&line);
         }
-        // Acknowledge only now, so that the run is redelivered if this worker dies. A restarted server may have forgotten the delivery; it then never
-        // confirms and delivers the run again. Duplicate results count once.
+        // Acknowledge only now, so that the run is redelivered if this worker dies. A restarted server may have forgotten the delivery.
+        // It then does not confirm the acknowledgement, and delivers the run again. Duplicate results count once.
         if let Err(error) = message.double_ack().await {
             log(&format!(
                 "labrys: warning: the queue did not acknowledge a finished run, so it may run again: {error}"
@@ -175,8 +175,8 @@ async fn execute_with_heartbeats(
     let mut heartbeats = interval(HEARTBEAT_TIMEOUT / 4);
     loop {
         tokio::select! {
-            ended = &mut running => {
-                return ended.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into()));
+            outcome = &mut running => {
+                return outcome.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into()));
             }
             _ = heartbeats.tick() => {
                 // A lost heartbeat is harmless, because the next one follows soon.
@@ -190,7 +190,7 @@ async fn execute_with_heartbeats(
 async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(log: fn(&str), request: impl Fn() -> F) -> T {
     loop {
         match request().await {
-            Ok(answer) => return answer,
+            Ok(response) => return response,
             Err(error) => log(&format!("labrys: warning: the queue is not responding, retrying: {error}")),
         }
         sleep(RETRY_DELAY).await;

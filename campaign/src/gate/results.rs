@@ -25,7 +25,7 @@ pub struct Results {
     pub schema: u32,
     /// The seed from which the seeds of all runs derive.
     pub seed: u64,
-    /// The day of the gate, which decides whether a finding has expired.
+    /// The day on which the gate ran, which decides whether a finding has expired.
     pub day: Day,
     /// Total number of shards.
     pub shard_count: u64,
@@ -116,8 +116,8 @@ impl Results {
 
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let runs = self.campaigns.values_mut().flatten();
-        let of_runs = runs.filter_map(|run| run.run_directory.as_mut());
-        of_runs.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
+        let run_directories = runs.filter_map(|run| run.run_directory.as_mut());
+        run_directories.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }
 
     /// Adds the results of other shards. If a run is in both, the worse result counts.

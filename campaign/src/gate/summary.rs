@@ -36,7 +36,7 @@ pub struct Summary<'a> {
     pub(super) campaigns: BTreeMap<&'a str, Counts>,
     /// Keyed by signature.
     pub(super) failures: BTreeMap<String, FailureKind<'a>>,
-    /// Known failures that no run had. Empty if shards are missing, because those may have seen them.
+    /// Known failures that occurred in no run. Empty if shards are missing, because the failures may have occurred there.
     pub(super) not_seen: Vec<&'a str>,
     missing_shards: Vec<u64>,
     first_error: Option<String>,
@@ -149,8 +149,9 @@ impl<'a> Summary<'a> {
                 }
             }
         }
-        let is_whole = results.missing_shards().is_empty();
-        let not_seen = results.findings.keys().filter(|known| is_whole && !failures.contains_key(*known));
+        let has_all_shards = results.missing_shards().is_empty();
+        let not_seen =
+            results.findings.keys().filter(|known| has_all_shards && !failures.contains_key(*known));
         let not_seen = not_seen.map(String::as_str).collect();
         let interrupted = results.interrupted;
         let exit_code = exit_code(&campaigns, &missing_shards, interrupted);
@@ -234,7 +235,7 @@ impl<'a> Summary<'a> {
     }
 }
 
-/// A new failure takes precedence over missing results, which could not change it.
+/// Returns the exit code. A new failure takes precedence over missing results, because the gate would fail whatever they were.
 fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interrupted: bool) -> u8 {
     let any = |has: fn(&Counts) -> bool| campaigns.values().any(has);
     if any(|counts| counts.new_failures > 0) {

@@ -25,7 +25,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
 
-use self::response::Refusal;
+use self::response::HttpError;
 
 /// Serves the runs below `root` until the process ends.
 pub fn serve(listener: TcpListener, root: &Path) -> anyhow::Result<()> {
@@ -34,7 +34,7 @@ pub fn serve(listener: TcpListener, root: &Path) -> anyhow::Result<()> {
         let responded = tokio::task::spawn_blocking(move || respond(&root, &request)).await;
         responded
             .unwrap_or_else(|error| Err(anyhow::Error::from(error).into()))
-            .unwrap_or_else(Refusal::into_response)
+            .unwrap_or_else(HttpError::into_response)
     };
     listener.set_nonblocking(true)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
@@ -42,20 +42,20 @@ pub fn serve(listener: TcpListener, root: &Path) -> anyhow::Result<()> {
     })
 }
 
-fn respond(root: &Root, request: &Request) -> Result<Response, Refusal> {
+fn respond(root: &Root, request: &Request) -> Result<Response, HttpError> {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     // The port differs from ours behind `ssh -L`.
     if !matches!(host.split(':').next(), Some("127.0.0.1" | "localhost")) {
-        return Err(Refusal(StatusCode::FORBIDDEN, "use 127.0.0.1 or localhost".to_owned()));
+        return Err(HttpError(StatusCode::FORBIDDEN, "use 127.0.0.1 or localhost".to_owned()));
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "this server is read-only".to_owned()));
+        return Err(HttpError(StatusCode::METHOD_NOT_ALLOWED, "this server is read-only".to_owned()));
     }
-    let path = request.uri().path().strip_prefix('/').ok_or_else(Refusal::not_found)?;
+    let path = request.uri().path().strip_prefix('/').ok_or_else(HttpError::not_found)?;
     match path.strip_prefix("-/").and_then(|rest| rest.split_once('/')) {
         Some(("live", run)) => pages::live(root, run),
         Some(("compare", runs)) => {
-            pages::comparison(root, runs.split_once("/-/").ok_or_else(Refusal::not_found)?.into())
+            pages::comparison(root, runs.split_once("/-/").ok_or_else(HttpError::not_found)?.into())
         }
         Some(("archive", run)) => pages::archive(root, run),
         _ if path.is_empty() || path == "index.html" => Ok(pages::index(root)),
@@ -68,17 +68,17 @@ struct Root(PathBuf);
 
 impl Root {
     /// Returns the canonical path for a percent-encoded path below the root.
-    fn resolve(&self, encoded: &str) -> Result<PathBuf, Refusal> {
-        let decoded = percent_decode_str(encoded).decode_utf8().map_err(|_| Refusal::not_found())?;
+    fn resolve(&self, encoded: &str) -> Result<PathBuf, HttpError> {
+        let decoded = percent_decode_str(encoded).decode_utf8().map_err(|_| HttpError::not_found())?;
         let relative = Path::new(&*decoded);
         match relative.components().all(|part| matches!(part, Component::Normal(_))) {
             true => self.confine(&self.0.join(relative)),
-            false => Err(Refusal::not_found()),
+            false => Err(HttpError::not_found()),
         }
     }
 
     /// Resolves the links in `path`, and refuses it unless it exists below the root.
-    fn confine(&self, path: &Path) -> Result<PathBuf, Refusal> {
-        path.canonicalize().ok().filter(|path| path.starts_with(&self.0)).ok_or_else(Refusal::not_found)
+    fn confine(&self, path: &Path) -> Result<PathBuf, HttpError> {
+        path.canonicalize().ok().filter(|path| path.starts_with(&self.0)).ok_or_else(HttpError::not_found)
     }
 }

@@ -19,7 +19,7 @@ use labrys_reports::{Inputs, RunDescription};
 use walkdir::WalkDir;
 
 use super::Root;
-use super::response::{self, Refusal};
+use super::response::{self, HttpError};
 use crate::runs;
 
 /// Time limit for checking the history of an unfinished run.
@@ -29,7 +29,7 @@ pub(super) fn index(root: &Root) -> Response {
     response::page(render::index(&runs::title(&root.0), &runs::find(&root.0), Links::Server))
 }
 
-pub(super) fn live(root: &Root, path: &str) -> Result<Response, Refusal> {
+pub(super) fn live(root: &Root, path: &str) -> Result<Response, HttpError> {
     let directory = open(root, path)?;
     if directory.report().join("index.html").is_file() {
         return Ok(Redirect::to(&format!("/{path}/report/index.html")).into_response());
@@ -38,17 +38,17 @@ pub(super) fn live(root: &Root, path: &str) -> Result<Response, Refusal> {
     Ok(response::page(page.map_err(anyhow::Error::from)?))
 }
 
-pub(super) fn comparison(root: &Root, paths: [&str; 2]) -> Result<Response, Refusal> {
+pub(super) fn comparison(root: &Root, paths: [&str; 2]) -> Result<Response, HttpError> {
     let [a, b] = paths.map(|path| {
         let directory = open(root, path)?;
         let name = directory.path().strip_prefix(&root.0).unwrap_or(directory.path()).display().to_string();
-        Ok::<_, Refusal>((name, Loaded::read(&directory)?))
+        Ok::<_, HttpError>((name, Loaded::read(&directory)?))
     });
     let (a, b) = (a?, b?);
     Ok(response::page(render::comparison([(&a.0, a.1.inputs()), (&b.0, b.1.inputs())])))
 }
 
-pub(super) fn archive(root: &Root, path: &str) -> Result<Response, Refusal> {
+pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let directory = open(root, path)?;
     let name = runs::title(directory.path()).replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let disposition = [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
@@ -77,17 +77,17 @@ fn write_archive(directory: &Path, name: &str, out: &mut dyn Write) -> io::Resul
 }
 
 /// Opens a run directory, and refuses it unless the files that pages read are regular files below the root.
-fn open(root: &Root, path: &str) -> Result<RunDirectory, Refusal> {
-    let directory = RunDirectory::open(&root.resolve(path)?).map_err(|_| Refusal::not_found())?;
+fn open(root: &Root, path: &str) -> Result<RunDirectory, HttpError> {
+    let directory = RunDirectory::open(&root.resolve(path)?).map_err(|_| HttpError::not_found())?;
     for file in
         [directory.config(), directory.history(), directory.verdict()].iter().filter(|file| file.exists())
     {
-        root.confine(file)?.is_file().then_some(()).ok_or_else(Refusal::not_found)?;
+        root.confine(file)?.is_file().then_some(()).ok_or_else(HttpError::not_found)?;
     }
     Ok(directory)
 }
 
-/// A run as far as it has been recorded.
+/// The part of a run that has been recorded so far.
 struct Loaded {
     description: RunDescription,
     history: History,

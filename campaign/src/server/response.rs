@@ -10,20 +10,20 @@ use axum::response::{IntoResponse, Response};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// The policy for files. The sandbox gives them an origin of their own, so they cannot read other responses.
+/// The content security policy for files. The sandbox gives them an origin of their own, so they cannot read other responses.
 const FILE_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; form-action 'none'; sandbox allow-scripts";
-/// The policy for generated pages, which have their own in a `meta` element.
+/// The content security policy for generated pages. The rest of their policy is in a `meta` element.
 const PAGE_POLICY: &str = "frame-ancestors 'none'";
 const HTML: &str = "text/html; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// An error response and its message.
-pub(super) struct Refusal(pub StatusCode, pub String);
+pub(super) struct HttpError(pub StatusCode, pub String);
 
-impl Refusal {
-    pub fn not_found() -> Refusal {
-        Refusal(StatusCode::NOT_FOUND, "not found".to_owned())
+impl HttpError {
+    pub fn not_found() -> HttpError {
+        HttpError(StatusCode::NOT_FOUND, "not found".to_owned())
     }
 
     pub fn into_response(self) -> Response {
@@ -31,9 +31,9 @@ impl Refusal {
     }
 }
 
-impl From<anyhow::Error> for Refusal {
-    fn from(error: anyhow::Error) -> Refusal {
-        Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}"))
+impl From<anyhow::Error> for HttpError {
+    fn from(error: anyhow::Error) -> HttpError {
+        HttpError(StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}"))
     }
 }
 
@@ -52,9 +52,10 @@ pub(super) fn page(html: String) -> Response {
 }
 
 /// Streams a regular file. Everything but pages and pictures is plain text.
-pub(super) fn file(path: &Path) -> Result<Response, Refusal> {
+pub(super) fn file(path: &Path) -> Result<Response, HttpError> {
     // Opening a named pipe would block.
-    let mut file = path.is_file().then(|| File::open(path).ok()).flatten().ok_or_else(Refusal::not_found)?;
+    let mut file =
+        path.is_file().then(|| File::open(path).ok()).flatten().ok_or_else(HttpError::not_found)?;
     let content_type = match path.extension().and_then(|extension| extension.to_str()) {
         Some("html") => HTML,
         Some("svg") => "image/svg+xml",
@@ -72,7 +73,7 @@ pub(super) fn stream(
     std::thread::spawn(move || {
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, Chunks(sender.clone()));
         if let Err(error) = write(&mut out).and_then(|()| out.flush()) {
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = sender.blocking_send(Err(error));
         }
     });

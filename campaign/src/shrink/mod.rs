@@ -53,7 +53,7 @@ pub struct Size {
 }
 
 impl Size {
-    /// `injected` counts only if `config` does not list its faults.
+    /// Measures a run. `injected` is the number of injected faults, which is used only if `config` does not list its faults.
     fn of(config: &TestConfig, injected: usize, history: &History, duration: Duration) -> Size {
         Size {
             faults: if config.faults.0.is_empty() { injected } else { config.faults.0.len() },
@@ -142,11 +142,11 @@ struct Failed {
 
 /// The result of one run of a candidate.
 enum Trial {
-    /// It failed in the same way, with this configuration.
+    /// The run failed in the same way, with this configuration.
     Failed(Box<TestConfig>, Failed),
-    /// It was valid or unknown, or failed in another way.
+    /// The run was valid or unknown, or failed in another way.
     Passed,
-    /// It should not be tried again, e.g. because it cannot run.
+    /// The candidate should not be tried again, e.g. because it cannot run.
     Rejected,
 }
 

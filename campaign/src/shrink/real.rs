@@ -24,9 +24,9 @@ use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, with
 use crate::{Runner, checker_of, first_violation, violations};
 
 const REQUIRED_FAILURES: u64 = 2;
-/// How long a run goes on after its violation, because the next run will be timed differently.
+/// How long a run goes on after its violation, to allow for different timing in the next run.
 const SLACK_MS: u64 = 1_500;
-/// The part of the budget that the search may use. The rest measures the result.
+/// The share of the budget that the search may use. The rest is for measuring how often the result fails.
 const SEARCH_SHARE: f64 = 0.75;
 
 /// A line of the journal.
@@ -121,7 +121,7 @@ impl<'a> RealRuns<'a> {
     }
 
     /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. These runs
-    /// are not journaled: the ones that made the search accept `config` would flatter it.
+    /// bypass the journal, because the runs that made the search accept `config` would bias the failure rate upwards.
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
         let (mut failed, mut runs) = (0, 0);
         while runs < repeats && interrupt::received().is_none() && self.started.elapsed() < self.budget {
@@ -134,7 +134,7 @@ impl<'a> RealRuns<'a> {
         (failed, runs)
     }
 
-    /// Returns the failure that is being preserved. If none is yet, the first one becomes it.
+    /// Returns the one of `failures` that shrinking preserves. If none has been chosen yet, chooses the first.
     fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
         let matches =
             |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
@@ -239,7 +239,7 @@ fn is_relative_to_leader(planned: &Scheduled) -> bool {
             _ => false,
         }
     }
-    // A sequence numbers the nodes from its leader.
+    // The faults of a sequence identify nodes relative to the leader.
     planned.sequence_at_ms.is_some()
         || planned.fault.target().is_some_and(mentions_leader)
         || matches!(&planned.fault, Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority)

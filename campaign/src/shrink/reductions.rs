@@ -11,8 +11,8 @@ use super::{OutOfRuns, Search, Tried, with_faults};
 /// Maximum number of passes over all reductions. One reduction can enable another.
 const MAX_ROUNDS: usize = 4;
 /// End times and fault durations are rounded to multiples of this.
-const GRAIN_MS: u64 = 10;
-/// Real clients need about this long to get going before the first fault.
+const GRANULARITY_MS: u64 = 10;
+/// Real clients need about this long to warm up before the first fault.
 const REAL_LEAD_MS: u64 = 1_000;
 
 impl<'a> Search<'a> {
@@ -54,13 +54,13 @@ impl<'a> Search<'a> {
 
     fn end_earlier(&mut self) -> Tried {
         let limit_ms = u64::try_from(self.best.time_limit.as_millis()).unwrap_or(u64::MAX);
-        let seen_ms = self.failed.last_ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS);
+        let seen_ms = self.failed.last_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS);
         let ends = match self.best.is_simulated() {
             true => vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms],
             // Real runs are too slow for guesses.
             false => vec![seen_ms],
         };
-        let ends = ends.into_iter().map(|end_ms| end_ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS));
+        let ends = ends.into_iter().map(|end_ms| end_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
         let best = self.best.clone();
         let earlier = ends.filter(|end_ms| *end_ms < limit_ms);
         self.first_of(earlier.map(|end_ms| ending(&best, end_ms)))
@@ -74,20 +74,20 @@ impl<'a> Search<'a> {
             true => vec![100, first_ms / 4, first_ms / 2, first_ms * 3 / 4],
             false => vec![REAL_LEAD_MS, (first_ms / 2).max(2 * REAL_LEAD_MS)],
         };
-        let starts = starts.into_iter().map(|start_ms| start_ms.next_multiple_of(GRAIN_MS));
+        let starts = starts.into_iter().map(|start_ms| start_ms.next_multiple_of(GRANULARITY_MS));
         let earlier = starts.filter(|start_ms| *start_ms < first_ms);
         self.first_of(earlier.map(|start_ms| earlier_by(&best, first_ms - start_ms)))
     }
 
     fn remove_faults(&mut self) -> Tried {
         let faults = self.best.faults.0.clone();
-        let mut is_spent = false;
+        let mut is_out_of_runs = false;
         let found = minimise(&faults, &mut |subset| {
             let tried = self.accept(with_faults(&self.best, subset.to_vec()));
-            is_spent |= tried.is_err();
+            is_out_of_runs |= tried.is_err();
             tried.ok()
         });
-        if is_spent { Err(OutOfRuns) } else { Ok(found.len() < faults.len()) }
+        if is_out_of_runs { Err(OutOfRuns) } else { Ok(found.len() < faults.len()) }
     }
 
     /// Removes one node from each fault that targets several.
@@ -95,7 +95,7 @@ impl<'a> Search<'a> {
         self.change_faults(|fault| match fault.fault.target() {
             Some(Target::Named(names)) if names.len() > 1 => {
                 let spared = |spared: &String| names.iter().filter(|name| *name != spared).cloned().collect();
-                names.iter().map(|name| aimed(fault, Target::Named(spared(name)))).collect()
+                names.iter().map(|name| with_target(fault, Target::Named(spared(name)))).collect()
             }
             _ => Vec::new(),
         })
@@ -105,7 +105,7 @@ impl<'a> Search<'a> {
         let shortest_ms = if self.best.is_simulated() { 0 } else { REAL_LEAD_MS / 2 };
         self.change_faults(|fault| {
             let lengths = [fault.duration_ms / 8, fault.duration_ms / 2];
-            let lengths = lengths.map(|ms| ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS));
+            let lengths = lengths.map(|ms| ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
             let shorter = lengths.into_iter().filter(|ms| (shortest_ms..fault.duration_ms).contains(ms));
             shorter.map(|duration_ms| TimedFault { duration_ms, ..fault.clone() }).collect()
         })
@@ -136,10 +136,10 @@ impl<'a> Search<'a> {
             |best| vec![with_simulation(best, |simulation| simulation.short_log = false)],
             |best| vec![TestConfig { inbound_cut: InboundCut::None, ..best.clone() }],
             |best| {
-                let usual = |simulation: &mut SimulationOptions| {
+                let reset_log_write = |simulation: &mut SimulationOptions| {
                     simulation.log_write_us = SimulationOptions::default().log_write_us;
                 };
-                vec![with_simulation(best, usual)]
+                vec![with_simulation(best, reset_log_write)]
             },
         ])?;
         for option in self.best.option.clone() {
@@ -223,15 +223,15 @@ fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<Ti
 }
 
 /// Returns the fault with a new target, if it has one.
-fn aimed(timed: &TimedFault, target: Target) -> TimedFault {
+fn with_target(timed: &TimedFault, target: Target) -> TimedFault {
     TimedFault { fault: timed.fault.clone().aimed_at(target), ..timed.clone() }
 }
 
 /// Returns `config` with only the first `nodes` nodes, and its faults restricted to them.
 fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
-    let is_there = |name: &str| (1..=nodes).any(|number| name == format!("n{number}"));
-    let is_end = |name: &str| is_there(name) || name == CLIENTS;
-    let left = |timed: TimedFault| -> Option<TimedFault> {
+    let is_kept = |name: &str| (1..=nodes).any(|number| name == format!("n{number}"));
+    let is_kept_endpoint = |name: &str| is_kept(name) || name == CLIENTS;
+    let restrict = |timed: TimedFault| -> Option<TimedFault> {
         match &timed.fault {
             // The simulator has no TCP acknowledgements, so all link-list shapes are equivalent.
             Fault::Partition(cut) if cut.shape.links().is_some() => {
@@ -240,19 +240,19 @@ fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
                     .links()
                     .into_iter()
                     .flatten()
-                    .filter(|link| is_end(&link.from) && is_end(&link.to));
+                    .filter(|link| is_kept_endpoint(&link.from) && is_kept_endpoint(&link.to));
                 let links: Vec<_> = links.cloned().collect();
                 let fault = Fault::partition(PartitionShape::Links(links.clone()));
                 (!links.is_empty()).then_some(TimedFault { fault, ..timed })
             }
             fault => match fault.target() {
                 Some(Target::Named(names)) => {
-                    let names: Vec<String> = names.iter().filter(|name| is_there(name)).cloned().collect();
-                    (!names.is_empty()).then(|| aimed(&timed, Target::Named(names)))
+                    let names: Vec<String> = names.iter().filter(|name| is_kept(name)).cloned().collect();
+                    (!names.is_empty()).then(|| with_target(&timed, Target::Named(names)))
                 }
                 _ => Some(timed),
             },
         }
     };
-    with_each_fault(&TestConfig { nodes, ..config.clone() }, left)
+    with_each_fault(&TestConfig { nodes, ..config.clone() }, restrict)
 }

@@ -53,9 +53,9 @@ impl Trials for Simulations {
 }
 
 fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) -> Option<Failed> {
-    let of_clients =
+    let is_client_event =
         |event: &&Event| event.process != Process::observer() && event.process != Process::nemesis();
-    let last = simulated.history.events().iter().rev().find(of_clients);
+    let last = simulated.history.events().iter().rev().find(is_client_event);
     Some(Failed {
         failure: Failure::first_of(&simulated.verdict, violates)?,
         size: Size::of(config, simulated.schedule.len(), &simulated.history, simulated.simulated),

@@ -25,7 +25,7 @@ use crate::verdict::{CheckVerdict, Evidence, Validity};
 /// Minimum length of an outage that counts towards [`Available::most_percent`]. Shorter gaps are normal.
 pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 
-/// Conditional operations. A failed condition is a valid response, so their failures do not count either way.
+/// Conditional operations. A failed condition is a valid response, so their failures count neither as successes nor as failures.
 const CONDITIONAL: [&str; 6] = ["acquire", "cas", "insert", "release", "revoke", "write-if-held"];
 
 /// Observer event that records whether the system recovered at the end of the run.
@@ -106,33 +106,33 @@ impl Available {
         let seconds = |span: &Span| (span.duration().as_secs_f64(), span.from_ns as f64 / 1e9);
         let mut violations = Vec::new();
         if let Some(limit) = self.longest.filter(|limit| longest.duration() > *limit) {
-            let ((duration, from), most) = (seconds(longest), limit.as_secs_f64());
-            let what = format!(
-                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is {most:.1} s (--max-outage)"
+            let ((duration, from), limit_s) = (seconds(longest), limit.as_secs_f64());
+            let message = format!(
+                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is {limit_s:.1} s (--max-outage)"
             );
-            violations.push((what, longest.exceeds_ns(limit)));
+            violations.push((message, longest.exceeds_ns(limit)));
         }
         if let Some(limit) = self.most_percent.filter(|limit| outage_percent > limit) {
             let outages_of = if *outages == 1 { "outage of" } else { "outages of" };
-            let what = format!(
+            let message = format!(
                 "{outages} {outages_of} 500 ms or more took {outage_percent:.0} % of the time; the limit is {limit} % \
                  (--max-outage-percent)"
             );
-            violations.push((what, longest.from_ns));
+            violations.push((message, longest.from_ns));
         }
         if let Some(limit) = self.recovery.filter(|limit| recovery.duration() > *limit) {
-            let ((duration, from), most) = (seconds(recovery), limit.as_secs_f64());
-            let what = format!(
+            let ((duration, from), limit_s) = (seconds(recovery), limit.as_secs_f64());
+            let message = format!(
                 "the system did not recover for {duration:.1} s after the end of a fault, from {from:.1} s on; the limit is \
-                 {most:.1} s (--max-recovery)"
+                 {limit_s:.1} s (--max-recovery)"
             );
-            violations.push((what, recovery.exceeds_ns(limit)));
+            violations.push((message, recovery.exceeds_ns(limit)));
         }
         if let Some(limit) = self.least_success_percent.filter(|limit| success_percent < limit) {
-            let what = format!(
+            let message = format!(
                 "{success_percent:.1} % of the operations succeeded; the limit is {limit} % (--min-success-percent)"
             );
-            violations.push((what, longest.from_ns));
+            violations.push((message, longest.from_ns));
         }
         violations
     }
@@ -156,10 +156,10 @@ impl Checker for Available {
             ("success_percent", tenths(metrics.success_percent).into()),
         ];
         let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
-        let reason = violations.first().map(|(what, _)| what.clone()).unwrap_or_default();
+        let reason = violations.first().map(|(message, _)| message.clone()).unwrap_or_default();
         let evidence = violations
             .into_iter()
-            .map(|(what, at_ns)| Evidence::Broken { what, events: event_at(history, at_ns) });
+            .map(|(message, at_ns)| Evidence::Broken { what: message, events: event_at(history, at_ns) });
         Ok(CheckVerdict {
             evidence: evidence.collect(),
             ..CheckVerdict::new(self.name(), validity, reason, numbers)
@@ -266,7 +266,7 @@ pub fn seconds_with_success(history: &History) -> Option<(u64, u64)> {
         busy_s += until_s - second(operation).max(counted_until_s);
         counted_until_s = until_s;
     }
-    // By invocation time: at a low rate, the second of the completion may not be counted as busy.
+    // Successes are counted by invocation time: at a low rate, the second in which one completes may not count as busy.
     let succeeded: BTreeSet<u64> =
         attempts.iter().filter(|operation| is_success(operation)).map(second).collect();
     Some((succeeded.len() as u64, busy_s))
@@ -292,7 +292,7 @@ pub(crate) fn attempts(history: &History) -> Vec<Operation<'_>> {
 /// Returns the time at which the harness started to wait for recovery.
 fn recovery_wait_start_ns(history: &History) -> Option<u64> {
     let recovery = history.named(Process::OBSERVER).find(|event| &*event.f == RECOVERY)?;
-    // The event is recorded at the end of the wait and has its duration.
+    // The event is recorded at the end of the wait and contains the wait's duration.
     let waited_ms = recovery.value.get("after_ms").and_then(Value::as_int).unwrap_or(0);
     let waited_ns = u64::try_from(waited_ms).unwrap_or(0).saturating_mul(1_000_000);
     Some(recovery.time_ns.saturating_sub(waited_ns))
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_that_stops_answering_is_unavailable_even_without_new_operations() {
+    fn a_system_that_stops_responding_is_unavailable_even_without_new_operations() {
         let operations = [(0, 10, true), (20, 20_000, false), (30, 15_000, false)];
         assert_eq!(outages_ms(&operations, None), [(0, 10), (20, 20_000)]);
         // The measurement ends when the wait for recovery starts.
@@ -427,7 +427,7 @@ mod tests {
         assert_eq!(recoveries_ms(None, &[(20, 1500), (2000, 2500)]), [(1500, 2000), (2500, 3100)]);
         // The last fault is undone after the clients have finished.
         assert_eq!(recoveries_ms(Some(9000), &[(20, 5000)]), [(5000, 9000)]);
-        // It is undone before the last success, so the wait for the whole cluster does not count.
+        // The last fault is undone before the last success, so the wait for the whole cluster does not count.
         assert_eq!(recoveries_ms(Some(9000), &[(20, 3150)]), [(3150, 3200)]);
         let history = with_faults(history(&operations, None), &[(20, 1500)]);
         let within =

@@ -34,7 +34,7 @@ const SLOW_MEDIANS: u64 = 10;
 pub struct FaultCoverage {
     /// Number of planned faults, by kind.
     pub planned: BTreeMap<String, u64>,
-    /// The kinds of which at least one fault must take effect.
+    /// The required kinds: at least one fault of each must take effect.
     pub required: Vec<String>,
 }
 
@@ -48,15 +48,16 @@ pub struct KindCoverage {
     pub applied: u64,
     /// Faults that took effect.
     pub took_effect: u64,
-    /// Faults that were not injected, because their trigger did not occur, the nemesis was busy until their end, or the outage budget was spent.
+    /// Faults that were not injected, because their trigger did not occur, the nemesis was busy until their planned end, or the
+    /// outage budget was spent.
     pub not_injected: u64,
-    /// Time during which at least one was active, in milliseconds.
+    /// Time during which at least one fault of this kind was active, in milliseconds.
     pub active_ms: u64,
     /// Operations in flight during that time.
     pub operations: u64,
-    /// How many of those failed or have an unknown outcome.
+    /// How many of those operations failed or have an unknown outcome.
     pub not_ok: u64,
-    /// How many of those succeeded slowly.
+    /// How many of those operations succeeded slowly.
     pub slow: u64,
 }
 
@@ -281,7 +282,8 @@ mod tests {
 
     #[test]
     fn a_fault_is_active_until_an_undo_has_succeeded() {
-        let failed = step(160, "kill", 1, "undo", Some(true)).with_error(Some(Value::from("n1 is stubborn")));
+        let failed =
+            step(160, "kill", 1, "undo", Some(true)).with_error(Some(Value::from("n1 did not start")));
         let undone = |events: &[Event]| {
             let tried = [
                 step(100, "kill", 1, "apply", Some(true)),
@@ -297,7 +299,7 @@ mod tests {
         };
         let again = [step(500, "kill", 1, "undo", None), step(510, "kill", 1, "undo", Some(true))];
         assert_eq!(undone(&again), (410, 1, 1));
-        assert_eq!(undone(&[]), (1_000, 2, 1), "it was never undone");
+        assert_eq!(undone(&[]), (1_000, 2, 1), "the fault was never undone");
     }
 
     #[test]

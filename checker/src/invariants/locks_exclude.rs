@@ -3,17 +3,16 @@
 //! [`crate::models::FencedRegister`] defines the operations. That model lets a lock expire at any moment; this checker enforces
 //! the TTL.
 //!
-//! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeasesLast`] for the soundness argument and
+//! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeaseTtl`] for the soundness argument and
 //! the clock assumptions). The lock is held until its TTL, less [`super::DRIFT_PERCENT`], has passed since the **invocation**, or
-//! until a `release` with its token that did not fail is invoked. It is a violation if another process invokes an `acquire` after
-//! the first one completed, and succeeds while the lock is held. Nothing is checked after the first clock fault.
+//! until a `release` with its token is invoked, unless that `release` failed. It is a violation if another process invokes an
+//! `acquire` after the first one completed, and succeeds while the lock is held. Nothing is checked after the first clock fault.
 //!
-//! O(n log n) for n operations, if few
-//! processes hold a lock at a time.
+//! O(n log n) for n operations, if few processes hold a lock at a time.
 
 use labrys_history::{Completion, History, Operation, Process};
 
-use super::leases_last::{Span, first_faults_ns, guaranteed_ns, milliseconds};
+use super::lease_ttl::{Span, first_faults_ns, guaranteed_ns, milliseconds};
 use super::verdict;
 use crate::checker::{CheckError, Checker, Context};
 use crate::sort::sort_by_numbers;
@@ -69,10 +68,10 @@ fn held<'h>(operations: &[Operation<'h>]) -> Vec<Acquisition<'h>> {
 fn overlap<'h>(held: &[Acquisition<'h>], trusted_until_ns: u64) -> Option<[Acquisition<'h>; 2]> {
     let mut by_end = held.to_vec();
     sort_by_numbers(&mut by_end, |held| (held.span.to_ns, held.span.events[1]));
-    let mut answered = by_end.into_iter().peekable();
+    let mut completed = by_end.into_iter().peekable();
     let mut holders: Vec<Acquisition<'h>> = Vec::new();
     for next in held {
-        while let Some(holder) = answered.next_if(|held| held.span.to_ns < next.span.from_ns) {
+        while let Some(holder) = completed.next_if(|held| held.span.to_ns < next.span.from_ns) {
             holders.push(holder);
         }
         holders.retain(|holder| holder.until_ns > next.span.from_ns);

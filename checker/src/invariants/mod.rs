@@ -2,27 +2,27 @@
 //! the run. Many defects are hard to detect from client operations alone.
 //!
 //! Most of them read observer events ([`crate::observer`]). **Without such events they pass**, with the statistic `events` at 0,
-//! so that foreign histories and systems that expose no internal state do not become unknown. [`crate::statistics`] and
-//! [`FaultsOverlapped`] check that the run exercised something.
+//! so that histories from other tools and systems that expose no internal state do not become unknown. [`crate::statistics`] and
+//! [`OperationsDuringFaults`] check that the run exercised something.
 
 mod available;
 mod fault_coverage;
-mod faults_overlapped;
-mod leases_last;
+mod lease_ttl;
 mod locks_exclude;
 mod nodes;
+mod operations_during_faults;
 mod run;
 
 pub(crate) use available::attempts;
 pub use available::{Available, COUNTED_OUTAGE, seconds_with_success};
 pub use fault_coverage::{FAULT_COVERAGE, FaultCoverage, KindCoverage};
-pub use faults_overlapped::FaultsOverlapped;
-pub use leases_last::{DRIFT_PERCENT, EXPIRY_GRACE, LeasesLast, MIN_READ_GAP};
+pub use lease_ttl::{DRIFT_PERCENT, EXPIRY_GRACE, LeaseTtl, MIN_READ_GAP};
 pub use locks_exclude::LocksExclude;
 pub use nodes::{
     ENDED_BY_ENVIRONMENT, FINAL_READS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY,
     REPLICAS_AGREE,
 };
+pub use operations_during_faults::OperationsDuringFaults;
 pub use run::{RUN_COMPLETED, RecordedFinding};
 
 use crate::verdict::{CheckVerdict, Evidence, Validity};

@@ -7,7 +7,7 @@ use crate::checker::{CheckError, Checker, Context};
 use crate::observer::{observed, reason_in_log, text};
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// A checker that is a plain function of observer events.
+/// A checker that is a stateless function of observer events.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed {
     pub(super) name: &'static str,
@@ -29,7 +29,7 @@ impl Checker for Observed {
 pub const ONE_LEADER_PER_TERM: Observed =
     Observed { name: "one-leader-per-term", check: one_leader_per_term };
 
-/// State machine safety (figure 3 there): replicas that have applied the log up to the same index are in the same state.
+/// State machine safety (figure 3 of the Raft paper): replicas that have applied the log up to the same index are in the same state.
 pub const REPLICAS_AGREE: Observed = Observed { name: "replicas-agree", check: replicas_agree };
 
 /// A node's process exits only when the harness stops it.
@@ -99,8 +99,9 @@ fn check_agreement(
             }
         }
         if first.len() > 1 {
-            let words: Vec<&str> = first.iter().map(|(_, (.., words))| words.as_str()).collect();
-            let what = describe(first[0].1.0, &words);
+            let descriptions: Vec<&str> =
+                first.iter().map(|(_, (.., description))| description.as_str()).collect();
+            let what = describe(first[0].1.0, &descriptions);
             violations
                 .push(Evidence::Broken { what, events: first.iter().map(|(event, _)| *event).collect() });
         }
@@ -133,18 +134,18 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         Some((*is_expected, environment.is_some(), what))
     })?;
     let events = seen.len();
-    let (mut crashed, mut ended) = (Vec::new(), Vec::new());
+    let (mut crashed, mut environment_exits) = (Vec::new(), Vec::new());
     for (event, (is_expected, is_by_environment, what)) in seen {
         match (is_expected, is_by_environment) {
             (true, _) => {}
-            (false, true) => ended.push(what),
+            (false, true) => environment_exits.push(what),
             (false, false) => crashed.push(Evidence::Broken { what, events: vec![event] }),
         }
     }
     let mut verdict = verdict(name, vec![("events", events.into())], crashed);
-    verdict.statistics.insert(ENDED_BY_ENVIRONMENT.to_owned(), ended.len().into());
-    if verdict.validity == Validity::Valid && !ended.is_empty() {
-        (verdict.validity, verdict.reason) = (Validity::Unknown, ended.swap_remove(0));
+    verdict.statistics.insert(ENDED_BY_ENVIRONMENT.to_owned(), environment_exits.len().into());
+    if verdict.validity == Validity::Valid && !environment_exits.is_empty() {
+        (verdict.validity, verdict.reason) = (Validity::Unknown, environment_exits.swap_remove(0));
     }
     Ok(verdict)
 }

@@ -1,7 +1,7 @@
 //! Checkers of the run itself: whether it completed, and the findings that the harness or the simulator recorded.
 //!
-//! Some facts are known only while a run is in progress: a simulator oracle saw two leaders, or a fault could not be undone. They are recorded as
-//! observer events ([`crate::observer`]), so that the verdict is a function of the history alone.
+//! Some facts are known only while a run is in progress: a simulator oracle saw two leaders, or a fault could not be undone. They
+//! are recorded as observer events ([`crate::observer`]), so that the verdict is a function of the history alone.
 
 use labrys_history::{Event, History, Process, Value};
 
@@ -12,8 +12,8 @@ use crate::verdict::{CheckVerdict, Validity};
 
 /// The run was not stopped early, and its history is complete. Otherwise the verdict is *unknown*.
 ///
-/// The history of a run begins with an observer event and ends with `run-ended`, so every proper, non-empty prefix of it is detected. A history
-/// without observer events was not recorded by the harness, and passes.
+/// The history of a run begins with an observer event and ends with `run-ended`, so any truncation that leaves at least one event
+/// is detected. A history without observer events was not recorded by the harness, and passes.
 pub const RUN_COMPLETED: Observed = Observed { name: "run-completed", check: run_completed };
 
 fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {

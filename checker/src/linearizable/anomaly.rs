@@ -44,7 +44,7 @@ pub(super) fn name(model: &Erased<'_>, intervals: &[Interval<Call>], blocked: u3
     })
 }
 
-/// Recognizes a read that lacks a completed append, of a register that is never overwritten.
+/// Recognizes a read that lacks a completed append. Applies only if the register is never overwritten.
 fn of_list<'c>(list: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<&'static str> {
     let has = |part: &Value| match (list.as_text(), part.as_text()) {
         (Some(text), Some(part)) => text.contains(part),
@@ -74,7 +74,7 @@ fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> 
     }
 }
 
-/// Compares the value of a counter that only grows with the bounds that real time sets.
+/// Compares a read of a grow-only counter with the lower and upper bounds that real-time order implies.
 fn of_total<'c>(total: i64, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<&'static str> {
     let (mut certain, mut possible) = (0, 0);
     for other in earlier {

@@ -142,9 +142,9 @@ impl<'m> Compiled<'m> {
     }
 }
 
-/// States larger than this in total are dropped on a background thread. Freeing millions of small allocations takes
-/// seconds, which would overrun the time limit. Under a smaller memory limit, memory is never held longer than it is
-/// accounted for.
+/// If the states total more than this many bytes, they are dropped on a background thread. Freeing millions of small allocations takes
+/// seconds, which would overrun the time limit. A check whose memory limit is below this threshold drops its states
+/// synchronously, so it never holds memory that is no longer accounted for.
 const BACKGROUND_DROP_BYTES: usize = 128 << 20;
 
 impl Drop for Compiled<'_> {

@@ -4,9 +4,9 @@
 //! table hold for every search, without any declaration by the model:
 //!
 //! - [`blind_writes`] finds the calls that are legal in every state and always lead to the same one, like a write to a
-//!   register. For registers with many values, the role of the call says so ([`crate::class`]).
-//! - [`furthest_level`] bounds the reachable level without a search. For sets, counters and containers it also works
-//!   with many states.
+//!   register. For registers, which may have many values, the role of a call identifies it as a blind write instead ([`crate::class`]).
+//! - [`furthest_level`] bounds the reachable level without a search. For sets, counters and containers it also works if the state
+//!   space is large.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -108,7 +108,7 @@ pub(crate) fn blind_writes(model: Erased<'_>, calls: &Calls, domain: Option<&Dom
 /// Returns a level that no order gets past, if a relaxation finds one.
 ///
 /// - Small state space: [`furthest_level_in`].
-/// - Set: the same for each element separately. A linearization restricted to one element is a linearization of that
+/// - Set: the same analysis for each element separately. A linearization restricted to one element is a linearization of that
 ///   element, so each bound holds for the whole set.
 /// - Counter: [`furthest_total`].
 /// - Queue, stack, bag or priority queue: [`furthest_removal`].
@@ -157,12 +157,12 @@ fn members<'c>(roles: &[Role<'c>]) -> Vec<&'c Value> {
 impl Domain {
     /// Returns the table for one element of an initially empty set: state 0 is absent, state 1 present.
     fn of_member(member: &Value, roles: &[Role<'_>]) -> Domain {
-        let is_seen = |is_there| if is_there { vec![REFUSED, 1] } else { vec![0, REFUSED] };
+        let observation = |is_present| if is_present { vec![REFUSED, 1] } else { vec![0, REFUSED] };
         let next = roles.iter().map(|role| match *role {
             Role::Insert(value) if value == member => vec![1, 1],
             Role::Remove(value) if value == member => vec![0, 0],
-            Role::Contains(value, is_there) if value == member => is_seen(is_there),
-            Role::Members(values) => is_seen(values.binary_search(member).is_ok()),
+            Role::Contains(value, is_present) if value == member => observation(is_present),
+            Role::Members(values) => observation(values.binary_search(member).is_ok()),
             _ => vec![0, 1],
         });
         Domain { states: 2, next: next.collect() }
@@ -180,29 +180,29 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let levels = problem.completes.len();
     // For each level, the sums of increments and of decrements: those completed before it, and those invoked by then.
     let mut certainly = vec![(0, 0); levels + 1];
-    let mut perhaps = vec![(0, 0); levels + 1];
-    let note = |(more, less): &mut (i128, i128), amount: i128| {
+    let mut possibly = vec![(0, 0); levels + 1];
+    let accumulate = |(more, less): &mut (i128, i128), amount: i128| {
         *more += amount.max(0);
         *less += amount.min(0);
     };
     for group in &problem.groups {
         for &arrival in &group.arrivals {
-            note(&mut perhaps[arrival as usize], amount(group.call));
+            accumulate(&mut possibly[arrival as usize], amount(group.call));
         }
     }
     let mut arrived_at = vec![0; problem.entries.len()];
     for level in 0..levels {
         if level > 0 {
-            let (more, less) = perhaps[level - 1];
-            note(&mut perhaps[level], more);
-            note(&mut perhaps[level], less);
+            let (more, less) = possibly[level - 1];
+            accumulate(&mut possibly[level], more);
+            accumulate(&mut possibly[level], less);
         }
         for entry in problem.arrivals[level]..problem.arrivals[level + 1] {
             arrived_at[entry as usize] = level;
-            note(&mut perhaps[level], amount(call(entry)));
+            accumulate(&mut possibly[level], amount(call(entry)));
         }
         certainly[level + 1] = certainly[level];
-        note(&mut certainly[level + 1], amount(call(problem.completes[level])));
+        accumulate(&mut certainly[level + 1], amount(call(problem.completes[level])));
     }
     let is_impossible = |&level: &usize| {
         let entry = problem.completes[level];
@@ -212,8 +212,8 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
             _ => return false,
         };
         let before = certainly[arrived_at[entry as usize]];
-        let least = before.0 + perhaps[level].1 + own.max(0);
-        let most = perhaps[level].0 + before.1 + own.min(0);
+        let least = before.0 + possibly[level].1 + own.max(0);
+        let most = possibly[level].0 + before.1 + own.min(0);
         total < least || total > most
     };
     (0..levels).find(is_impossible).map(|level| level as u32)
@@ -273,9 +273,9 @@ fn furthest_level_in(
     for (level, &completing) in problem.completes.iter().enumerate() {
         pace.work((in_flight.len() + 1) * domain.states)?;
         in_flight.extend((problem.arrivals[level]..problem.arrivals[level + 1]).map(|entry| (entry, 0)));
-        let there = problem.groups.iter().take_while(|group| group.arrivals[0] as usize <= level);
+        let invoked_groups = problem.groups.iter().take_while(|group| group.arrivals[0] as usize <= level);
         let calls = in_flight.iter().map(|&(entry, _)| problem.entries[entry as usize].call);
-        let steps = domain.steps(calls.chain(there.map(|group| group.call)));
+        let steps = domain.steps(calls.chain(invoked_groups.map(|group| group.call)));
         possible = closure(possible, &steps);
         for (entry, done) in &mut in_flight {
             *done |= domain.image(possible, problem.entries[*entry as usize].call);
@@ -284,7 +284,7 @@ fn furthest_level_in(
         let at = in_flight
             .iter()
             .position(|&(entry, _)| entry == completing)
-            .expect("in flight until it completes");
+            .expect("an operation is in flight until it completes");
         possible = in_flight.swap_remove(at).1;
         if possible == 0 {
             return Ok(Some(level as u32));

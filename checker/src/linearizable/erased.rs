@@ -110,8 +110,8 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
     }
 
     fn keep(&mut self, positions: &[u32]) {
-        for (place, &position) in positions.iter().enumerate() {
-            self.calls.swap(place, position as usize);
+        for (target, &position) in positions.iter().enumerate() {
+            self.calls.swap(target, position as usize);
         }
         self.calls.truncate(positions.len());
     }
@@ -164,12 +164,12 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
 
 /// The object-safe view of a model's state.
 trait AnyState: Any + Debug + Send + Sync {
-    fn is(&self, other: &dyn AnyState) -> bool;
+    fn equals(&self, other: &dyn AnyState) -> bool;
     fn fx_hash(&self) -> u64;
 }
 
 impl<S: Any + Debug + Eq + Hash + Send + Sync> AnyState for S {
-    fn is(&self, other: &dyn AnyState) -> bool {
+    fn equals(&self, other: &dyn AnyState) -> bool {
         let other: &dyn Any = other;
         other.downcast_ref() == Some(self)
     }
@@ -195,7 +195,7 @@ impl State {
 
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || (*self.0).is(&*other.0)
+        Arc::ptr_eq(&self.0, &other.0) || (*self.0).equals(&*other.0)
     }
 }
 
@@ -314,7 +314,7 @@ impl Model for Erased<'_> {
         self.model.init()
     }
 
-    /// Never called: the intervals exist already.
+    /// Never called: the operations were interpreted before the model was erased.
     fn meaning(&self, _: &Operation) -> Result<Meaning<Call>, ModelError> {
         Ok(Meaning::Nothing)
     }

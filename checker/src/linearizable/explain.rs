@@ -50,17 +50,19 @@ pub(crate) fn explain(
         cut_short,
     };
     let call = &intervals[blocked as usize].call;
-    let wanted = catch_unwind(AssertUnwindSafe(|| model.describe_call(call)));
-    let wanted = wanted.unwrap_or_else(|_| "its result".to_owned());
-    evidence.headline = format!("#{} ({wanted}) cannot be linearized", ending.operation);
+    let blocked_call = catch_unwind(AssertUnwindSafe(|| model.describe_call(call)));
+    let blocked_call = blocked_call.unwrap_or_else(|_| "its result".to_owned());
+    evidence.headline = format!("#{} ({blocked_call}) cannot be linearized", ending.operation);
     let name = catch_unwind(AssertUnwindSafe(|| anomaly::name(&model, intervals, blocked))).ok().flatten();
-    let function =
-        wanted.split(|c: char| !c.is_ascii_alphabetic() && c != '-').next().filter(|word| !word.is_empty());
+    let function = blocked_call
+        .split(|c: char| !c.is_ascii_alphabetic() && c != '-')
+        .next()
+        .filter(|word| !word.is_empty());
     let name =
         name.map_or_else(|| format!("Non-linearizable {}", function.unwrap_or("operation")), str::to_owned);
     let mut reason = format!("{name}: {}", evidence.headline);
     if let Some(order) = &order {
-        let explainer = Explainer { model, intervals, ending, wanted: &wanted };
+        let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call };
         let part = ExplanationPart::LongestLinearization;
         let explained = guarded(part, &mut evidence.cut_short, || {
             explainer.explain_order(order, meter).map_err(|why| why.to_string())
@@ -137,10 +139,10 @@ impl Ending {
             let interval = &intervals[position as usize];
             (interval.invoked_at, interval.operation)
         });
-        let mut met: FxHashSet<Call> = FxHashSet::default();
+        let mut seen_calls: FxHashSet<Call> = FxHashSet::default();
         crashed.retain(|&position| {
             let call = &intervals[position as usize].call;
-            !model.is_pure(call) && met.insert(*call)
+            !model.is_pure(call) && seen_calls.insert(*call)
         });
         completing.append(&mut crashed);
         completing
@@ -153,7 +155,7 @@ struct Explained {
     omitted: u64,
     state: String,
     candidates: Vec<Candidate>,
-    /// The configuration at its end.
+    /// The configuration at the end of the order.
     own: crate::verdict::Configuration,
     /// The requested cuts, each with its state.
     states: Vec<(Cut, State)>,
@@ -165,7 +167,7 @@ pub(crate) struct Explainer<'t> {
     pub intervals: &'t [Interval<Call>],
     pub ending: Ending,
     /// Description of the call that cannot be linearized.
-    pub wanted: &'t str,
+    pub blocked_call: &'t str,
 }
 
 impl Explainer<'_> {
@@ -185,7 +187,10 @@ impl Explainer<'_> {
         if !order.is_longest {
             pending = replay.lengthen(pending)?;
         }
-        assert!(pending.contains(&ending.blocked), "an order with it would linearize the prefix");
+        assert!(
+            pending.contains(&ending.blocked),
+            "the blocked operation must be pending, or the prefix would be linearizable"
+        );
         let pending: Vec<_> = pending.iter().map(|&position| &intervals[position as usize]).collect();
         let placed = order.positions.iter().chain(&replay.lengthened);
         let placed = placed.map(|&position| &intervals[position as usize]);
@@ -220,7 +225,7 @@ impl Explainer<'_> {
             "possible, but does not help: then {}, and #{} ({}) still cannot be linearized",
             self.model.describe_state(after),
             self.ending.operation,
-            self.wanted
+            self.blocked_call
         )
     }
 }

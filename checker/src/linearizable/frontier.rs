@@ -1,8 +1,8 @@
 //! Configurations of the breadth-first search, and sets of them without dominated members.
 //!
 //! A configuration has two bits for each operation in flight. *Done* means that its completion requires nothing more;
-//! *available* means that it can still be used for its effect. An unlinearized operation is only available, and a used
-//! one is only done. An operation that can be hidden before a blind write is both (see [`super::breadth`]).
+//! *available* means that it can still be used for its effect. An unlinearized operation is available but not done, and a used
+//! one is done but not available. An operation that can be hidden before a blind write is both (see [`super::breadth`]).
 //!
 //! **Dominance.** Configuration A dominates B if it has the same state, has all bits of B, and has used no more crashed
 //! operations. Every step of B is then a step of A that preserves this relation, and A survives every completion that B

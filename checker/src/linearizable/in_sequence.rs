@@ -1,9 +1,9 @@
 //! Keeps a client's operations in program order when their timestamps tie.
 //!
-//! With [`labrys_history::OrderBy::Time`], the searches treat operations that touch as concurrent. That is right for
-//! different clients but not for one, and intervals cannot express both. [`InSequence`] wraps the model so that it
-//! refuses a call until its predecessor has taken effect. It is used only if the first order found violates program
-//! order, which is rare.
+//! With [`labrys_history::OrderBy::Time`], the searches treat two operations as concurrent if they *touch*: one is invoked at the
+//! timestamp at which the other completes. That is right for different clients but not within one client, and intervals cannot
+//! express both. [`InSequence`] wraps the model so that it refuses a call until its predecessor has taken effect. It is used only
+//! if the first order found violates program order, which is rare.
 //!
 //! Ties between different keys are not considered: each key is checked separately.
 
@@ -22,9 +22,10 @@ pub(super) fn is_kept(touching: &[Touching], order: &[u32]) -> bool {
     if touching.is_empty() {
         return true;
     }
-    let places: FxHashMap<u32, u32> = order.iter().copied().zip(0..).collect();
-    let is_kept =
-        |(earlier, later): &Touching| places.get(later).is_none_or(|later| places.get(earlier) < Some(later));
+    let positions: FxHashMap<u32, u32> = order.iter().copied().zip(0..).collect();
+    let is_kept = |(earlier, later): &Touching| {
+        positions.get(later).is_none_or(|later| positions.get(earlier) < Some(later))
+    };
     touching.iter().all(is_kept)
 }
 
@@ -66,7 +67,7 @@ impl Model for InSequence<'_> {
         (self.0.init(), Vec::new())
     }
 
-    /// Never called: the intervals exist already.
+    /// Never called: the operations were already interpreted by the inner model.
     fn meaning(&self, _: &Operation) -> Result<Meaning<Link>, ModelError> {
         Ok(Meaning::Nothing)
     }
@@ -77,8 +78,8 @@ impl Model for InSequence<'_> {
             done.remove(done.iter().position(|&other| other == after)?);
         }
         if let Some(awaited) = link.awaited {
-            let place = done.partition_point(|&other| other < awaited);
-            done.insert(place, awaited);
+            let index = done.partition_point(|&other| other < awaited);
+            done.insert(index, awaited);
         }
         Some((self.0.step(state, &link.call)?, done))
     }

@@ -95,7 +95,7 @@ impl Memo {
         Ok(())
     }
 
-    /// Adds `used` to an entry's list unless a subset is there, and unlinks its supersets.
+    /// Adds `used` to an entry's list unless the list contains a subset of it, and unlinks its supersets.
     fn insert_used(&mut self, entry: u32, used: CrashSetId, sets: &CrashSets) -> bool {
         let mut position = self.entry(entry)[self.key_words] as u32;
         let mut previous = END;

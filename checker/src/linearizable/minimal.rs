@@ -28,17 +28,18 @@ use crate::removal::Removal;
 use crate::sort::sort_by_numbers;
 use crate::verdict::{MinimalHistory, MinimalOperation};
 
-/// Shorter prefixes skip [`with_fewer_pure`].
-const FEW: usize = 1_000;
+/// [`with_fewer_pure`] leaves prefixes with fewer operations unchanged.
+const MIN_OPERATIONS_TO_DROP_PURE: usize = 1_000;
 const OPERATIONS_LIMIT: usize = 300_000;
 /// A longer counterexample is not reported.
 const MINIMAL_LIMIT: usize = 200;
-/// Size of the first guess, and its growth factor.
+/// Number of operations in the first guess.
 const GUESS: usize = 8;
+/// Factor by which each further guess grows.
 const GROWTH: usize = 4;
 /// Work limit, as the total weight of all candidates checked: a constant, and a multiple of the prefix's weight.
 const DECIDED_OPERATIONS: (usize, usize) = (100_000, 50);
-/// An operation weighs one more for each multiple of this many bytes or elements that it observed.
+/// An operation's weight is 1, plus the number of bytes or elements that it observed divided by this.
 const OBSERVED_PER_OPERATION: usize = 8;
 const STEPS: u64 = 50_000;
 /// Number of states in which [`apparently_pure`] tries each call.
@@ -62,9 +63,9 @@ pub(crate) fn minimal(
     if let Some(order) = order.filter(|_| model.class().is_none() && !removal.removable.contains(&true)) {
         removal.removable = apparently_pure(model, intervals, order, &prefix, meter)?;
     }
-    let stay = removal.removable.iter().filter(|&&is_removable| !is_removable).count();
-    if stay > MINIMAL_LIMIT {
-        return Err(format!("{stay} of {} operations cannot be removed", prefix.len()));
+    let unremovable = removal.removable.iter().filter(|&&is_removable| !is_removable).count();
+    if unremovable > MINIMAL_LIMIT {
+        return Err(format!("{unremovable} of {} operations cannot be removed", prefix.len()));
     }
     let weights: Vec<usize> = prefix.iter().map(|interval| weight(model, &interval.call)).collect();
     let (at_least, per_operation) = DECIDED_OPERATIONS;
@@ -89,11 +90,11 @@ pub(crate) fn minimal(
     Ok(MinimalHistory { operations: operations.collect(), is_minimal: reduction.is_exact.get() })
 }
 
-/// Returns for each operation of `prefix` whether it seems never to change the state, for a model that does not say so itself.
+/// Returns for each operation of `prefix` whether it seems never to change the state, for a model that does not declare its pure calls.
 ///
 /// An operation qualifies if it changes neither the state in which `order` applies it, nor any of the last few states of `order`. The
 /// second test excludes a write of the value that is already there. A wrong guess cannot affect the verdict, and the counterexample
-/// is still checked with the real model; but its violation might then not be the one of the whole history.
+/// is still checked with the real model; but it might then show a different violation than the whole history does.
 fn apparently_pure(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -157,7 +158,7 @@ fn prefix(
     if operations > OPERATIONS_LIMIT {
         return Err(format!("the prefix has {operations} operations, but the limit is {OPERATIONS_LIMIT}"));
     }
-    // For the prefix and one candidate.
+    // Account for two copies: the prefix and one candidate.
     account.set(2 * operations * size_of::<Interval<Call>>()).map_err(|why| why.to_string())?;
     let mut prefix: Vec<Interval<Call>> = intervals.iter().filter(is_inside).cloned().collect();
     for interval in &mut prefix {
@@ -169,23 +170,23 @@ fn prefix(
     Ok(prefix)
 }
 
-/// Drops all pure calls, or else all failed comparisons, if the rest is still a violation. This reduces the number of
-/// bonds. Dropping pure calls is sound for every model.
+/// Drops all pure calls, or else all failed comparisons, if the rest is still a violation. This reduces the number of bonds
+/// (dependencies between operations). Dropping pure calls is sound for every model.
 fn with_fewer_pure(
     model: Erased<'_>,
     prefix: Vec<Interval<Call>>,
     blocked: u64,
     meter: &Meter<'_>,
 ) -> Vec<Interval<Call>> {
-    if prefix.len() < FEW {
+    if prefix.len() < MIN_OPERATIONS_TO_DROP_PURE {
         return prefix;
     }
     for only_unequal in [false, true] {
-        let stays = |interval: &&Interval<Call>| {
+        let is_kept = |interval: &&Interval<Call>| {
             let is_unequal = matches!(model.role(&interval.call), Some(Role::CompareUnequal(_)));
             interval.operation == blocked || !model.is_pure(&interval.call) || (only_unequal && !is_unequal)
         };
-        let rest: Vec<Interval<Call>> = prefix.iter().filter(stays).cloned().collect();
+        let rest: Vec<Interval<Call>> = prefix.iter().filter(is_kept).cloned().collect();
         if let Ok(Some(Answer::NonLinearizable)) = polynomial::decide(&model, &rest, meter) {
             return rest;
         }
@@ -223,15 +224,16 @@ impl Bonds {
         }
     }
 
-    /// Marks the operations that must be dropped with `these`. Returns `None` if one of them is not removable.
-    pub(crate) fn removed_with(&self, these: Vec<u32>) -> Option<Vec<bool>> {
+    /// Marks the operations that must be dropped with `positions`. Returns `None` if one of them is not removable.
+    pub(crate) fn removed_with(&self, positions: Vec<u32>) -> Option<Vec<bool>> {
         let mut removed = vec![false; self.removable.len()];
-        for &position in &these {
+        for &position in &positions {
             removed[position as usize] = true;
         }
-        self.dependents.close(&mut removed, these);
-        let may_go = removed.iter().zip(&self.removable).all(|(removed, removable)| !removed || *removable);
-        may_go.then_some(removed)
+        self.dependents.close(&mut removed, positions);
+        let are_removable =
+            removed.iter().zip(&self.removable).all(|(removed, removable)| !removed || *removable);
+        are_removable.then_some(removed)
     }
 }
 
@@ -351,10 +353,10 @@ impl Reduction<'_> {
         }
     }
 
-    /// Returns `kept` without the operations at `places` and their dependents, if that is still non-linearizable.
-    fn without(&self, kept: &[u32], places: std::ops::Range<usize>) -> Option<Vec<u32>> {
+    /// Returns `kept` without the operations at `range` and their dependents, if that is still non-linearizable.
+    fn without(&self, kept: &[u32], range: std::ops::Range<usize>) -> Option<Vec<u32>> {
         let is_removable = |position: &u32| self.bonds.removable[*position as usize];
-        let removable: Vec<u32> = kept[places].iter().copied().filter(is_removable).collect();
+        let removable: Vec<u32> = kept[range].iter().copied().filter(is_removable).collect();
         if removable.is_empty() {
             return None;
         }

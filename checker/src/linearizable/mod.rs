@@ -6,9 +6,9 @@
 //! hard partition cannot use up the whole budget: each gets a fixed number of steps, and the undecided ones restart
 //! with more.
 //!
-//! The verdict does not depend on the number or speed of threads. Unless all partitions are requested, the first
-//! invalid one in order of turn, then size, decides. Partitions after it are not reported even if they finished, and
-//! neither are earlier ones that were undecided in that turn.
+//! The verdict does not depend on the number or speed of threads. Unless all partitions are requested, the first invalid
+//! partition decides, where partitions are ordered by the turn in which they are decided and then by size. Partitions after it
+//! are not reported even if they finished, and neither are earlier ones that were undecided in that turn.
 //!
 //! - `parts` splits a history and combines the verdicts.
 //! - `problem` preprocesses a partition into levels and slots.
@@ -125,7 +125,8 @@ pub fn check_with(
     verdict_of(model, || operations.to_vec(), context)
 }
 
-/// `operations` is a closure so that the list can be freed during the search and rebuilt for the explanation.
+/// Checks the operations and explains a violation. `operations` is a closure so that the list can be freed during the search and
+/// rebuilt for the explanation.
 pub(crate) fn verdict_of<'h>(
     model: &dyn AnyModel,
     operations: impl Fn() -> Vec<Operation<'h>>,
@@ -181,7 +182,7 @@ pub(crate) fn decide_erased(operations: &Operations<'_>, context: &Context<'_>) 
 }
 
 /// An algorithm's result for a partition, before it is verified or explained.
-pub(crate) struct Answered {
+pub(crate) struct AlgorithmResult {
     pub outcome: Outcome,
     algorithm: &'static str,
     statistics: BTreeMap<String, serde_json::Value>,
@@ -202,17 +203,17 @@ pub(crate) fn answer(
     algorithm: Algorithm,
     meter: &Meter<'_>,
     turn: Turn<'_>,
-) -> Answered {
+) -> AlgorithmResult {
     let checked = match (algorithm, operations.class()) {
         (Algorithm::Auto, Some(class)) => polynomial::check_operations(&class, &operations.by_role(), meter),
         _ => Ok(None),
     };
-    let answered = match checked {
-        Ok(Some(checked)) => Ok(Answered::of(operations, checked)),
+    let result = match checked {
+        Ok(Some(checked)) => Ok(AlgorithmResult::of(operations, checked)),
         Ok(None) => search(operations, algorithm, meter, turn),
         Err(exhausted) => Err(exhausted),
     };
-    answered.unwrap_or_else(|exhausted| Answered {
+    result.unwrap_or_else(|exhausted| AlgorithmResult {
         outcome: Outcome::Unknown(exhausted.to_string()),
         algorithm: ALGORITHM,
         statistics: BTreeMap::new(),
@@ -228,7 +229,7 @@ fn search(
     algorithm: Algorithm,
     meter: &Meter<'_>,
     turn: Turn<'_>,
-) -> Result<Answered, Exhausted> {
+) -> Result<AlgorithmResult, Exhausted> {
     let (model, called) = operations.erased();
     let problem = Problem::new(model, &called, meter)?;
     drop(called);
@@ -268,7 +269,7 @@ fn search(
             problem.crashed(),
         )),
     };
-    Ok(Answered { outcome, algorithm: solved.algorithm, statistics })
+    Ok(AlgorithmResult { outcome, algorithm: solved.algorithm, statistics })
 }
 
 /// Returns the evidence for a failure and a one-sentence summary.
@@ -277,9 +278,9 @@ fn explained(operations: &Operations<'_>, failure: Failure, meter: &Meter<'_>) -
     explain::explain(model, &intervals, failure, meter)
 }
 
-impl Answered {
+impl AlgorithmResult {
     /// Converts the result of a polynomial algorithm.
-    fn of(operations: &Operations<'_>, checked: Checked) -> Answered {
+    fn of(operations: &Operations<'_>, checked: Checked) -> AlgorithmResult {
         let intervals = &operations.intervals;
         let outcome = match checked.outcome {
             Ok(order) => Outcome::Linearizable(order),
@@ -295,7 +296,7 @@ impl Answered {
             ("crashed", crashed.count().into()),
             ("peak-bytes", checked.peak_bytes.into()),
         ]);
-        Answered { outcome, algorithm: checked.algorithm, statistics }
+        AlgorithmResult { outcome, algorithm: checked.algorithm, statistics }
     }
 }
 

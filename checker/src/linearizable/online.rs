@@ -26,7 +26,7 @@ pub struct Violation {
     pub key: Option<Value>,
     /// The index of the completion, as in [`crate::verdict::NonLinearizable::prefix_end`].
     pub prefix_end: u64,
-    /// The index of its invocation.
+    /// The index of the operation's invocation.
     pub operation: u64,
 }
 
@@ -48,7 +48,7 @@ pub struct Online<'b> {
     /// Invocations of the open operations, oldest first.
     open: Vec<Event>,
     parts: Vec<Part<'b>>,
-    place_of: FxHashMap<Option<Value>, usize>,
+    position_of: FxHashMap<Option<Value>, usize>,
     /// Indices of the partitions with unchecked completions. A long run has hundreds of thousands of keys, so only
     /// these are visited.
     waiting: Vec<usize>,
@@ -70,7 +70,7 @@ impl<'b> Online<'b> {
             budget,
             open: Vec::new(),
             parts: Vec::new(),
-            place_of: FxHashMap::default(),
+            position_of: FxHashMap::default(),
             waiting: Vec::new(),
             status: Status::Fine,
         }
@@ -83,7 +83,7 @@ impl<'b> Online<'b> {
     pub fn event(&mut self, event: &Event) -> Result<&Status, ModelError> {
         if event.process.is_client() && self.status == Status::Fine {
             let open = self.open.iter().position(|invocation| invocation.process == event.process);
-            let invocation = open.map(|place| self.open.remove(place));
+            let invocation = open.map(|position| self.open.remove(position));
             if event.kind == EventKind::Invoke {
                 self.open.push(event.clone());
             } else if let Some(invocation) = invocation {
@@ -111,14 +111,14 @@ impl<'b> Online<'b> {
     fn close(&mut self, invocation: &Event, completion: Option<&Event>) -> Result<(), ModelError> {
         let Some(operation) = Operation::new(invocation, completion, OrderBy::Record) else { return Ok(()) };
         let key = self.model.partition(&operation);
-        let place = *self.place_of.entry(key).or_insert_with_key(|key| {
+        let position = *self.position_of.entry(key).or_insert_with_key(|key| {
             let search = Resumable::new(self.model);
             self.parts.push(Part { key: key.clone(), search, is_waiting: false });
             self.parts.len() - 1
         });
-        let part = &mut self.parts[place];
+        let part = &mut self.parts[position];
         if part.search.push(&operation)? && !std::mem::replace(&mut part.is_waiting, true) {
-            self.waiting.push(place);
+            self.waiting.push(position);
         }
         Ok(())
     }
@@ -126,8 +126,8 @@ impl<'b> Online<'b> {
     /// Checks all completions before `horizon`. No open operation may have been invoked before it.
     fn check_operations(&mut self, horizon: u64) {
         let mut first: Option<Violation> = None;
-        for place in std::mem::take(&mut self.waiting) {
-            let Part { key, search, is_waiting } = &mut self.parts[place];
+        for position in std::mem::take(&mut self.waiting) {
+            let Part { key, search, is_waiting } = &mut self.parts[position];
             match search.check_operations(horizon, &Meter::new(self.budget)) {
                 Ok(None) => *is_waiting = !search.is_checked(),
                 Ok(Some((operation, prefix_end))) => {
@@ -139,7 +139,7 @@ impl<'b> Online<'b> {
                 Err(_) => {}
             }
             if *is_waiting {
-                self.waiting.push(place);
+                self.waiting.push(position);
             }
         }
         if let Some(violation) = first {

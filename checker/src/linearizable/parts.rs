@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use super::erased::{AnyModel, Operations};
 use super::in_sequence::{self, InSequence, Touching};
 use super::race::Turn;
-use super::{ALGORITHM, Answered, Linearizable, Outcome, answer, explained, linearization, reason};
+use super::{ALGORITHM, AlgorithmResult, Linearizable, Outcome, answer, explained, linearization, reason};
 use crate::budget::Meter;
 use crate::checker::{Context, bug_report};
 use crate::class::Class;
@@ -22,8 +22,9 @@ use crate::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity};
 
 /// Smaller histories are checked on one thread.
 const PARALLEL_FROM_OPERATIONS: usize = 4_000;
-/// Steps for each partition in the first turn, and the growth factor for later turns. A lone partition has no limit.
+/// Step limit for each partition in the first turn. There is no limit when only one partition is undecided.
 const FIRST_TURN: u64 = 1 << 17;
+/// Factor by which the step limit grows in each later turn.
 const TURN_GROWTH: u64 = 4;
 
 pub(super) fn check_operations(
@@ -52,17 +53,17 @@ struct Part<'m> {
 /// Returns the partitions sorted by key. Consumes `operations` to free them before the check.
 fn split<'m>(model: &'m dyn AnyModel, operations: Vec<Operation>) -> Result<Vec<Part<'m>>, ModelError> {
     let mut parts: Vec<Part<'m>> = Vec::new();
-    let mut place_of: FxHashMap<Option<Value>, usize> = FxHashMap::default();
+    let mut index_of: FxHashMap<Option<Value>, usize> = FxHashMap::default();
     // Each client's last operation on each key, to detect ties.
     let mut last: FxHashMap<(Option<Value>, &Process), u32> = FxHashMap::default();
     for operation in operations {
         let key = model.partition(&operation);
-        let place = *place_of.entry(key).or_insert_with_key(|key| {
+        let index = *index_of.entry(key).or_insert_with_key(|key| {
             let (operations, touching) = (Operations::on(model), Vec::new());
             parts.push(Part { key: key.clone(), operations, number: 0, touching });
             parts.len() - 1
         });
-        let Part { key, operations, number, touching } = &mut parts[place];
+        let Part { key, operations, number, touching } = &mut parts[index];
         *number += 1;
         let position = operations.intervals.len() as u32;
         let Some(invoked_at) = operations.push(&operation)?.map(|interval| interval.invoked_at) else {
@@ -234,8 +235,10 @@ pub(super) fn explain_reads(model: &dyn AnyModel, operations: &[Operation], verd
     let invalid = verdict.partitions.iter_mut().filter(|partition| partition.validity == Validity::Invalid);
     for partition in invalid.take(REASONS_LIMIT) {
         let Some(Evidence::NonLinearizable(proof)) = partition.evidence.first_mut() else { continue };
-        let is_it = |operation: &&Operation| operation.invoke_index() == proof.operation;
-        let Some(key) = operations.iter().find(is_it).map(|read| model.partition(read)) else { continue };
+        let is_offending = |operation: &&Operation| operation.invoke_index() == proof.operation;
+        let Some(key) = operations.iter().find(is_offending).map(|read| model.partition(read)) else {
+            continue;
+        };
         let of_key: Vec<Operation> =
             operations.iter().filter(|operation| model.partition(operation) == key).copied().collect();
         let reason = match &class {
@@ -244,8 +247,8 @@ pub(super) fn explain_reads(model: &dyn AnyModel, operations: &[Operation], verd
             _ => None,
         };
         if let Some(reason) = reason {
-            let place = key.map_or_else(String::new, |key| format!(" on key {key}"));
-            partition.reason = format!("{}{place}: {}", reason.anomaly, reason.text);
+            let on_key = key.map_or_else(String::new, |key| format!(" on key {key}"));
+            partition.reason = format!("{}{on_key}: {}", reason.anomaly, reason.text);
             proof.headline = reason.headline;
         }
     }
@@ -265,33 +268,33 @@ impl Part<'_> {
         meter: &Meter<'_>,
         turn: Turn<'_>,
     ) -> Option<PartitionVerdict> {
-        let answered = answer(&self.operations, context.algorithm, meter, turn);
-        if let Outcome::Linearizable(order) = &answered.outcome
+        let result = answer(&self.operations, context.algorithm, meter, turn);
+        if let Outcome::Linearizable(order) = &result.outcome
             && !in_sequence::is_kept(&self.touching, order)
         {
             let (model, intervals) = self.operations.erased();
             let model = InSequence(model);
             let operations = Operations::of(&model, in_sequence::linked(&intervals, &self.touching));
-            let answered = answer(&operations, context.algorithm, meter, turn);
-            return self.conclude(&operations, answered, context, meter);
+            let result = answer(&operations, context.algorithm, meter, turn);
+            return self.conclude(&operations, result, context, meter);
         }
-        self.conclude(&self.operations, answered, context, meter)
+        self.conclude(&self.operations, result, context, meter)
     }
 
     /// Turns the answer for `operations` into a verdict: verifies a linearization, or explains a failure.
     fn conclude(
         &self,
         operations: &Operations<'_>,
-        answered: Answered,
+        result: AlgorithmResult,
         context: &Context<'_>,
         meter: &Meter<'_>,
     ) -> Option<PartitionVerdict> {
-        let mut verdict = match answered.outcome {
+        let mut verdict = match result.outcome {
             Outcome::Linearizable(order) => match linearization::verify(&self.operations, &order) {
                 Ok(()) => {
                     assert!(
                         in_sequence::is_kept(&self.touching, &order),
-                        "the linearization reorders a client"
+                        "the linearization violates program order"
                     );
                     let linearization = context.linearization.then(|| operations.names(&order));
                     PartitionVerdict { linearization, ..self.verdict(Validity::Valid, String::new()) }
@@ -307,8 +310,8 @@ impl Part<'_> {
             Outcome::Unknown(reason) => self.verdict(Validity::Unknown, reason),
             Outcome::TurnIsOver => return None,
         };
-        answered.algorithm.clone_into(&mut verdict.algorithm);
-        verdict.statistics = answered.statistics;
+        result.algorithm.clone_into(&mut verdict.algorithm);
+        verdict.statistics = result.statistics;
         Some(verdict)
     }
 

@@ -131,18 +131,18 @@ impl Paths {
             // The positions that real time allows: after its invocation, and with all earlier steps taken before its
             // completion.
             let mut visited = 0;
-            let mut places = (from..=steps.len())
+            let mut positions = (from..=steps.len())
                 .take_while(|&at| at == from || steps[at - 1].level <= entry.level)
                 .inspect(|_| visited += 1);
             if compiled.is_pure(entry.call) {
-                let place = places.find(|&at| compiled.step(states[at], entry.call) != REFUSED);
-                before[place.unwrap_or(0)].pure.extend(place.map(|_| number as u32));
+                let position = positions.find(|&at| compiled.step(states[at], entry.call) != REFUSED);
+                before[position.unwrap_or(0)].pure.extend(position.map(|_| number as u32));
             } else if facts.blind_writes[entry.call as usize] {
-                let place = places.find(|&at| {
+                let position = positions.find(|&at| {
                     let step = steps.get(at).filter(|step| step.level <= entry.level);
                     step.is_some_and(|step| facts.is_blind_write(step.taken, problem))
                 });
-                before[place.unwrap_or(0)].hidden.extend(place.map(|_| number as u32));
+                before[position.unwrap_or(0)].hidden.extend(position.map(|_| number as u32));
             }
             pace.work(visited)?;
         }
@@ -168,9 +168,9 @@ pub(crate) struct Start {
 /// The operations inserted directly before a step.
 #[derive(Clone, Debug, Default)]
 struct Before {
-    /// Placed first.
+    /// Pure operations, which are placed first.
     pure: Vec<u32>,
-    /// Placed next, and overwritten by the step. At most one is not a blind write, and it comes first.
+    /// Hidden operations, which are placed next and overwritten by the step. At most one is not a blind write, and it comes first.
     hidden: Vec<u32>,
 }
 
@@ -185,7 +185,8 @@ fn states(
     let mut states = vec![start];
     for step in steps {
         pace.work(1)?;
-        let next = compiled.step(*states.last().expect("the first"), problem.call_of(step.taken));
+        let next =
+            compiled.step(*states.last().expect("`states` starts non-empty"), problem.call_of(step.taken));
         assert_ne!(next, REFUSED, "a path of the search is legal");
         states.push(next);
     }

@@ -15,7 +15,7 @@
 //!
 //! **Crashed calls** would be in flight forever, so they get no slots. Equal ones are interchangeable except for their
 //! invocation times, and a configuration only counts how many of each group it has used. For sets, a group also records
-//! which calls can observe it: it need not be used until one of them is in flight.
+//! which calls can observe it: the group need not be used until one of those calls is in flight.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -50,7 +50,7 @@ pub(crate) struct Entry {
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub call: CallId,
-    /// The level at which each is invoked, ascending.
+    /// The level at which each operation is invoked, ascending.
     pub arrivals: Vec<u32>,
     /// The positions of their intervals, in the same order.
     pub positions: Vec<u32>,
@@ -234,8 +234,8 @@ const OBSERVERS_LIMIT: usize = 1 << 18;
 /// Returns whether `change` can make a call with `role` legal.
 fn can_observe(role: Role<'_>, change: Role<'_>) -> bool {
     match (change, role) {
-        (Role::Insert(value), Role::Contains(other, is_there)) => is_there && value == other,
-        (Role::Remove(value), Role::Contains(other, is_there)) => !is_there && value == other,
+        (Role::Insert(value), Role::Contains(other, is_present)) => is_present && value == other,
+        (Role::Remove(value), Role::Contains(other, is_present)) => !is_present && value == other,
         (Role::Insert(value), Role::Members(members)) => members.binary_search(value).is_ok(),
         (Role::Remove(value), Role::Members(members)) => members.binary_search(value).is_err(),
         _ => false,

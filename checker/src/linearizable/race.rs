@@ -170,7 +170,7 @@ pub(crate) fn race(
     if algorithm == Algorithm::BreadthFirst {
         lanes.extend(breadth_first());
     }
-    let mut is_breadth_first_to_come = matches!(algorithm, Algorithm::Auto | Algorithm::General);
+    let mut is_breadth_first_deferred = matches!(algorithm, Algorithm::Auto | Algorithm::General);
     if lanes.is_empty() {
         let search = Search::new(model, problem, counted);
         let search = match bound {
@@ -201,8 +201,8 @@ pub(crate) fn race(
         };
         furthest = furthest.max(lane.runner.furthest());
         peak_bytes = peak_bytes.max(meter.held_bytes());
-        let is_to_be_bounded = found.is_none() && !std::mem::replace(&mut is_bounded, true);
-        let level = if is_to_be_bounded { furthest_level(model, problem, meter) } else { Ok(None) };
+        let needs_bound = found.is_none() && !std::mem::replace(&mut is_bounded, true);
+        let level = if needs_bound { furthest_level(model, problem, meter) } else { Ok(None) };
         if let Ok(Some(level)) = level {
             let spent = lane.runner.steps();
             drop((lane, lanes));
@@ -215,7 +215,7 @@ pub(crate) fn race(
         match level.map_or_else(|exhausted| Some(Found::GivenUp(exhausted)), |_| found) {
             None => {
                 lanes.insert(0, lane);
-                if std::mem::take(&mut is_breadth_first_to_come) {
+                if std::mem::take(&mut is_breadth_first_deferred) {
                     lanes.extend(breadth_first());
                 }
                 turn += turn / 2;
@@ -231,7 +231,7 @@ pub(crate) fn race(
     }
 }
 
-/// Builds the breadth-first search with one or eight words of slots; `None` if there are more than 512. Each width is
+/// Builds the breadth-first search with one or eight words of slots; `None` if there are more than 512. Each word count is
 /// monomorphized, and more than 64 concurrent operations on one key are rare.
 fn breadth_first<'r>(
     model: Erased<'r>,

@@ -43,7 +43,7 @@ impl<'h> Written<'h> {
         self.operation.completion().kind()
     }
 
-    /// Returns whether it certainly took effect before `at`.
+    /// Returns whether the write certainly took effect before `at`.
     fn is_done_before(&self, at: u64) -> bool {
         self.outcome() == EventKind::Ok && self.operation.completed_at().is_some_and(|ended| ended < at)
     }
@@ -63,7 +63,7 @@ fn is_read(operation: &Operation) -> bool {
 }
 
 /// Returns a value that the register certainly held at some point during the operation.
-fn held<'h>(operation: &'h Operation<'h>) -> Option<&'h Value> {
+fn value_held<'h>(operation: &'h Operation<'h>) -> Option<&'h Value> {
     match operation.completion() {
         Completion::Ok { value, .. } if is_read(operation) => Some(value),
         Completion::Ok { .. } => Written::of(operation).map(|write| write.value),
@@ -77,12 +77,12 @@ fn named(operation: &Operation) -> String {
 }
 
 pub(super) struct Reason {
-    /// `Stale read`.
+    /// The anomaly's name, e.g. `Stale read`.
     pub anomaly: &'static str,
-    /// `#1258 read 4 instead of 1`.
+    /// A short summary, e.g. `#1258 read 4 instead of 1`.
     pub headline: String,
-    /// `#1258 (process 18) read 4 after write 1 (#1229) had completed. Only 1 was possible. 4 was written by #1194
-    /// (process 15).`
+    /// The full explanation, e.g. `#1258 (process 18) read 4 after write 1 (#1229) had completed. Only 1 was possible. 4 was
+    /// written by #1194 (process 15).`
     pub text: String,
 }
 
@@ -104,15 +104,15 @@ pub(super) fn of_read(operations: &[Operation], initial: &Value, proof: &NonLine
     let mut text = format!("{} read {returned}", named(read));
     let name = format!("#{}", read.invoke_index());
     let (anomaly, headline) = if !possible.contains(&returned) {
-        let was_there =
+        let wrote_it_earlier =
             |write: &Written<'_>| write.value == returned && write.is_done_before(read.invoked_at());
-        let missed = latest.filter(|_| returned == initial || written.iter().any(was_there));
+        let missed = latest.filter(|_| returned == initial || written.iter().any(wrote_it_earlier));
         text.push_str(&instead_of(&possible, missed));
         let anomaly = if missed.is_some() { STALE_READ } else { unwritten(&written, read, returned) };
         (anomaly, format!("{name} read {returned} instead of {}", listed(&possible)))
     } else if let Some((operation, value)) = newer(operations, &written, initial, read, returned) {
-        let did = if is_read(operation) { "read" } else { "written" };
-        let _ = write!(text, ", but {} had already {did} the newer value {value}.", named(operation));
+        let verb = if is_read(operation) { "read" } else { "written" };
+        let _ = write!(text, ", but {} had already {verb} the newer value {value}.", named(operation));
         (STALE_READ, format!("{name} read {returned}, but {value} was newer"))
     } else {
         let example = if proof.state.is_empty() { String::new() } else { format!(", e.g. {}", proof.state) };
@@ -148,13 +148,13 @@ fn instead_of(possible: &[&Value], missed: Option<&Written<'_>>) -> String {
 
 /// Formats `1, 2 or 3`, abbreviating long lists.
 fn listed(values: &[&Value]) -> String {
-    let mut words: Vec<String> = values.iter().take(VALUES_LIMIT).map(ToString::to_string).collect();
+    let mut items: Vec<String> = values.iter().take(VALUES_LIMIT).map(ToString::to_string).collect();
     if values.len() > VALUES_LIMIT {
-        words.push(format!("{} more", values.len() - VALUES_LIMIT));
+        items.push(format!("{} more", values.len() - VALUES_LIMIT));
     }
-    match words.split_last() {
+    match items.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),
-        _ => words.concat(),
+        _ => items.concat(),
     }
 }
 
@@ -191,20 +191,21 @@ fn newer<'h>(
     read: &Operation,
     returned: &Value,
 ) -> Option<(&'h Operation<'h>, &'h Value)> {
-    let mut times_there = usize::from(returned == initial);
+    let mut occurrences = usize::from(returned == initial);
     let mut first_written: FxHashMap<&Value, u64> = FxHashMap::default();
     for write in written.iter().filter(|write| write.outcome() != EventKind::Fail) {
-        times_there += usize::from(write.value == returned);
+        occurrences += usize::from(write.value == returned);
         first_written.entry(write.value).or_insert(write.operation.invoked_at());
     }
     first_written.insert(initial, 0);
-    if times_there != 1 {
+    if occurrences != 1 {
         return None;
     }
     // A write that takes effect after `since` is newer than `returned`. Every write is newer than the initial value.
-    let showing = operations.iter().filter(|operation| held(operation) == Some(returned));
+    let showing = operations.iter().filter(|operation| value_held(operation) == Some(returned));
     let since = showing.filter_map(Operation::completed_at).min().filter(|_| returned != initial);
-    let mut values = operations.iter().rev().filter_map(|operation| Some((operation, held(operation)?)));
+    let mut values =
+        operations.iter().rev().filter_map(|operation| Some((operation, value_held(operation)?)));
     values.find(|(operation, value)| {
         let is_before = operation.completed_at().is_some_and(|at| at < read.invoked_at());
         let earliest = first_written.get(*value).copied().max(Some(operation.invoked_at()));
@@ -216,8 +217,8 @@ fn newer<'h>(
 fn writer(written: &[Written<'_>], initial: &Value, read: &Operation, returned: &Value) -> String {
     let ended = read.completed_at().unwrap_or(u64::MAX);
     let of_kind = |kind: EventKind| {
-        let is_it = |write: &&Written<'_>| write.value == returned && write.outcome() == kind;
-        written.iter().rev().filter(is_it).find(|write| write.operation.invoked_at() < ended)
+        let is_match = |write: &&Written<'_>| write.value == returned && write.outcome() == kind;
+        written.iter().rev().filter(is_match).find(|write| write.operation.invoked_at() < ended)
     };
     if let Some(write) = of_kind(EventKind::Ok) {
         return format!("{returned} was written by {}.", named(write.operation));
@@ -247,7 +248,7 @@ fn writer(written: &[Written<'_>], initial: &Value, read: &Operation, returned: 
     }
 }
 
-/// Explains a wrong read of a whole set by a missing or an unexpected element. Returns `None` if real time alone shows
+/// Explains a wrong read of a whole set by naming a missing or an unexpected element. Returns `None` if real time alone shows
 /// neither. O(n).
 pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> Option<Reason> {
     let read = operations.iter().find(|operation| operation.invoke_index() == proof.operation)?;
@@ -258,11 +259,12 @@ pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> O
     }
     let (name, reader) = (format!("#{}", read.invoke_index()), named(read));
     let added = || operations.iter().filter(|operation| operation.f() == "add");
-    let is_there = |add: &&Operation| {
+    let completed_before_read = |add: &&Operation| {
         let is_ok = matches!(add.completion(), Completion::Ok { .. });
         is_ok && add.completed_at().is_some_and(|at| at < read.invoked_at())
     };
-    let lost: Vec<&Operation> = added().filter(is_there).filter(|add| !seen.contains(add.value())).collect();
+    let lost: Vec<&Operation> =
+        added().filter(completed_before_read).filter(|add| !seen.contains(add.value())).collect();
     if let Some(first) = lost.first() {
         let (value, more) = (first.value(), lost.len() - 1);
         let others = if more == 0 { String::new() } else { format!(" {more} more elements are missing.") };
@@ -280,12 +282,12 @@ pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> O
             ),
         });
     }
-    let may_be_there: FxHashSet<&Value> = added()
+    let possibly_added: FxHashSet<&Value> = added()
         .filter(|add| !matches!(add.completion(), Completion::Fail { .. }))
         .filter(|add| Some(add.invoked_at()) < read.completed_at())
         .map(Operation::value)
         .collect();
-    let extra = elements(value)?.iter().find(|element| !may_be_there.contains(element))?;
+    let extra = elements(value)?.iter().find(|element| !possibly_added.contains(element))?;
     Some(Reason {
         anomaly: "Unexpected element",
         headline: format!("{name} found {extra}"),

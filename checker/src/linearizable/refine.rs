@@ -2,16 +2,17 @@
 //!
 //! Tracking which of c crashed operations were used can multiply the configurations by 2^c, and it rarely matters. An
 //! invalid history usually stays invalid even if crashed operations may take effect any number of times, and a valid
-//! one rarely depends on using them up. So the first search counts none or, if the model is not finite, only their
-//! total. If its result uses a group of crashed operations too often, that group is counted from then on and the search
-//! restarts. This is counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV 2000).
+//! one rarely depends on using them up. So the first search does not count uses of crashed operations or, if the model is not
+//! finite, counts only their total. If its result uses a group of crashed operations too often, that group is counted from then
+//! on and the search restarts. This is counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV
+//! 2000).
 //!
 //! **Why the answer is exact.** A search that counts fewer groups admits every sequence of steps that the history
 //! admits. If it finds a linearization that overuses nothing, that is a linearization of the history. If it finds none,
 //! the history has none and reaches no further level than the search did. Whether the history does reach that level is
 //! decided in the same way, by searches that stop there; these are usually fast, because a reachable level is as easy
-//! to find as a linearization. If the level is unreachable after all, the question is repeated for a lower one. Every
-//! other round counts one more group.
+//! to find as a linearization. If the level is unreachable after all, the process is repeated for a lower level. Each round that
+//! does not lower the level counts at least one more group.
 
 use super::erased::Erased;
 use super::problem::Problem;
@@ -37,13 +38,13 @@ pub(crate) fn solve(
         configurations += solved.configurations;
         peak_bytes = peak_bytes.max(solved.peak_bytes);
         rounds += 1;
-        let too_often = match &solved.found {
+        let overused = match &solved.found {
             Found::Linearization(path) | Found::Nothing { longest: path, .. } => {
                 overused_groups(problem, path)
             }
             Found::GivenUp(_) => Vec::new(),
         };
-        if too_often.is_empty() {
+        if overused.is_empty() {
             let bound = solved.bound.into_iter().chain(bound).min();
             if let Found::Nothing { level, longest } = &mut solved.found
                 && solved.algorithm == race::BREADTH_FIRST
@@ -57,7 +58,7 @@ pub(crate) fn solve(
             // With a new or lower bound, retry with the same groups: another order may reach the level without
             // overusing any.
             Found::Nothing { level, .. } if bound.is_none_or(|bound| level < bound) => bound = Some(level),
-            _ => count(&mut counted, &too_often),
+            _ => count(&mut counted, &overused),
         }
     }
 }
@@ -91,7 +92,7 @@ fn count(counted: &mut [bool], groups: &[usize]) {
 /// Returns the groups that `path` uses more often than they had been invoked at that point.
 fn overused_groups(problem: &Problem, path: &[Taken]) -> Vec<usize> {
     let mut used = vec![0_usize; problem.groups.len()];
-    let mut is_too_often = vec![false; problem.groups.len()];
+    let mut is_overused = vec![false; problem.groups.len()];
     let mut levels = Levels::at_the_start(problem);
     for &taken in path {
         match taken {
@@ -99,12 +100,12 @@ fn overused_groups(problem: &Problem, path: &[Taken]) -> Vec<usize> {
             Taken::Crashed(group) => {
                 let group = group as usize;
                 let arrival = problem.groups[group].arrivals.get(used[group]);
-                is_too_often[group] |= arrival.is_none_or(|&arrival| arrival > levels.level);
+                is_overused[group] |= arrival.is_none_or(|&arrival| arrival > levels.level);
                 used[group] += 1;
             }
         }
     }
-    (0..is_too_often.len()).filter(|&group| is_too_often[group]).collect()
+    (0..is_overused.len()).filter(|&group| is_overused[group]).collect()
 }
 
 /// Tracks the level along a path.

@@ -131,7 +131,8 @@ impl PartialCheck<'_> {
         let is_alive = search.advance_to_goal(&mut Account::open(meter)).map_err(|why| why.to_string())?;
         if !is_alive {
             let blocked = problem.completes_at(search.level);
-            let Completed { index, .. } = intervals[blocked as usize].completed.expect("it completes");
+            let Completed { index, .. } =
+                intervals[blocked as usize].completed.expect("the blocked operation has a completion");
             return Ok(Checked::Violation(self.name(blocked), index));
         }
         let frontier = search.frontier.iter().map(|one| self.carried(one, &search)).collect();
@@ -164,7 +165,8 @@ impl PartialCheck<'_> {
         for (operation, count) in &one.used {
             let is_of =
                 |group: &Group| group.positions.iter().any(|&position| self.name(position) == *operation);
-            let group = self.problem.groups.iter().position(is_of).expect("crashed operations stay");
+            let group =
+                self.problem.groups.iter().position(is_of).expect("crashed operations are never discarded");
             for _ in 0..*count {
                 used = sets.with_one_more(used, group as u32);
             }

@@ -33,24 +33,24 @@
 //!
 //! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once and nothing else is
 //!   tried. Real time allows this, because p is in flight. If p occurs in a shortest sequence, it can move to the front,
-//!   since it changes no state; if not, it can be prepended. Either way, the configuration after p is good at no greater
+//!   since it changes no state; if not, it can be prepended. Either way, the configuration after p is good to l at no greater
 //!   distance. There are finitely many operations in flight, so this ends in a closed configuration.
 //! - **Memo.** The closure of C' equals a searched configuration, whose distance is at most d - 1.
 //! - **Equal calls in flight.** Of operations in flight with equal calls, only the one that completes first is tried.
 //!   Suppose a sequence takes b now and an equal a, which completes before b, later or never. Swap them: both are in
 //!   flight now, and b is allowed wherever a was, because b completes after a. The sequence is no longer and starts
 //!   with a step that is tried.
-//! - **Crashed after in flight.** A crashed operation is not tried while an equal one in flight is not linearized. The
+//! - **Operations in flight before crashed ones.** A crashed operation is not tried while an equal one in flight is not linearized. The
 //!   same swap applies, because a crashed operation never completes.
 //! - **Fewer crashed operations** ([`super::memo`]). A searched configuration D differs from the closure of C' only in
 //!   having used fewer crashed operations. The remaining steps are legal from D, so its distance is at most d - 1.
-//! - **Crashed without effect.** A crashed operation that leaves the state unchanged is not used. C' differs from C
+//! - **Crashed operations without effect.** A crashed operation that leaves the state unchanged is not used. C' differs from C
 //!   only in having used more, so the d - 1 steps from C' are legal from C, whose distance is d.
-//! - **Crashed without use.** If a crashed operation x led from B to C, a step y from C is not tried if it is also
+//! - **Crashed operations that enable nothing.** If a crashed operation x led from B to C, a step y from C is not tried if it is also
 //!   legal in B and leads to the same state. Using x does not advance the level, so the shortest sequence from C is
 //!   legal from B, which is closed and was searched before C. If every step that can follow x is of this kind, x is not
 //!   used in B at all: it could be dropped from a shortest sequence.
-//! - **Crashed without observer.** A crashed change x of a set is not used while no operation in flight can observe it
+//! - **Unobserved crashed operations.** A crashed update x of a set is not used while no operation in flight can observe it
 //!   ([`super::problem::Group`]). Take a shortest sequence from C in which crashed operations come as late as possible,
 //!   and suppose that it starts with x. Its first non-crashed operation y is in flight, so y does not observe x. If a
 //!   step up to y changes the same element, x can be dropped. Otherwise x can move after y. Both contradict the choice
@@ -117,9 +117,9 @@ struct Candidate {
 
 /// The result of scanning the pure operations in flight.
 enum PureScan {
-    /// This one is legal, and is taken at once.
+    /// This operation is legal, and is taken at once.
     Pure(Candidate),
-    /// One that completes before the target is unreachable.
+    /// An operation that completes before the target level can never become legal.
     Unreachable,
     Neither,
 }
@@ -175,8 +175,9 @@ pub(crate) struct Search<'p> {
     best: Best,
     pub furthest: u32,
     pub configurations: u64,
-    /// The level at which to stop and, once it is reached, the final configuration count.
+    /// The level at which to stop.
     goal: Option<u32>,
+    /// The configuration count at which to stop; set once `goal` is reached.
     stop_at: u64,
     pub target: u32,
     /// Whether a configuration was pruned because of the target.
@@ -279,9 +280,9 @@ impl<'p> Search<'p> {
                 return Ok(Some(Found::Linearization(taken)));
             }
             if self.configurations > self.stop_at {
-                return Ok(Some(self.nothing()));
+                return Ok(Some(self.no_linearization()));
             }
-            let frame = self.frames.last_mut().expect("the root is left last, and then the search ends");
+            let frame = self.frames.last_mut().expect("the search ends when the root frame is popped");
             if let Some(&candidate) = self.candidates.get(frame.next) {
                 frame.next += 1;
                 let undo = (self.state, self.used, self.level);
@@ -289,7 +290,7 @@ impl<'p> Search<'p> {
                 self.state = candidate.next_state;
                 self.enter(Some((candidate.taken, undo)), meter)?;
             } else if self.leave() {
-                return Ok(Some(self.nothing()));
+                return Ok(Some(self.no_linearization()));
             }
         }
     }
@@ -340,7 +341,7 @@ impl<'p> Search<'p> {
 
     /// Pops the top frame. Returns `true` if it was the root.
     fn leave(&mut self) -> bool {
-        let frame = self.frames.pop().expect("called with a frame on top");
+        let frame = self.frames.pop().expect("the stack is not empty");
         self.candidates.truncate(frame.start);
         self.best.shared = self.best.shared.min(self.frames.len());
         let Some(taken) = frame.taken else { return true };
@@ -350,7 +351,7 @@ impl<'p> Search<'p> {
         false
     }
 
-    fn nothing(&mut self) -> Found {
+    fn no_linearization(&mut self) -> Found {
         let mut longest = std::mem::take(&mut self.best.path);
         while matches!(longest.last(), Some(Taken::Crashed(_))) {
             longest.pop();
@@ -514,7 +515,7 @@ impl<'p> Search<'p> {
         false
     }
 
-    /// Returns whether a crashed step to `next_state` enables any step that is illegal or has another outcome in the
+    /// Returns whether a crashed step to `next_state` enables any step that is illegal or has a different outcome in the
     /// current state.
     fn enables_something(&mut self, next_state: StateId) -> bool {
         for word in 0..self.in_flight.len() {

@@ -1,8 +1,8 @@
 //! Finds the configurations that survive until just before the failing completion.
 //!
 //! They come from a breadth-first search, whichever algorithm gave the verdict, and each is replayed through the model.
-//! Searching the whole prefix could cost more than a polynomial verdict did. So the search is narrow and starts from
-//! the known order, 100 completions before the end, or 20 or 4 if that is too expensive. Shorter histories are searched
+//! Searching the whole prefix could cost more than a polynomial verdict did. So the search uses a narrow beam and starts from a
+//! point in the known order: 100 completions before the end or, if that is too expensive, 20 or 4. Shorter histories are searched
 //! from the start, which finds all configurations unless the beam was too narrow.
 
 use std::cmp::Reverse;
@@ -133,7 +133,7 @@ struct Window<'i> {
     carried: Vec<&'i Interval<Call>>,
     /// Operations not yet placed, and placed ones that complete within the window.
     intervals: Vec<Interval<Call>>,
-    /// Positions of the latter, ascending.
+    /// Positions in `intervals` of the operations that are already placed, ascending.
     done: Vec<u32>,
 }
 
@@ -194,7 +194,8 @@ impl<'i> Window<'i> {
         let model = explainer.model;
         let is_blocked =
             |&position: &u32| self.intervals[position as usize].operation == explainer.ending.operation;
-        let blocked = problem.positions.iter().position(is_blocked).expect("the window has its end");
+        let blocked =
+            problem.positions.iter().position(is_blocked).expect("the window contains the blocked operation");
         let goal = problem.entries[blocked].level;
         let known: Bits<W> = problem.slots_of(|position| self.done.binary_search(&position).is_ok());
         let mut compiled = Compiled::new(model, &problem.calls);

@@ -10,7 +10,7 @@
 //! | `read` | `fail`, `info` | ignored |
 //!
 //! Accounts are compared as text: `0`, `"0"` and `:0` are the same account. The initial value is a map of balances, in
-//! which missing accounts have 0. Without it, the state tracks each account's net change until a read reveals its
+//! which missing accounts have 0. Without an initial value, the state tracks each account's net change until a read reveals its
 //! balance.
 //!
 //! The `bank` checker is weaker: it requires only a constant total.
@@ -23,7 +23,7 @@ use super::{ModelChoiceError, shape};
 use crate::model::{Meaning, Model, ModelError};
 
 /// The search can place an indeterminate transfer between any two reads, so it cannot decide histories with many more
-/// than this.
+/// indeterminate transfers than this.
 const MAX_INDETERMINATE: usize = 10;
 
 /// Returns whether the history has too many indeterminate transfers for the search.
@@ -189,16 +189,16 @@ impl Model for Accounts {
         match call {
             AccountsCall::Transfer { from, to, amount } => {
                 let amount = i128::from(*amount);
-                for (account, more) in [(from, -amount), (to, amount)] {
-                    let balance = self.balance(&after, account).plus(more);
+                for (account, delta) in [(from, -amount), (to, amount)] {
+                    let balance = self.balance(&after, account).plus(delta);
                     self.set(&mut after, account, balance);
                 }
             }
             AccountsCall::Read(balances) => {
                 for (account, read) in balances {
                     let read = Balance::Known((*read).into());
-                    let holds = self.balance(&after, account);
-                    if matches!(holds, Balance::Known(_)) && holds != read {
+                    let current = self.balance(&after, account);
+                    if matches!(current, Balance::Known(_)) && current != read {
                         return None;
                     }
                     self.set(&mut after, account, read);
@@ -211,15 +211,15 @@ impl Model for Accounts {
     fn refusal(&self, state: &Balances, call: &AccountsCall) -> String {
         let AccountsCall::Read(balances) = call else { return String::new() };
         let wrong = balances.iter().find_map(|(account, read)| match self.balance(state, account) {
-            Balance::Known(holds) if holds != i128::from(*read) => {
-                Some(format!("read {read} in account {account}, but it holds {holds}"))
+            Balance::Known(current) if current != i128::from(*read) => {
+                Some(format!("read {read} in account {account}, but it holds {current}"))
             }
             _ => None,
         });
         wrong.unwrap_or_default()
     }
 
-    /// A read is impure if the initial balances are unknown, because it fixes them.
+    /// A read is impure if the initial balances are unknown, because it determines them.
     fn is_pure(&self, call: &AccountsCall) -> bool {
         self.initial.is_some() && matches!(call, AccountsCall::Read(_))
     }
@@ -260,7 +260,7 @@ mod tests {
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
     /// Two accounts.
-    struct Two;
+    struct TwoAccounts;
 
     const NAMES: [&str; 2] = ["a", "b"];
 
@@ -268,7 +268,7 @@ mod tests {
         Value::fields(NAMES.into_iter().zip(balances.map(Value::Int)))
     }
 
-    impl Object for Two {
+    impl Object for TwoAccounts {
         type State = [i64; 2];
         const NAME: &'static str = Accounts::NAME;
 
@@ -295,18 +295,18 @@ mod tests {
                 return vec![(Answer::Ok(map(*state)), *state)];
             };
             let is_from_a = call.argument.get("from") == Some(&Value::from(NAMES[0]));
-            let more = if is_from_a { -amount } else { amount };
-            vec![(Answer::Ok(call.argument.clone()), [state[0] + more, state[1] - more])]
+            let delta = if is_from_a { -amount } else { amount };
+            vec![(Answer::Ok(call.argument.clone()), [state[0] + delta, state[1] - delta])]
         }
     }
 
     #[test]
     fn the_model_agrees_with_brute_force() {
-        agrees_with_brute_force::<Two>("read, transfer");
+        agrees_with_brute_force::<TwoAccounts>("read, transfer");
     }
 
     #[test]
-    fn the_first_read_fixes_unknown_balances() {
+    fn the_first_read_determines_unknown_balances() {
         let transfer = AccountsCall::Transfer { from: "a".into(), to: "b".into(), amount: 5 };
         let read = |held: [i64; 2]| AccountsCall::Read(balances(&map(held)).unwrap());
         let is_linearizable = |last: [i64; 2]| {

@@ -126,35 +126,35 @@ impl Model for Counter {
         }
     }
 
-    fn step(&self, &holds: &i128, call: &CounterCall) -> Option<i128> {
+    fn step(&self, &current: &i128, call: &CounterCall) -> Option<i128> {
         match *call {
-            CounterCall::Add(amount) => Some(holds + i128::from(amount)),
-            CounterCall::Total(read) => (i128::from(read) == holds).then_some(holds),
+            CounterCall::Add(amount) => Some(current + i128::from(amount)),
+            CounterCall::Total(read) => (i128::from(read) == current).then_some(current),
             CounterCall::AddAndTotal(added, returned) => {
-                let after = holds + i128::from(added);
+                let after = current + i128::from(added);
                 (after == i128::from(returned)).then_some(after)
             }
         }
     }
 
-    fn refusal(&self, holds: &i128, call: &CounterCall) -> String {
+    fn refusal(&self, current: &i128, call: &CounterCall) -> String {
         match call {
             CounterCall::Add(read) | CounterCall::Total(read) => {
-                format!("read {read}, but the counter is {holds}")
+                format!("read {read}, but the counter is {current}")
             }
             CounterCall::AddAndTotal(added, returned) => {
-                format!("added {added} and got {returned}, but the counter is {holds}")
+                format!("added {added} and got {returned}, but the counter is {current}")
             }
         }
     }
 
-    fn is_unreachable(&self, &holds: &i128, call: &CounterCall) -> bool {
+    fn is_unreachable(&self, &current: &i128, call: &CounterCall) -> bool {
         let needed = match *call {
             CounterCall::Add(_) => return false,
             CounterCall::Total(read) => i128::from(read),
             CounterCall::AddAndTotal(added, returned) => i128::from(returned) - i128::from(added),
         };
-        self.only_grows && needed < holds
+        self.only_grows && needed < current
     }
 
     fn class(&self) -> Option<Class> {
@@ -177,8 +177,8 @@ impl Model for Counter {
         }
     }
 
-    fn describe_state(&self, holds: &i128) -> String {
-        format!("counter = {holds}")
+    fn describe_state(&self, current: &i128) -> String {
+        format!("counter = {current}")
     }
 }
 

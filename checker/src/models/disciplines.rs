@@ -238,7 +238,7 @@ mod tests {
         }
     }
 
-    fn assert_right<const KIND: usize>() {
+    fn assert_model_is_correct<const KIND: usize>() {
         let (_, [insert, remove], _) = KINDS[KIND];
         let outcomes = format!("{insert}, {remove}, {remove} empty");
         agrees_with_brute_force::<Values<KIND, 4>>(&outcomes);
@@ -267,9 +267,12 @@ mod tests {
             };
             let mut ops: Vec<Op> = (0..600).map(operation).collect();
             assert_eq!(validity(&ops), Validity::Valid, "{name} {number}");
-            let took =
+            let returned_value =
                 |op: &Op| matches!(&op.outcome, Outcome::Answered(Answer::Ok(value)) if !value.is_nil());
-            let late = ops.iter().rposition(|op| op.call.f == remove && took(op)).expect("some were removed");
+            let late = ops
+                .iter()
+                .rposition(|op| op.call.f == remove && returned_value(op))
+                .expect("the history has a successful removal");
             (ops[late].invoked, ops[late].completed) = (0, 50);
             assert_eq!(validity(&ops), Validity::Invalid, "{name} {number}");
         }
@@ -277,21 +280,21 @@ mod tests {
 
     #[test]
     fn the_model_of_a_queue_agrees_with_brute_force() {
-        assert_right::<QUEUE>();
+        assert_model_is_correct::<QUEUE>();
     }
 
     #[test]
     fn the_model_of_a_stack_agrees_with_brute_force() {
-        assert_right::<STACK>();
+        assert_model_is_correct::<STACK>();
     }
 
     #[test]
     fn the_model_of_a_bag_agrees_with_brute_force() {
-        assert_right::<BAG>();
+        assert_model_is_correct::<BAG>();
     }
 
     #[test]
     fn the_model_of_a_priority_queue_agrees_with_brute_force() {
-        assert_right::<PRIORITY_QUEUE>();
+        assert_model_is_correct::<PRIORITY_QUEUE>();
     }
 }

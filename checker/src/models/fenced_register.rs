@@ -7,14 +7,14 @@
 //! | `acquire` | `ok t` | `t` is greater than all earlier tokens |
 //! | `write-if-held [t v]` | `ok` | writes `v`; no greater token was issued or used, and `t` was not released |
 //! | `write-if-held [t v]` | `info` | may take effect at any later time |
-//! | `release t` | `ok` | has the precondition of a write; `t` allows no more writes |
+//! | `release t` | `ok` | requires the same as a write with `t`; afterwards, writes with `t` are illegal |
 //! | `read` | `ok v` | the register held `v` |
 //! | any | any other | ignored |
 //!
 //! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. So is an acquisition with an
 //! unknown token: it could only forbid writes, so every order that is legal with it is legal without it.
 //!
-//! The initial value is the register's.
+//! The initial value is the value of the register.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -117,7 +117,7 @@ impl Model for FencedRegister {
     }
 
     fn refusal(&self, state: &FencedState, call: &FencedCall) -> String {
-        let FencedState { token: greatest, value: holds, .. } = state;
+        let FencedState { token: greatest, value: current, .. } = state;
         match call {
             FencedCall::Acquire(token) => {
                 format!("acquired with token {token}, but {greatest} was issued earlier")
@@ -128,11 +128,11 @@ impl Model for FencedRegister {
             FencedCall::Write(token, _) | FencedCall::Release(token) => {
                 format!("used token {token}, but {greatest} has been issued since")
             }
-            FencedCall::Read(read) => format!("read {read}, but the register holds {holds}"),
+            FencedCall::Read(read) => format!("read {read}, but the register holds {current}"),
         }
     }
 
-    /// Tokens only grow.
+    /// Tokens only grow, so a call with an outdated token never becomes legal.
     fn is_unreachable(&self, state: &FencedState, call: &FencedCall) -> bool {
         !self.is_pure(call) && self.step(state, call).is_none()
     }
@@ -201,7 +201,7 @@ mod tests {
 
         fn answers(state: &State, call: &Called) -> Vec<(Answer, State)> {
             let (last, is_held, value) = state;
-            let may = |token: i64| token > *last || (token == *last && *is_held);
+            let may_write = |token: i64| token > *last || (token == *last && *is_held);
             let same = || Answer::Ok(call.argument.clone());
             match (call.f, call.argument.as_sequence(), call.argument.as_int()) {
                 ("read", ..) => vec![(Answer::Ok(value.clone()), state.clone())],
@@ -213,7 +213,7 @@ mod tests {
                     let given = given.map(|token| (Answer::Ok(token.into()), (token, true, value.clone())));
                     given.chain([(Answer::Fail("held"), state.clone())]).collect()
                 }
-                (_, Some([Value::Int(token), new]), _) if may(*token) => {
+                (_, Some([Value::Int(token), new]), _) if may_write(*token) => {
                     let after = (*token, true, new.clone());
                     vec![
                         (same(), after.clone()),
@@ -221,7 +221,7 @@ mod tests {
                         (Answer::Fail("not-holder"), state.clone()),
                     ]
                 }
-                (_, None, Some(token)) if may(token) => {
+                (_, None, Some(token)) if may_write(token) => {
                     vec![(same(), (token, false, value.clone())), (Answer::Fail("not-holder"), state.clone())]
                 }
                 _ => vec![(Answer::Fail("not-holder"), state.clone())],

@@ -17,7 +17,7 @@
 //! Values cannot be nil. Initially there are no leases.
 //!
 //! A lease may expire at any moment, which deletes its key. A sequential specification has no time, so early expiry is
-//! left to [`crate::invariants::LeasesLast`]. This model checks that expired leases and deleted keys never return, and
+//! left to [`crate::invariants::LeaseTtl`]. This model checks that expired leases and deleted keys never return, and
 //! that reads return only written values.
 //!
 //! # Expiry needs no search
@@ -69,7 +69,7 @@ impl Leased {
         if let Ok(position) = self.position(lease) {
             after.leases[position].1 = false;
         }
-        after.key = after.key.filter(|(_, of)| *of != lease);
+        after.key = after.key.filter(|(_, owner)| *owner != lease);
         after
     }
 }
@@ -191,7 +191,7 @@ impl Model for Lease {
             LeaseCall::Revoke(lease) => is_live(lease).then(|| state.without(*lease)),
             LeaseCall::Unknown(lease) => Some(state.without(*lease)),
             LeaseCall::Read(read) => match (read, &state.key) {
-                (Some(read), Some((holds, _))) if read == holds => Some(state.clone()),
+                (Some(read), Some((current, _))) if read == current => Some(state.clone()),
                 (Some(_), _) => None,
                 // The key disappears only when its lease ends.
                 (None, Some((_, lease))) => Some(state.without(*lease)),
@@ -203,8 +203,8 @@ impl Model for Lease {
     fn refusal(&self, state: &Leased, call: &LeaseCall) -> String {
         match (call, &state.key) {
             (LeaseCall::Grant(lease), _) => format!("granted lease {lease}, which was granted before"),
-            (LeaseCall::Read(Some(read)), Some((holds, _))) => {
-                format!("read {read}, but the key holds {holds}")
+            (LeaseCall::Read(Some(read)), Some((current, _))) => {
+                format!("read {read}, but the key holds {current}")
             }
             (LeaseCall::Read(read), _) => {
                 format!("read {}, but the key does not exist", read.as_ref().unwrap_or(&Value::Nil))
@@ -277,11 +277,11 @@ mod tests {
     fn without((leases, key, granted): &State, lease: i64) -> State {
         let mut leases = leases.clone();
         leases.remove(&lease);
-        (leases, key.filter(|(_, of)| *of != lease), granted.clone())
+        (leases, key.filter(|(_, owner)| *owner != lease), granted.clone())
     }
 
     /// Returns the states after any subset of the leases has expired.
-    fn later(state: &State) -> Vec<State> {
+    fn after_expiries(state: &State) -> Vec<State> {
         let mut states = vec![state.clone()];
         for lease in &state.0 {
             let ended: Vec<State> = states.iter().map(|state| without(state, *lease)).collect();
@@ -343,7 +343,7 @@ mod tests {
         fn answers(state: &State, call: &Called) -> Vec<(Answer, State)> {
             // Prefer that no lease expires.
             let at_once = std::iter::repeat_n(state.clone(), 2);
-            at_once.chain(later(state)).flat_map(|state| answer(&state, call)).collect()
+            at_once.chain(after_expiries(state)).flat_map(|state| answer(&state, call)).collect()
         }
 
         /// A grant with an unknown ID has no effect.
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn an_initial_value_is_refused() {
-        let error = find("lease", Some(Value::Int(1))).err().expect("no key exists at first");
+        let error = find("lease", Some(Value::Int(1))).err().expect("the model takes no initial value");
         assert!(error.to_string().contains("none: no key exists before it is put"), "{error}");
     }
 }

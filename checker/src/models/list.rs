@@ -32,15 +32,15 @@ fn elements(vector: &Value) -> &[Value] {
     vector.as_sequence().unwrap_or_default()
 }
 
-/// Compares from the end, in O(n).
-fn is_equal(holds: &Chain<Value>, read: &[Value]) -> bool {
-    holds.len() == read.len() && holds.backwards().eq(read.iter().rev())
+/// Returns whether the list equals the result of a read. Compares from the end, in O(n).
+fn is_equal(current: &Chain<Value>, read: &[Value]) -> bool {
+    current.len() == read.len() && current.backwards().eq(read.iter().rev())
 }
 
 /// The model `list`.
 #[derive(Clone, Debug)]
 pub struct List {
-    /// A vector.
+    /// The initial elements, as a vector.
     initial: Value,
 }
 
@@ -92,34 +92,34 @@ impl Model for List {
         }
     }
 
-    fn step(&self, holds: &Chain<Value>, call: &ListCall) -> Option<Chain<Value>> {
+    fn step(&self, current: &Chain<Value>, call: &ListCall) -> Option<Chain<Value>> {
         match call {
-            ListCall::Append(value) => Some(holds.with(value.clone())),
-            ListCall::Read(read) => is_equal(holds, elements(read)).then(|| holds.clone()),
+            ListCall::Append(value) => Some(current.with(value.clone())),
+            ListCall::Read(read) => is_equal(current, elements(read)).then(|| current.clone()),
         }
     }
 
-    fn refusal(&self, holds: &Chain<Value>, call: &ListCall) -> String {
+    fn refusal(&self, current: &Chain<Value>, call: &ListCall) -> String {
         let (ListCall::Read(read) | ListCall::Append(read)) = call;
-        let (read, holds) = (elements(read), holds.forwards());
-        if read.len().max(holds.len()) <= SHOWN_WHOLE {
-            let (read, holds) = (shape::format_list(read), shape::format_list(holds));
-            return format!("read {read}, but the list is {holds}");
+        let (read, current) = (elements(read), current.forwards());
+        if read.len().max(current.len()) <= SHOWN_WHOLE {
+            let (read, current) = (shape::format_list(read), shape::format_list(current));
+            return format!("read {read}, but the list is {current}");
         }
-        match read.iter().zip(&holds).position(|(read, &holds)| read != holds) {
+        match read.iter().zip(&current).position(|(read, &current)| read != current) {
             Some(position) => {
-                let (read, holds) = (&read[position], holds[position]);
-                format!("read {read} as element {position}, but the list has {holds} there")
+                let (read, current) = (&read[position], current[position]);
+                format!("read {read} as element {position}, but the list has {current} there")
             }
-            None => format!("read {} elements, but the list has {}", read.len(), holds.len()),
+            None => format!("read {} elements, but the list has {}", read.len(), current.len()),
         }
     }
 
     /// The list only grows, so it must be a prefix of any later read.
-    fn is_unreachable(&self, holds: &Chain<Value>, call: &ListCall) -> bool {
+    fn is_unreachable(&self, current: &Chain<Value>, call: &ListCall) -> bool {
         let ListCall::Read(read) = call else { return false };
-        let begins = elements(read).get(..holds.len()).is_some_and(|begin| is_equal(holds, begin));
-        !begins
+        let is_prefix = elements(read).get(..current.len()).is_some_and(|begin| is_equal(current, begin));
+        !is_prefix
     }
 
     fn class(&self) -> Option<Class> {
@@ -133,8 +133,8 @@ impl Model for List {
         })
     }
 
-    fn heap_bytes(&self, holds: &Chain<Value>) -> usize {
-        holds.own_bytes()
+    fn heap_bytes(&self, current: &Chain<Value>) -> usize {
+        current.own_bytes()
     }
 
     fn describe_call(&self, call: &ListCall) -> String {
@@ -144,8 +144,8 @@ impl Model for List {
         }
     }
 
-    fn describe_state(&self, holds: &Chain<Value>) -> String {
-        format!("list = {}", shape::format_list(holds.forwards()))
+    fn describe_state(&self, current: &Chain<Value>) -> String {
+        format!("list = {}", shape::format_list(current.forwards()))
     }
 }
 

@@ -149,12 +149,12 @@ impl Lock {
 }
 
 /// Returns whether no `acquire` returned a token and every `release` came from a client that had acquired the lock.
-/// Then `mutex` finds every violation that a lock with an owner would: each acquisition needs a release of the previous
-/// one, and only the holder releases. After an indeterminate operation, Jepsen's clients continue as new processes, so
-/// the process of a release is then ignored.
+/// Then `mutex` finds every violation that a model that tracks the holder would find: each acquisition needs a release of the previous
+/// one, and only the holder releases. After an indeterminate operation, Jepsen's clients continue as new processes, so in a
+/// history with such an operation, the process of a release is ignored.
 pub(super) fn is_plain(operations: &[Operation]) -> bool {
     let is_unknown = |operation: &Operation| matches!(operation.completion(), Completion::Info { .. });
-    let are_renamed = operations.iter().any(is_unknown);
+    let processes_may_change = operations.iter().any(is_unknown);
     let mut held = FxHashSet::default();
     operations.iter().all(|operation| {
         let holder = (operation.key(), shape::caller(operation));
@@ -164,7 +164,7 @@ pub(super) fn is_plain(operations: &[Operation]) -> bool {
                 value.is_nil() || *value == *operation.value()
             }
             ("release", Completion::Fail { error, .. }) => !shape::is_text(error, "not-holder"),
-            ("release", _) => are_renamed || held.remove(&holder),
+            ("release", _) => processes_may_change || held.remove(&holder),
             _ => true,
         }
     })

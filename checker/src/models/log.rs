@@ -103,8 +103,8 @@ fn is_legal_poll(log: &Chain<Value>, from: u64, polled: &[(u64, Value)], reaches
     let Some(&(last, _)) = polled.last() else { return from >= next };
     let is_in_order = (from..).zip(polled).all(|(expected, &(offset, _))| offset == expected);
     is_in_order && last < next && (last + 1 == next || !reaches_end) && {
-        let there = log.backwards().skip((next - 1 - last) as usize);
-        polled.iter().rev().zip(there).all(|((_, polled), there)| polled == there)
+        let stored = log.backwards().skip((next - 1 - last) as usize);
+        polled.iter().rev().zip(stored).all(|((_, polled), stored)| polled == stored)
     }
 }
 
@@ -167,11 +167,11 @@ impl Model for Log {
         if last >= next {
             return format!("polled offset {last}, but the next offset of the log is {next}");
         }
-        let there = log.backwards().skip((next - 1 - last) as usize);
-        let wrong = polled.iter().rev().zip(there).find(|((_, polled), there)| polled != *there);
+        let stored = log.backwards().skip((next - 1 - last) as usize);
+        let wrong = polled.iter().rev().zip(stored).find(|((_, polled), stored)| polled != *stored);
         match wrong {
-            Some(((offset, polled), holds)) => {
-                format!("polled {polled} at offset {offset}, but the log has {holds} there")
+            Some(((offset, polled), stored)) => {
+                format!("polled {polled} at offset {offset}, but the log has {stored} there")
             }
             None => format!("polled nothing after offset {last}, but the next offset of the log is {next}"),
         }
@@ -272,17 +272,17 @@ mod tests {
                 return results.into_iter().map(|result| (Answer::Ok(result), after.clone())).collect();
             }
             let from = value.as_int().unwrap_or(0) as usize;
-            let there: Vec<Value> = (from..state.len())
+            let available: Vec<Value> = (from..state.len())
                 .map(|position| Value::vector(vec![offset(position), state[position].clone()]))
                 .collect();
-            let least = usize::from(!there.is_empty());
+            let least = usize::from(!available.is_empty());
             let position = Value::from("here");
             let with_position = |record: &Value| {
                 Value::vector([record.as_sequence().unwrap(), std::slice::from_ref(&position)].concat())
             };
-            let all: Vec<Value> = there.iter().map(with_position).collect();
-            (least..=there.len())
-                .map(|number| there[..number].to_vec())
+            let all: Vec<Value> = available.iter().map(with_position).collect();
+            (least..=available.len())
+                .map(|number| available[..number].to_vec())
                 .chain([all])
                 .map(|records| (Answer::Ok(Value::vector(records)), state.clone()))
                 .collect()

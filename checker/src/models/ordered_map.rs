@@ -9,8 +9,9 @@
 //! | `delete` of a key or range | optionally, the number of keys deleted, or whether there were any |
 //! | `batch [[f key value] …]`, where `f` is `put`, `delete` or `get` | the same steps, with the values that were read |
 //!
-//! The further field `prefix: true` makes the key a prefix, which is the default for `list`. `range_end` makes it the start of a range that
-//! excludes that end. `limit` keeps only the first keys of a read; 0 means no limit. The initial value is a map, or nil.
+//! The extra field `prefix: true` makes the key a prefix, which is the default for `list`. With `range_end`, the key is the start
+//! of a range and `range_end` is its exclusive end. `limit` keeps only the first keys of a read; 0 means no limit. The initial
+//! value is a map, or nil.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -25,11 +26,11 @@ type Store = Entries<Value, Value>;
 #[derive(Clone, Debug)]
 pub struct OrderedMap {
     initial: Store,
-    /// Whether every operation of the history is known to be on one key.
+    /// Whether every operation of the history is known to access a single key.
     is_partitioned: bool,
 }
 
-/// The keys that a step is on.
+/// The keys that a step accesses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Keys {
     /// This key.
@@ -43,11 +44,11 @@ pub enum Keys {
 /// A step of a call, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum OrderedStep {
-    /// A read of at most so many keys, with the keys found and, unless it only lists them, their values.
+    /// A read: the keys requested, the limit on their number, and the entries found. A `list` returns no values.
     Read(Keys, usize, Vec<(Value, Option<Value>)>),
     /// A write of a key and a value.
     Put(Value, Value),
-    /// A delete, with the least and the greatest number of keys that it may have found.
+    /// A delete: the keys requested, and the minimum and maximum number of keys that it may have deleted.
     Delete(Keys, usize, usize),
 }
 
@@ -147,7 +148,7 @@ impl OrderedMap {
     /// The model's name.
     pub const NAME: &'static str = "ordered-kv";
 
-    /// The further fields that it reads.
+    /// The extra fields of an operation that the model reads.
     pub const FIELDS: &'static [&'static str] = &["limit", "prefix", "range_end"];
 
     /// Creates a store with the entries of `initial`.

@@ -43,14 +43,14 @@ pub enum RegisterCall {
 }
 
 impl RegisterCall {
-    /// Returns the register's value after the call, or `None` if the call is illegal while it holds `holds`.
-    pub(super) fn after(&self, holds: &Value) -> Option<Value> {
+    /// Returns the register's value after the call, or `None` if the call is illegal while the register holds `current`.
+    pub(super) fn after(&self, current: &Value) -> Option<Value> {
         match self {
-            RegisterCall::Read(read) => (read == holds).then(|| holds.clone()),
+            RegisterCall::Read(read) => (read == current).then(|| current.clone()),
             RegisterCall::Write(value) => Some(value.clone()),
-            RegisterCall::Append(value) => appended(holds, value),
-            RegisterCall::Cas { expected, new } => (expected == holds).then(|| new.clone()),
-            RegisterCall::CasUnequal(expected) => (expected != holds).then(|| holds.clone()),
+            RegisterCall::Append(value) => appended(current, value),
+            RegisterCall::Cas { expected, new } => (expected == current).then(|| new.clone()),
+            RegisterCall::CasUnequal(expected) => (expected != current).then(|| current.clone()),
         }
     }
 
@@ -65,7 +65,7 @@ impl RegisterCall {
     }
 
     /// Describes the call in the past tense.
-    pub(super) fn did(&self) -> String {
+    pub(super) fn past_tense(&self) -> String {
         match self {
             RegisterCall::Read(value) => format!("read {value}"),
             RegisterCall::Write(value) => format!("wrote {value}"),
@@ -77,8 +77,8 @@ impl RegisterCall {
 }
 
 /// Appends `value` to a string, a sequence or nil. Returns `None` for other types.
-fn appended(holds: &Value, value: &Value) -> Option<Value> {
-    match (holds, value) {
+fn appended(current: &Value, value: &Value) -> Option<Value> {
+    match (current, value) {
         (Value::Nil, Value::String(_)) => Some(value.clone()),
         (Value::Nil, _) => Some(Value::vector(vec![value.clone()])),
         (Value::String(text), Value::String(more)) => Some(Value::string(format!("{text}{more}"))),
@@ -166,12 +166,12 @@ impl Model for Register {
         }
     }
 
-    fn step(&self, holds: &Value, call: &RegisterCall) -> Option<Value> {
-        call.after(holds)
+    fn step(&self, current: &Value, call: &RegisterCall) -> Option<Value> {
+        call.after(current)
     }
 
-    fn refusal(&self, holds: &Value, call: &RegisterCall) -> String {
-        format!("{}, but the register holds {holds}", call.did())
+    fn refusal(&self, current: &Value, call: &RegisterCall) -> String {
+        format!("{}, but the register holds {current}", call.past_tense())
     }
 
     fn is_finite(&self) -> bool {
@@ -196,7 +196,7 @@ impl Model for Register {
         }
     }
 
-    fn describe_state(&self, holds: &Value) -> String {
-        format!("register = {holds}")
+    fn describe_state(&self, current: &Value) -> String {
+        format!("register = {current}")
     }
 }

@@ -47,7 +47,7 @@ pub struct Versions {
 
 impl Versions {
     fn current(&self) -> &Value {
-        self.values.last().expect("there is the initial value")
+        self.values.last().expect("the initial value is always present")
     }
 
     /// Returns the number of versions that `session` may read.
@@ -113,7 +113,7 @@ impl Model for SessionRegister {
             RegisterCall::Read(value) => {
                 // Pick the earliest matching version. O(number of readable versions).
                 let readable = versions.values.backwards().take(versions.readable_by(session));
-                let (back, _) = readable.enumerate().filter(|(_, there)| *there == value).last()?;
+                let (back, _) = readable.enumerate().filter(|(_, version)| *version == value).last()?;
                 Some(versions.clone().with_seen(session, versions.values.len() - 1 - back))
             }
             change => Some(versions.with_value(session, &change.after(current)?)),

@@ -51,7 +51,7 @@ pub enum SetCall {
     Members {
         /// In ascending order.
         values: Vec<Value>,
-        /// The bit mask, if the state is one and `values` has no duplicates.
+        /// The bit mask, if the state is a bit mask and `values` has no duplicates.
         bits: Option<u64>,
     },
 }
@@ -113,8 +113,8 @@ impl Set {
         let initial = self.initial.iter().take(BITS + 1).map(|(member, ())| member.clone());
         let mut values: Vec<Value> = initial.collect();
         for value in operations.iter().flat_map(values_of) {
-            if let Err(place) = values.binary_search(value) {
-                values.insert(place, value.clone());
+            if let Err(position) = values.binary_search(value) {
+                values.insert(position, value.clone());
             }
             if values.len() > BITS {
                 return None;
@@ -143,7 +143,7 @@ impl Set {
         }
     }
 
-    /// Interprets an `add` or a `remove`. A failure with the error `unchanged` observes that it was unnecessary.
+    /// Interprets an `add` or a `remove`. `unchanged` is the error that means that the value was already present or absent, respectively.
     fn update(&self, operation: &Operation, is_added: bool, unchanged: &str) -> Meaning<SetCall> {
         let member = self.member(operation.value());
         match operation.completion() {
@@ -442,7 +442,7 @@ mod tests {
         let recorded = recorded(&ops);
         let operations = recorded.operations();
         let tree = Set::default();
-        let word = tree.prepared(&operations).expect("its values are few");
+        let word = tree.prepared(&operations).expect("a set is always prepared");
         let (mut in_tree, mut in_word) = (tree.init(), word.init());
         assert!(matches!((&in_tree, &in_word), (Members::Many(_), Members::Few(0))));
         let mut refused = 0;

@@ -41,24 +41,24 @@ pub(crate) fn wrong_result(model: &str, operation: &Operation, expected: &str, f
     wrong(model, operation, event, &format!("{expected} as the result"), found)
 }
 
-/// Returns the error for a further field of the wrong shape.
+/// Returns the error for an extra field of the wrong shape.
 pub(crate) fn wrong_field(model: &str, operation: &Operation, expected: &str, found: &Value) -> ModelError {
     wrong(model, operation, operation.invoke_index(), expected, found)
 }
 
-/// Returns whether a field that a file calls `written` is the field `name`. Case does not matter, nor do `-` and `_`.
+/// Returns whether `written`, a field name as spelled in a file, matches `name`. Ignores case, `-` and `_`.
 pub(crate) fn is_field(written: &str, name: &str) -> bool {
     let is_letter = |byte: &u8| !matches!(byte, b'-' | b'_');
     written.bytes().filter(is_letter).map(|byte| byte.to_ascii_lowercase()).eq(name.bytes().filter(is_letter))
 }
 
-/// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and CSV files write them for that.
+/// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and CSV files write them for unset fields.
 pub(crate) fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'h Value> {
     let (_, value) = fields.iter().find(|(written, _)| is_field(written, name))?;
     (!value.is_nil() && value.as_text() != Some("")).then_some(value)
 }
 
-/// Returns the further field `name` of the invocation, or else of the completion.
+/// Returns the extra field `name` of the invocation, or else of the completion.
 pub(crate) fn field<'h>(operation: &Operation<'h>, name: &str) -> Option<&'h Value> {
     field_in(operation.fields(), name).or_else(|| field_in(operation.result_fields(), name))
 }
@@ -118,16 +118,16 @@ pub(crate) fn process(operation: &Operation) -> Value {
 
 /// Formats values as `[1 2 3]`, truncating long lists.
 pub(crate) fn format_list(values: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
-    let (mut words, mut length) = (String::new(), 0);
+    let (mut text, mut length) = (String::new(), 0);
     for value in values {
         if length < MAX_SHOWN_ELEMENTS {
-            let _ = write!(words, "{}{value}", if length > 0 { " " } else { "" });
+            let _ = write!(text, "{}{value}", if length > 0 { " " } else { "" });
         }
         length += 1;
     }
     match length.saturating_sub(MAX_SHOWN_ELEMENTS) {
-        0 => format!("[{words}]"),
-        more => format!("[{words} … and {more} more]"),
+        0 => format!("[{text}]"),
+        more => format!("[{text} … and {more} more]"),
     }
 }
 

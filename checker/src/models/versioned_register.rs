@@ -1,8 +1,8 @@
 //! The model `versioned-register`: one value for each key, with conditional writes.
 //!
 //! The functions are `get` (or `read`), `put` (or `write`), `create` (put if absent), `cas [expected new]` and `delete`.
-//! A missing key reads as nil. Further fields of an
-//! operation carry conditions and versions; case does not matter in their names, nor `-` versus `_`.
+//! A missing key reads as nil. Extra fields of an operation carry conditions and versions; their names are matched ignoring case,
+//! `-` and `_`.
 //!
 //! | scheme | condition of a write or delete | in a result | rule |
 //! | --- | --- | --- | --- |
@@ -11,8 +11,9 @@
 //! | increasing | `if_revision` | `revision` | each change gets a greater revision; 0 stands for a missing key |
 //! | existence | `if_absent` or `nx`, `if_present` or `xx` | `delete` may return a boolean, 0 or 1 | |
 //!
-//! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. That is an observation, as is
-//! the error `not-found`. After a write with an unknown outcome, its ETag and revision are unknown until an operation shows them.
+//! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. Such a
+//! rejection counts as an observation of the state, and so does the error `not-found`. After a write with an unknown outcome, its
+//! ETag and revision are unknown until a later operation returns them.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ use crate::model::{Meaning, Model, ModelError};
 #[derive(Clone, Debug)]
 pub struct VersionedRegister {
     initial: Value,
-    /// The first value that each key's ETags were returned with.
+    /// For each key and ETag, the first value that was returned with that ETag.
     tagged: Arc<FxHashMap<(Option<Value>, Value), Value>>,
 }
 
@@ -62,16 +63,16 @@ pub struct VersionedCall {
     conditions: Vec<Fact>,
     /// Whether some condition was false. Nothing is written then.
     is_rejected: bool,
-    /// What the result says about the state before.
+    /// Facts that the result implies about the state before the call.
     before: Vec<Fact>,
     /// The new value; nil for a delete.
     written: Option<Value>,
-    /// What the result says about the state afterwards.
+    /// Facts that the result implies about the state after the call.
     after: Vec<Fact>,
 }
 
 impl Versioned {
-    /// Returns this state with what `fact` reveals about it, or `None` if `fact` is false.
+    /// Returns this state updated with the ETag or revision that `fact` reveals, or `None` if `fact` is false.
     fn assume(self, fact: &Fact) -> Option<Versioned> {
         let exists = !self.value.is_nil();
         match fact {
@@ -103,7 +104,7 @@ impl Versioned {
 
     fn write(self, value: &Value) -> Versioned {
         if value.is_nil() && self.value.is_nil() {
-            // Some systems give this delete a revision.
+            // Some systems assign a revision even to the delete of a missing key.
             return Versioned { is_revision_known: false, ..self };
         }
         let version = if value.is_nil() { 0 } else { self.version + 1 };
@@ -129,7 +130,7 @@ impl VersionedRegister {
     /// The model's name.
     pub const NAME: &'static str = "versioned-register";
 
-    /// The further fields that it reads.
+    /// The extra fields of an operation that the model reads.
     pub const FIELDS: &'static [&'static str] = &[
         "etag",
         "if_absent",
@@ -173,7 +174,7 @@ impl VersionedRegister {
         Ok(facts)
     }
 
-    /// Returns what the fields of a result say. `version` names the field with the counter.
+    /// Returns the facts in the fields of a result. `version` is the name of the field that holds the version counter.
     fn returned(&self, operation: &Operation, version: &str) -> Result<Vec<Fact>, ModelError> {
         let mut facts = Vec::from_iter(integer(operation, version)?.map(Fact::Version));
         facts.extend(field(operation, "etag").map(|etag| self.etag(operation, etag)));
@@ -233,7 +234,8 @@ impl VersionedRegister {
     }
 }
 
-/// Returns the `version` of a write's completion if its invocation has another one. Zero is Go's value for a field that was not set.
+/// Returns the `version` of a write's completion if it differs from the `version` of its invocation. Zero is Go's value for a
+/// field that was not set.
 fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
     let returned = shape::field_in(operation.result_fields(), "version");
     let created = returned.filter(|&returned| Some(returned) != field(operation, "version"));
@@ -250,7 +252,7 @@ fn as_integer(operation: &Operation, value: &Value) -> Result<i64, ModelError> {
     value.as_int().ok_or_else(wrong)
 }
 
-/// Returns the value that a successful read or write left.
+/// Returns the key's value after a successful read or write.
 fn value_after<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
     let Completion::Ok { value: result, .. } = operation.completion() else { return None };
     match operation.f() {
@@ -318,7 +320,7 @@ impl Model for VersionedRegister {
         format!("{} is impossible with {}", self.describe_call(call), self.describe_state(state))
     }
 
-    /// A read that reveals an ETag or a revision changes what the state knows.
+    /// A read that reveals an ETag or a revision is not pure, because the state records them.
     fn is_pure(&self, call: &VersionedCall) -> bool {
         let reveals = |fact: &Fact| matches!(fact, Fact::Etag(..) | Fact::Revision(_));
         call.is_rejected || (call.written.is_none() && !call.after.iter().any(reveals))

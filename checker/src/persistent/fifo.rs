@@ -61,8 +61,7 @@ impl<T: Clone + Hash> Fifo<T> {
         Fifo { elements: self.elements.enqueue(value), hash, power: self.power.wrapping_mul(BASE) }
     }
 
-    /// Returns the queue without its first element, or `None` if it is empty. O(1), amortized along one line of
-    /// versions.
+    /// Returns the queue without its first element, or `None` if it is empty. O(1), amortized over a linear sequence of versions.
     pub fn without_first(&self) -> Option<Fifo<T>> {
         let elements = self.elements.dequeue()?;
         let power = self.power.wrapping_mul(INVERSE);

@@ -22,7 +22,7 @@
 //!
 //! **Tightening.** A value is inserted before it is removed. If its insertion has the span [e, e'] and its removal [d,
 //! d'], the insertion happens by min(e', d') and the removal not before max(d, e). If d' < e, there is no order. From
-//! here on, all spans are tight.
+//! here on, all spans are *tight*, that is, narrowed in this way.
 //!
 //! **Core.** If the insertion's span ends before the removal's begins, the value is certainly in the container in
 //! between. This open interval of ranks is its *core*. No `Empty` can be placed inside a core. A value without a core
@@ -171,7 +171,7 @@ impl<'c> Values<'c> {
 struct Contradiction;
 
 impl<'c> Mentions<'c> {
-    /// Returns the value's element, or `None` if it was never inserted.
+    /// Returns the value's element, or `None` if the value was never inserted.
     fn element(&self, ranked: &Ranked) -> Result<Option<Element>, Contradiction> {
         let enters = self.insert.and_then(|insert| ranked.span(insert));
         let removal = self.removal(ranked)?;
@@ -272,7 +272,7 @@ pub(super) fn to_order(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<
 /// α(n)).
 #[derive(Debug)]
 pub(super) struct Gaps {
-    /// A union-find forest. The root of a rank is the first rank r from there on such that (r, r + 1) is uncovered.
+    /// A union-find forest. The root of a rank is the first rank r at or after it such that (r, r + 1) is uncovered.
     towards: Vec<u32>,
 }
 
@@ -293,8 +293,8 @@ impl Gaps {
     ///
     /// A rank lies in an interval if and only if both sides of it are covered, because intervals never touch.
     pub fn first_in(&mut self, span: Span) -> Option<u32> {
-        let is_behind_a_gap = span.from > 0 && self.first_free(span.from - 1) < span.from;
-        let first = if is_behind_a_gap { span.from } else { self.first_free(span.from) };
+        let follows_gap = span.from > 0 && self.first_free(span.from - 1) < span.from;
+        let first = if follows_gap { span.from } else { self.first_free(span.from) };
         (first <= span.by).then_some(first)
     }
 

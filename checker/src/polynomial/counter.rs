@@ -5,9 +5,10 @@
 //! timing. A total that is negative or not a multiple of d is a violation. Dividing by d, a reader of v saw exactly v
 //! increments.
 //!
-//! An increment that is in flight at the end of a prefix may have a known total. If all increments return totals, it
-//! took effect exactly if its total was reached and belongs to no other increment; of several, the earliest counts. If
-//! some increments return no total, they could take its place, and the general search decides.
+//! An increment that is in flight at the end of a prefix may have a known total. If all increments return totals, it took effect
+//! if and only if its total was reached and belongs to no other increment; if several in flight have the same total, the earliest
+//! is used. If some increments return no total, one of them could have produced that total instead, and the general search
+//! decides.
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;

@@ -9,7 +9,7 @@
 //!
 //! - for j ≤ V, the j-th is in the window [lⱼ, hⱼ], where lⱼ is the last start of a reader with w < j and hⱼ is the
 //!   first end of a reader with v ≥ j;
-//! - all others are at l_{V+1} or later;
+//! - all other additions are at l_{V+1} or later;
 //! - for each reader with w ≥ V, at most w additions come before its start.
 //!
 //! An addition with the known number v must also be the v-th. Its span is folded into the windows: its start into lⱼ
@@ -23,19 +23,19 @@
 //!
 //! **Greedy choice.** For j = 1, …, V without a numbered addition, take the unused addition that ends first among those
 //! that meet the window. If some solution agrees with the choices before j, one agrees with this choice too. Suppose
-//! that it gives y to j where the greedy choice is x, which ends no later. If x has a later place j′, swap them: x
+//! that it gives y to j where the greedy choice is x, which ends no later. If x is matched with a later number j′, swap them: x
 //! meets window j by construction, and y meets window j′ because it starts by hⱼ ≤ h_{j′} and ends no earlier than x.
 //! If x is unmatched and completed, y can follow V in its place, since y ends no earlier. If x is unmatched and
 //! incomplete, so is y, which can be dropped. ∎
 //!
 //! **Readers with w ≥ V.** In every order, the additions before such a reader's start f include those of the windows
 //! that end before f, and all others that ended before f. By the exchange argument, for each j the greedy choice has as
-//! many additions that end before f in the first j windows as any matching, so it leaves the fewest over. Each is
-//! placed as late as possible, so no more precede f than must. ∎
+//! many additions that end before f in the first j windows as any matching, so it leaves the fewest of them unmatched. Each is
+//! placed as late as possible, so no more precede f than necessary. ∎
 //!
 //! **Incomplete additions.** Their spans never end, so they are chosen last, and unmatched ones are dropped. An
-//! incomplete addition with a known number takes effect if that number is at most V and belongs to no other; of
-//! several, the earliest counts. The caller must ensure that this rule is exact for its history.
+//! incomplete addition with a known number takes effect if that number is at most V and belongs to no other addition; if several
+//! have the same number, the earliest is used. The caller must ensure that this rule is exact for its history.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -92,8 +92,8 @@ impl Counting {
         for (reader, span) in readers() {
             let at = &mut windows[reader.at_least as usize].span;
             at.by = at.by.min(span.by);
-            if let Some(behind) = windows.get_mut(reader.at_most as usize + 1) {
-                behind.span.from = behind.span.from.max(span.from);
+            if let Some(excluded) = windows.get_mut(reader.at_most as usize + 1) {
+                excluded.span.from = excluded.span.from.max(span.from);
             }
         }
         for &(add, number) in &self.numbered {
@@ -133,7 +133,7 @@ impl Counting {
         let mut adds = adds.into_iter().peekable();
         let mut begun = BinaryHeap::new();
         let mut placed = Vec::new();
-        let (behind, windows) = windows.split_last()?;
+        let (last_window, windows) = windows.split_last()?;
         for window in windows {
             if window.span.by < window.span.from {
                 return None;
@@ -153,7 +153,7 @@ impl Counting {
         let begun = begun.into_iter().map(|Reverse((by, add))| (by, add));
         let others = begun.chain(adds.map(|(_, by, add)| (by, add)));
         for (by, add) in others.filter(|&(by, _)| by < ranked.end) {
-            if by < behind.span.from {
+            if by < last_window.span.from {
                 return None;
             }
             placed.push((by, add));
@@ -174,8 +174,8 @@ impl Counting {
             });
         }
         additions.extend(placed);
-        for behind in (1..additions.len()).rev() {
-            additions[behind - 1].0 = additions[behind - 1].0.min(additions[behind].0);
+        for later in (1..additions.len()).rev() {
+            additions[later - 1].0 = additions[later - 1].0.min(additions[later].0);
         }
         // (number of preceding additions, start, position)
         let mut readers: Vec<(u32, u32, u32)> = Vec::new();

@@ -1,7 +1,7 @@
 //! Locates the violation that a polynomial algorithm found.
 //!
 //! **The shortest prefix.** A prefix ends with a completion. Operations completed by then are required; those in flight
-//! are optional, and have the results that they returned later. If a prefix is not linearizable, no longer one is.
+//! are optional, and have the results that they returned later. If a prefix is not linearizable, then neither is any longer prefix.
 //! Proof: cut an order of the longer prefix after the last required operation of the shorter one. The result is legal,
 //! and every operation in it was invoked within the shorter prefix, because one invoked later follows all required
 //! ones. Bisection therefore finds the shortest non-linearizable prefix with O(log n) runs of the algorithm.

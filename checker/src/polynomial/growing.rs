@@ -14,7 +14,7 @@
 //! The paths that completed operations observed, and their prefixes, are *seen*.
 //!
 //! *From an order of the history to one of the translation.* An observer found the register at the end of its path, so
-//! all operations of the path took effect there. An append happens once, so if two different seen paths end in it,
+//! all operations of the path took effect there. An append happens once, so if two different seen paths end in the same append,
 //! there is no order. Hence a seen append always finds the register at the seen path before it, and its compare-and-set
 //! is legal. All other appends become writes, which are always legal.
 //!
@@ -26,7 +26,7 @@
 //! A failed comparison (`CompareUnequal`) is true of an unobserved append's value only if no path that ends in an
 //! append produces the compared value. Otherwise this algorithm does not apply.
 //!
-//! Less is seen in a prefix of the history, so the translation is repeated for each prefix.
+//! Fewer paths are seen in a prefix of the history, so the translation is repeated for each prefix.
 //!
 //! O(total length of the observed values × number of distinct append lengths), plus the register algorithm.
 
@@ -41,7 +41,7 @@ use super::{Answer, ByRank, Wanted};
 use crate::class::Role;
 
 /// The ID of any value that the history cannot produce.
-const NOWHERE: u32 = INITIAL + 1;
+const IMPOSSIBLE_VALUE: u32 = INITIAL + 1;
 /// Maximum number of distinct lengths of writes or appends. More would make parsing too slow.
 const LENGTHS_LIMIT: usize = 32;
 
@@ -59,16 +59,16 @@ impl Kind {
     /// Infers the type from the calls. Returns `None` if an append's legality or meaning could depend on the state.
     pub fn of<'v>(initial: &'v Value, roles: impl Iterator<Item = Role<'v>>) -> Option<Kind> {
         let (mut are_texts, mut are_vectors, mut has_nil) = (true, true, false);
-        let mut note = |written: &Value| {
+        let mut record = |written: &Value| {
             are_texts &= matches!(written, Value::String(_) | Value::Nil);
             are_vectors &= matches!(written, Value::Vector(_) | Value::List(_) | Value::Nil);
             has_nil |= written.is_nil();
         };
-        note(initial);
+        record(initial);
         let (mut appends_text, mut appends_other) = (false, false);
         for role in roles {
             match role {
-                Role::Write(value) | Role::CompareAndSet { new: value, .. } => note(value),
+                Role::Write(value) | Role::CompareAndSet { new: value, .. } => record(value),
                 Role::Append(Value::String(_)) => appends_text = true,
                 Role::Append(_) => appends_other = true,
                 _ => {}
@@ -127,8 +127,8 @@ impl<'v> Texts<'v> {
     }
 
     fn add(&mut self, text: Text<'v>, number: u32) {
-        if let Err(place) = self.lengths.binary_search(&text.length()) {
-            self.lengths.insert(place, text.length());
+        if let Err(index) = self.lengths.binary_search(&text.length()) {
+            self.lengths.insert(index, text.length());
         }
         self.numbers
             .entry(text)
@@ -162,10 +162,10 @@ impl Growing {
                 Role::Write(value) => Call::Write(paths.write(value)?),
                 Role::Append(value) => Call::Write(paths.append(kind, value, position)?),
                 Role::CompareAndSet { expected, new } if expected != new => {
-                    Call::CompareAndSet { expected: NOWHERE, new: paths.write(new)? }
+                    Call::CompareAndSet { expected: IMPOSSIBLE_VALUE, new: paths.write(new)? }
                 }
-                Role::CompareAndSet { .. } | Role::Read(_) => Call::Read(NOWHERE),
-                Role::CompareUnequal(_) => Call::CompareUnequal(NOWHERE),
+                Role::CompareAndSet { .. } | Role::Read(_) => Call::Read(IMPOSSIBLE_VALUE),
+                Role::CompareUnequal(_) => Call::CompareUnequal(IMPOSSIBLE_VALUE),
                 _ => return None,
             });
         }
@@ -227,15 +227,15 @@ impl ByRank for Growing {
     }
 }
 
-/// The parser's worklist, longest prefix first: a prefix length, a path that produces it, and whether others do too.
+/// The parser's worklist, longest prefix first: a prefix length, a path that produces it, and whether other paths produce it too.
 #[derive(Default)]
 struct Reached(Vec<(usize, (u32, bool))>);
 
 impl Reached {
     fn add(&mut self, at: usize, path: (u32, bool)) {
         match self.0.binary_search_by_key(&Reverse(at), |&(other, _)| Reverse(other)) {
-            Ok(place) => self.0[place].1.1 = true,
-            Err(place) => self.0.insert(place, (at, path)),
+            Ok(index) => self.0[index].1.1 = true,
+            Err(index) => self.0.insert(index, (at, path)),
         }
     }
 }
@@ -244,7 +244,7 @@ impl Reached {
 struct Paths<'v> {
     writes: Texts<'v>,
     appends: Texts<'v>,
-    /// The ID of a write of nil, and whether there are several.
+    /// The ID of a write of nil, and whether nil is written more than once.
     nil: Option<(u32, bool)>,
     /// Maps a path and the position of an append to the extended path.
     longer: FxHashMap<(u32, u32), u32>,
@@ -266,8 +266,8 @@ impl<'v> Paths<'v> {
             observed: FxHashMap::default(),
             longest: None,
         };
-        // These get the IDs INITIAL and NOWHERE.
-        paths.note_write(initial);
+        // These get the IDs INITIAL and IMPOSSIBLE_VALUE.
+        paths.record_write(initial);
         paths.before.push(NONE);
         paths
     }
@@ -277,7 +277,7 @@ impl<'v> Paths<'v> {
         self.before.len() as u32 - 1
     }
 
-    fn note_write(&mut self, value: &'v Value) -> u32 {
+    fn record_write(&mut self, value: &'v Value) -> u32 {
         let number = self.new_value(NONE);
         match Text::of(value) {
             Some(text) => self.writes.add(text, number),
@@ -288,7 +288,7 @@ impl<'v> Paths<'v> {
 
     /// Registers a write, or the new value of a compare-and-set.
     fn write(&mut self, value: &'v Value) -> Option<u32> {
-        let number = self.note_write(value);
+        let number = self.record_write(value);
         (self.writes.lengths.len() <= LENGTHS_LIMIT).then_some(number)
     }
 
@@ -313,14 +313,14 @@ impl<'v> Paths<'v> {
             (Some(text), _) => self.path_to(text, None)?,
             (None, Some((_, true))) if value.is_nil() => return None,
             (None, Some((number, false))) if value.is_nil() => number,
-            (None, _) => NOWHERE,
+            (None, _) => IMPOSSIBLE_VALUE,
         };
         self.observed.insert(value, number);
         Some(number)
     }
 
     /// [`Paths::path_to`] for vectors, which usually extend one another. Each append adds one element, so if no write
-    /// is longer than `longest`, every path to an extension of it passes through its path.
+    /// is longer than `longest`, every path to an extension of `longest` passes through the path of `longest`.
     fn path_to_elements(&mut self, elements: &'v [Value]) -> Option<u32> {
         let written = self.writes.lengths.last().copied().unwrap_or(0);
         let known = self.longest.filter(|_| elements.len() >= written);
@@ -335,7 +335,8 @@ impl<'v> Paths<'v> {
         let known = known.filter(|(longest, _)| longest.len() >= written && elements.starts_with(longest));
         let path =
             self.path_to(Text::Elements(elements), known.map(|(longest, path)| (longest.len(), path)))?;
-        if path != NOWHERE && self.longest.is_none_or(|(longest, _)| longest.len() < elements.len()) {
+        if path != IMPOSSIBLE_VALUE && self.longest.is_none_or(|(longest, _)| longest.len() < elements.len())
+        {
             self.longest = Some((elements, path));
         }
         Some(path)
@@ -375,6 +376,6 @@ impl<'v> Paths<'v> {
                 reached.add(at + next, (longer, is_ambiguous || is_repeated));
             }
         }
-        Some(NOWHERE)
+        Some(IMPOSSIBLE_VALUE)
     }
 }

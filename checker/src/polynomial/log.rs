@@ -1,9 +1,9 @@
 //! Logs in which every polled record was sent once. O(n log n) plus the number of records polled, using [`Counting`].
 //!
-//! A log only grows, so the record at an offset never changes. A poll, or a send that returns its offset, fixes the
-//! number of that send. The other sends differ only in their timing. Beyond that, a poll that returned records up to
-//! offset o says that there were at least o + 1, or exactly that many if it reached the end. An empty poll from offset
-//! o says that there were at most o.
+//! A log only grows, so the record at an offset never changes. A poll, or a send that returns its offset, determines the position
+//! of that send in the log. The other sends differ only in their timing. Beyond that, a poll that returned records up to offset o
+//! shows that the log had at least o + 1 records, or exactly that many if it reached the end. An empty poll from offset o shows
+//! that it had at most o records.
 //!
 //! Two offsets for one record, two records at one offset, a record that was never sent, and a skipped offset are
 //! violations.
@@ -58,7 +58,7 @@ impl Offsets {
 impl Log {
     /// Returns `None` if a polled record was sent more than once.
     pub fn new(operations: &[ByRole<'_>]) -> Option<Log> {
-        let most = operations.len() as u64;
+        let max_records = operations.len() as u64;
         let mut senders: FxHashMap<&Value, (u32, bool)> = FxHashMap::default();
         let mut log = Log { sends: Vec::new(), polls: Vec::new(), impossible: Vec::new() };
         for (position, operation) in (0_u32..).zip(operations) {
@@ -67,7 +67,7 @@ impl Log {
                     .entry(value)
                     .and_modify(|(_, is_repeated)| *is_repeated = true)
                     .or_insert((position, false));
-                if offset.is_some_and(|offset| offset >= most) {
+                if offset.is_some_and(|offset| offset >= max_records) {
                     log.impossible.push(position);
                 }
                 log.sends.push((position, offset.map(|offset| offset.min(UNREACHED) as u32)));
@@ -83,14 +83,14 @@ impl Log {
             for (expected, (offset, value)) in (from..).zip(records) {
                 match senders.get(value) {
                     Some((_, true)) => return None,
-                    Some(&(send, false)) if *offset == expected && expected < most => sends.push(send),
+                    Some(&(send, false)) if *offset == expected && expected < max_records => sends.push(send),
                     _ => break,
                 }
             }
             if sends.len() < records.len() {
                 log.impossible.push(position);
             } else {
-                log.polls.push(Poll { position, from: from.min(most) as u32, sends, reached_end });
+                log.polls.push(Poll { position, from: from.min(max_records) as u32, sends, reached_end });
             }
         }
         Some(log)
@@ -134,7 +134,7 @@ impl ByRank for Log {
         let Some(mut counting) = self.counting(ranked, &mut offsets) else {
             return Some(Answer::NonLinearizable);
         };
-        let mut is_unclear = false;
+        let mut has_unconfirmed_offset = false;
         for &(send, returned) in self.sends.iter().filter(|(send, _)| ranked.span(*send).is_some()) {
             match (offsets.of_send[send as usize], returned) {
                 (Some(offset), Some(returned)) if offset != returned => return Some(Answer::NonLinearizable),
@@ -143,12 +143,12 @@ impl ByRank for Log {
                 // Another record is known to be at this offset.
                 (None, Some(offset)) if offsets.senders.contains_key(&offset) => {}
                 (None, Some(offset)) => {
-                    is_unclear = true;
+                    has_unconfirmed_offset = true;
                     counting.numbered.push((send, offset + 1));
                 }
             }
         }
-        if is_unclear && !counting.adds.is_empty() {
+        if has_unconfirmed_offset && !counting.adds.is_empty() {
             return None;
         }
         Some(counting.order(ranked).map_or(Answer::NonLinearizable, Answer::Linearizable))

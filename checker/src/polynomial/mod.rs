@@ -1,9 +1,9 @@
 //! Polynomial-time linearizability checks for well-known data types.
 //!
-//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not if every value is written or inserted
-//! once. A model declares its data type and the meaning of its calls ([`Model::class`], [`Model::role`]), and
-//! [`check_operations`] dispatches to that type's algorithm. An algorithm returns `None` if the history does not meet
-//! its preconditions; the general search then decides.
+//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not for these types if written or inserted values are
+//! unique. A model declares its data type and the meaning of its calls ([`Model::class`], [`Model::role`]), and
+//! [`check_operations`] dispatches to that type's algorithm. An algorithm returns `None` if the history does not meet its
+//! preconditions; the general search then decides.
 //!
 //! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`]. [`explain`] finds the
 //! shortest non-linearizable prefix for every algorithm, by bisection.

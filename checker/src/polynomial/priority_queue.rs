@@ -18,10 +18,10 @@
 //! is the end of `v.enters`. Since t is later and not in v's core, t is at least the start of `v.leaves`, which
 //! contradicts the minimality of yᵥ.
 //!
-//! So no smaller value v is strictly within its stay at yᵤ, and no value is at the rank of an `Empty`. Equal ranks
-//! remain. If v was inserted before yᵤ = yᵥ, then either u was too and v is removed first, or xᵤ = yᵤ and v's removal
-//! comes first by kind. If v is inserted at yᵤ, it is either removed at once or inserted after all removals at that
-//! rank. The same holds for `Empty`s. ∎
+//! So no smaller value v has xᵥ < yᵤ < yᵥ, and no value is inserted strictly before and removed strictly after the rank of an
+//! `Empty`. It remains to consider equal ranks. If v was inserted before yᵤ = yᵥ, then either u was too and v is removed first,
+//! or xᵤ = yᵤ and v's removal comes first by kind. If v is inserted at yᵤ, it is either removed at once or inserted after all
+//! removals at that rank. The same holds for `Empty`s. ∎
 //!
 //! For a bag, (a) always holds, and yᵥ is the start of `v.leaves`.
 //!

@@ -5,8 +5,8 @@
 //! Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs", CONCUR 2013). The order is built by
 //! repeatedly taking a value that can come first, as in Lee and Mathur (OOPSLA 2025).
 //!
-//! **Items.** Each value is an item with the spans `enters` and `leaves`. Each `Empty` is one too: both its spans are [t, t], where
-//! t is the first rank of the operation's span that lies in no core. If there is none, there is no order (`containers`).
+//! **Items.** Each value is an item with the spans `enters` and `leaves`. Each `Empty` is an item too: both its spans are [t, t], where
+//! t is the first rank of the operation's span that lies in no core. If there is no such rank, there is no order (see `containers`).
 //!
 //! **Relation.** Let a ▷ b if a.enters precedes b.enters or a.leaves precedes b.leaves. A legal order inserts and
 //! removes values in the same sequence, and that sequence extends ▷.
@@ -45,8 +45,8 @@ pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
 pub(super) fn deadlines(container: &Container) -> Option<Vec<u32>> {
     let mut first_end = vec![container.end; container.end as usize + 2];
     for element in &container.elements {
-        let place = &mut first_end[element.enters.from as usize];
-        *place = element.leaves.by.min(*place);
+        let earliest = &mut first_end[element.enters.from as usize];
+        *earliest = element.leaves.by.min(*earliest);
     }
     for rank in (0..=container.end as usize).rev() {
         first_end[rank] = first_end[rank].min(first_end[rank + 1]);
@@ -77,8 +77,8 @@ fn items(container: &Container) -> Option<Vec<Item>> {
     let mut gaps = container.gaps(|_| true);
     for empty in &container.empties {
         let rank = gaps.first_in(empty.span)?;
-        let place = Span { from: rank, by: rank };
-        items.push(Item { insert: None, remove: Some(empty.operation), enters: place, leaves: place });
+        let instant = Span { from: rank, by: rank };
+        items.push(Item { insert: None, remove: Some(empty.operation), enters: instant, leaves: instant });
     }
     Some(items)
 }
@@ -90,24 +90,24 @@ struct Half {
     /// Items sorted by start; the first `open` have been returned by `next_open`.
     by_beginning: Vec<u32>,
     open: usize,
-    /// Items sorted by end; the first `gone` are already numbered.
+    /// Items sorted by end; the first `numbered` are already numbered.
     by_end: Vec<u32>,
-    gone: usize,
+    numbered: usize,
 }
 
 impl Half {
     fn new(spans: Vec<Span>, end: u32) -> Half {
         let by_beginning = sorted_by_rank(spans.len(), end, |item| spans[item].from);
         let by_end = sorted_by_rank(spans.len(), end, |item| spans[item].by);
-        Half { spans, by_beginning, open: 0, by_end, gone: 0 }
+        Half { spans, by_beginning, open: 0, by_end, numbered: 0 }
     }
 
     /// Returns the next item that no remaining item precedes. Each is returned once.
-    fn next_open(&mut self, is_gone: &[bool]) -> Option<u32> {
-        while self.by_end.get(self.gone).is_some_and(|&item| is_gone[item as usize]) {
-            self.gone += 1;
+    fn next_open(&mut self, is_numbered: &[bool]) -> Option<u32> {
+        while self.by_end.get(self.numbered).is_some_and(|&item| is_numbered[item as usize]) {
+            self.numbered += 1;
         }
-        let first_end = self.spans[*self.by_end.get(self.gone)? as usize].by;
+        let first_end = self.spans[*self.by_end.get(self.numbered)? as usize].by;
         let item = *self.by_beginning.get(self.open)?;
         (self.spans[item as usize].from <= first_end).then(|| {
             self.open += 1;
@@ -122,20 +122,20 @@ fn enumeration(items: &[Item], end: u32) -> Option<Vec<u32>> {
         Half::new(items.iter().map(|item| item.enters).collect(), end),
         Half::new(items.iter().map(|item| item.leaves).collect(), end),
     ];
-    let mut is_gone = vec![false; items.len()];
+    let mut is_numbered = vec![false; items.len()];
     let mut is_open_in_one = vec![false; items.len()];
     let mut ready = Vec::new();
     let mut order = Vec::with_capacity(items.len());
     while order.len() < items.len() {
         for half in &mut halves {
-            while let Some(item) = half.next_open(&is_gone) {
+            while let Some(item) = half.next_open(&is_numbered) {
                 if std::mem::replace(&mut is_open_in_one[item as usize], true) {
                     ready.push(item);
                 }
             }
         }
         let next = ready.pop()?;
-        is_gone[next as usize] = true;
+        is_numbered[next as usize] = true;
         order.push(next);
     }
     Some(order)

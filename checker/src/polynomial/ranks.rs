@@ -92,9 +92,9 @@ pub(super) fn sorted_by_rank(length: usize, end: u32, rank: impl Fn(usize) -> u3
     }
     let mut sorted = vec![0; length];
     for number in 0..length {
-        let place = &mut next[rank(number) as usize];
-        sorted[*place as usize] = number as u32;
-        *place += 1;
+        let cursor = &mut next[rank(number) as usize];
+        sorted[*cursor as usize] = number as u32;
+        *cursor += 1;
     }
     sorted
 }

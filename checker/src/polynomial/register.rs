@@ -9,10 +9,9 @@
 //! chain v₁ → v₂ → … → vₖ that starts with a plain write or the initial value. Two successful compare-and-sets from the
 //! same value, a cyclic chain, and an observed value that was never written are violations.
 //!
-//! An incomplete read is ignored. An incomplete write or compare-and-set took effect, and completes at infinity, if its
-//! value is observed by a completed operation or by another one that took effect. Otherwise it can be dropped: the
-//! previous value is held longer, and neither is read meanwhile. Only a failed comparison can tell the difference; see
-//! [`unequal`].
+//! An incomplete read is ignored. An incomplete write or compare-and-set took effect, and completes at infinity, if its value is
+//! observed by a completed operation or by an incomplete one that took effect. Otherwise it can be dropped: the previous value is
+//! held longer, and neither value is read meanwhile. Only a failed comparison can tell the difference; see [`unequal`].
 //!
 //! # One block
 //!
@@ -110,13 +109,14 @@ pub(super) struct Cluster {
     pub writer_span: Span,
     /// The value that the writer expected; [`NONE`] for a plain write.
     pub expected: u32,
-    /// The value that a compare-and-set replaces it with, or [`NONE`].
+    /// The value that a compare-and-set replaces this one with, or [`NONE`].
     pub next: u32,
-    /// Whether the register holds it in every linearization.
+    /// Whether the register holds this value in every linearization.
     pub takes_effect: bool,
     reads: u32,
-    /// This field and the next range over the reads.
+    /// The earliest completion among the reads.
     pub earliest_completion: u32,
+    /// The latest invocation among the reads.
     pub latest_invocation: u32,
 }
 
@@ -293,9 +293,9 @@ impl Reads {
         let put = |position: u32| {
             let call = clusters.register.calls[position as usize];
             if let (Call::Read(value), true) = (call, clusters.span(position).by != NEVER) {
-                let place = &mut starts[value as usize + 1];
-                positions[*place as usize] = position;
-                *place += 1;
+                let cursor = &mut starts[value as usize + 1];
+                positions[*cursor as usize] = position;
+                *cursor += 1;
             }
         };
         let (ranked, length) = (clusters.ranked, clusters.ranked.length());

@@ -6,8 +6,8 @@
 //!
 //! **Without removals**, an order is legal if and only if each observation of a value's presence follows one of its
 //! insertions, and each observation of its absence precedes all of them. The observed sets grow along such an order, so
-//! the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value *belongs* to the first set that contains it, or else after the
-//! last. An order is then legal if and only if:
+//! the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value *belongs* to the first set that contains it, or, if none contains it,
+//! after the last set. An order is then legal if and only if:
 //!
 //! 1. all readers of Gₖ follow some insertion of each value that belongs to Gₖ, and precede all insertions of later
 //!    values;
@@ -17,7 +17,7 @@
 //! First comes each `Contains(v, false)`, which waits for nothing. The insertions of the values of Gₖ wait for those
 //! and for the readers of Gₖ₋₁. `Contains(v, true)` waits for the first insertion of v, and the readers of Gₖ wait for
 //! the first insertions of all its values. The first insertion is the one invoked first, since all wait for the same
-//! operations; if it is incomplete, it takes effect exactly if the value was observed. By induction, no legal order has
+//! operations; if it is incomplete, it takes effect if and only if the value was observed. By induction, no legal order has
 //! any operation at a lower rank. So if a rank exceeds its operation's span, there is no order; otherwise, sorting
 //! stably by rank gives one. ∎
 //!
@@ -31,7 +31,7 @@
 //!   them. No `Contains(v, false)` may lie strictly between x and y, so the shortest interval is best: x = X and y = Y
 //!   or, if Y < X, x = y = Y, which lies in all those spans.
 //!
-//! There is an order if and only if one of the three allows it. ∎
+//! There is an order if and only if one of the three cases allows it. ∎
 
 use rustc_hash::FxHashMap;
 
@@ -147,7 +147,7 @@ impl ByRank for Set {
     }
 }
 
-/// Groups the readers of equal sets, each with the index of its first. The sets must form a chain.
+/// Groups the readers of equal sets, and returns each group with the index of its first reader. The sets must form a chain.
 fn groups<'r>(readers: &'r [&'r (u32, Vec<u32>)]) -> impl Iterator<Item = (u32, &'r [&'r (u32, Vec<u32>)])> {
     let mut position = 0;
     readers.chunk_by(|(_, one), (_, other)| one.len() == other.len()).map(move |group| {
@@ -206,10 +206,10 @@ impl Schedule<'_> {
     fn place_removed(&mut self, value: &OnValue, remove: u32) -> Option<()> {
         let before = self.steps.len();
         let insert = value.inserts.first().and_then(|&insert| Some((insert, self.ranked.span(insert)?)));
-        let ways = [Self::never_inserted, Self::removed_before, Self::removed_after];
-        ways.iter().find_map(|way| {
+        let cases = [Self::never_inserted, Self::removed_before, Self::removed_after];
+        cases.iter().find_map(|case| {
             self.steps.truncate(before);
-            way(self, value, insert, remove)
+            case(self, value, insert, remove)
         })
     }
 

@@ -21,7 +21,7 @@
 //! whose cores lie in it. Their stays can be assumed to lie within [A, B].
 //!
 //! **Lemma 2.** In a part, one value lies at the bottom from A to B: between two successive bottom values there would
-//! be a rank outside all cores. Its spans must allow it to enter by A, the first end of an `enters` in the part, and to
+//! be a rank outside all cores. That value's spans must allow it to enter by A, the first end of an `enters` in the part, and to
 //! leave no earlier than B, the last start of a `leaves`. *Any* value r whose spans allow this will do: take r out of
 //! an order, and let it enter first at A and leave last at B. So a part has an order if and only if it has such a value
 //! and the rest, which splits into parts again, has an order. ∎
@@ -132,8 +132,8 @@ impl<'a> Parts<'a> {
             self.bottoms.set(number as usize, element.leaves.by + 1);
             self.entering += 1;
         }
-        let behind = self.by_core.partition_point(|element| element.enters.by < part.ends);
-        let number = self.bottoms.greatest(self.first, behind)?;
+        let part_end = self.by_core.partition_point(|element| element.enters.by < part.ends);
+        let number = self.bottoms.greatest(self.first, part_end)?;
         let element = self.by_core[number];
         if element.leaves.by < part.ends {
             return None;

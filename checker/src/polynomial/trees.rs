@@ -149,17 +149,17 @@ mod tests {
             ranges in proptest::collection::vec((0..=40_usize, 0..=40_usize), 1..20),
         ) {
             let mut tree = Maxima::new(40);
-            let mut plain = [0; 40];
+            let mut array = [0; 40];
             for (position, number) in numbers {
                 tree.set(position, number);
-                plain[position] = number;
+                array[position] = number;
             }
             for (one, other) in ranges {
                 let (from, to) = (one.min(other), one.max(other));
-                let greatest = plain[from..to].iter().copied().max().filter(|&number| number > 0);
+                let greatest = array[from..to].iter().copied().max().filter(|&number| number > 0);
                 let found = tree.greatest(from, to);
                 prop_assert!(found.is_none_or(|position| (from..to).contains(&position)));
-                prop_assert_eq!(found.map(|position| plain[position]), greatest);
+                prop_assert_eq!(found.map(|position| array[position]), greatest);
             }
         }
 
@@ -173,14 +173,14 @@ mod tests {
                 change[from + length] -= 1;
             }
             let mut tree = Cover::new(&change);
-            for gone in 0..=intervals.len() {
+            for removed in 0..=intervals.len() {
                 for rank in 0..=60 {
-                    let remaining = &intervals[gone..];
+                    let remaining = &intervals[removed..];
                     let is_gap = |at: &usize| !remaining.iter().any(|&(from, length)| (from..from + length).contains(at));
                     let expected = (rank..=60).find(is_gap).unwrap();
                     prop_assert_eq!(tree.first_gap(rank as u32) as usize, expected);
                 }
-                if let Some(&(from, length)) = intervals.get(gone) {
+                if let Some(&(from, length)) = intervals.get(removed) {
                     tree.uncover(from, from + length);
                 }
             }

@@ -71,7 +71,7 @@ fn observations(clusters: &Clusters<'_>) -> Vec<Observation> {
     observations
 }
 
-/// Incomplete operations that only an observation might need.
+/// Incomplete operations that need not take effect, but may be used to make a failed comparison legal.
 struct Spare {
     /// Plain writes as (invocation, value), sorted.
     writes: Vec<(u32, u32)>,
@@ -118,11 +118,11 @@ impl Spare {
     ) -> Vec<Zone> {
         sort_by_numbers(&mut held_too_long, |observation| (observation.span.by.into(), 0));
         let mut writes = self.writes.iter().peekable();
-        let mut behind = vec![NONE; order.clusters.clusters.len()];
+        let mut successor = vec![NONE; order.clusters.clusters.len()];
         for Observation { value, span, .. } in held_too_long {
             let by = span.by;
-            if behind[value as usize] == NONE {
-                behind[value as usize] = self
+            if successor[value as usize] == NONE {
+                successor[value as usize] = self
                     .compare_and_set(value, by)
                     .or_else(|| writes.next_if(|&&(invoked, _)| invoked <= by).map(|&(_, value)| value))
                     .unwrap_or(NONE);
@@ -131,7 +131,7 @@ impl Spare {
         let mut inserted = Vec::with_capacity(blocks.len());
         for &zone in blocks {
             inserted.push(zone);
-            let spare = behind[order.last_of(zone) as usize];
+            let spare = successor[order.last_of(zone) as usize];
             if spare != NONE {
                 inserted.push(Zone { first: spare, ..zone });
             }
@@ -155,8 +155,8 @@ struct Stretch {
 struct Stretches<'s> {
     /// Indexed by value ID.
     of_value: Vec<Option<Stretch>>,
-    /// For each block, sorted by the invocation of its first write: the two blocks up to it with the latest earliest
-    /// completions, as (completion, first value).
+    /// One entry per block, sorted by the invocation of the block's first write. Among the blocks up to that one, it holds the
+    /// two whose earliest completion is greatest, as (completion, first value).
     latest: Vec<(u32, [(u32, u32); 2])>,
     spare: &'s Spare,
 }

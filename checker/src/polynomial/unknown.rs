@@ -12,19 +12,19 @@
 //!
 //! Fix the ranks of all `Empty`s outside the cores of the values that are not lost. Each lost value then has a
 //! deadline: the minimum of D(v) and the first such t after the end of `v.enters`. All deadlines can be met if and only
-//! if, for every rank T, the lost values with a deadline by T are no more than the removals invoked by T. The earliest
+//! if, for every rank T, the number of lost values with a deadline by T is at most the number of removals invoked by T. The earliest
 //! removal goes to the earliest deadline.
 //!
 //! **Placing the `Empty`s.** Let m(T) be the last rank of an `Empty` up to T. The lost values with a deadline by T are
 //! those with D(v) ≤ T or with `v.enters` ending before m(T), since an earlier `Empty` requires a subset of these. So
 //! the condition for T depends only on m(T), and implies the same condition for every earlier `Empty`. It therefore
-//! holds for all T if and only if each `Empty`'s rank t is *possible* by itself: for every T ≥ t, the lost values with
-//! D(v) ≤ T or with `v.enters` ending before t are no more than the removals invoked by T. (Without an `Empty` up to T,
-//! only D(v) ≤ T counts.) Each `Empty` goes to the first possible rank of its span outside the cores of the values that
-//! are not lost. Ranks of events suffice: for any t, the last invocation up to t is also in the span, and between the
-//! two no core ends, no removal is invoked and no value enters. ∎
+//! holds for all T if and only if each `Empty`'s rank t is *possible* by itself: for every T ≥ t, the number of lost values with
+//! D(v) ≤ T or with `v.enters` ending before t is at most the number of removals invoked by T. (Without an `Empty` up to T, only
+//! D(v) ≤ T counts.) Each `Empty` goes to the first possible rank of its span outside the cores of the values that are not lost.
+//! Ranks of events suffice: for any t, the last invocation up to t is also in the span, and between the two no core ends, no
+//! removal is invoked and no value enters. ∎
 //!
-//! **Removals in flight** at the end of a prefix have known results, so their values may leave through them or be lost.
+//! **Removals in flight** at the end of a prefix have known results, so the value of such a removal may either leave through it or be lost.
 //! Without `Empty`s, a value is lost only if its own removal misses D(v). With `Empty`s, the general search decides.
 
 use super::Answer;
@@ -114,7 +114,7 @@ fn next_possible(container: &Container, lost: &[Lost]) -> Vec<u32> {
     for value in lost {
         is_lost[value.element as usize] = true;
     }
-    // Differences of: removals invoked, minus values due, plus one. The total at the end is 0.
+    // The difference array of 1 + (removals invoked) - (values whose deadline has passed), by rank. The total at the end is 0.
     let mut change = vec![0; end + 1];
     change[0] = 1;
     for &(invoked, _) in &container.crashed_removals {

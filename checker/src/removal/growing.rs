@@ -23,7 +23,7 @@ use crate::class::Role;
 use crate::interval::Interval;
 use crate::polynomial::Kind;
 
-/// Work limit: steps per operation, and a constant. See [`cost`].
+/// Work limit in steps: an amount per operation, plus a constant. See [`cost`].
 const STEPS: (usize, usize) = (512, 1 << 16);
 
 /// Returns `None` if the rules do not apply or give too many bonds.

@@ -16,7 +16,7 @@
 //!   acquire there, and it still can.
 //! - A *denial* may have been caused by a alone, so every denial that overlaps the span from a's invocation to r's
 //!   completion is dropped too.
-//! - An observation that the lock was free, or not held by the caller, stays true when less is held.
+//! - An observation that the lock was free, or not held by the caller, stays true when fewer permits are held.
 //!
 //! If r is incomplete, it may be missing from the linearization; then a is outstanding until the end, and the same
 //! argument holds from a on. Dropping a never raises the fencing token that later ones are compared with.
@@ -26,7 +26,7 @@
 //!
 //! **Several pairs** can be dropped in turn, because the rest keeps its assignment.
 //!
-//! If some release has no such acquisition, no rules are given: it might release the permits assigned to another.
+//! If some release has no such acquisition, these rules do not apply: that release might return the permits assigned to another one.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;

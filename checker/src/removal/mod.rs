@@ -37,7 +37,7 @@ const BONDS_LIMIT: usize = 1 << 21;
 impl Removal {
     /// Derives the rules from the model's class and the roles of the calls.
     ///
-    /// If these give no rules, exactly the pure calls are removable, each by itself. That is sound for every model:
+    /// If the class and the roles give no rules, exactly the pure calls are removable, each by itself. That is sound for every model:
     /// dropping a pure call from a linearization leaves every other call in the same state.
     pub fn of<M: Model>(model: &M, intervals: &[Interval<M::Call>]) -> Removal {
         let roles: Option<Vec<Role<'_>>> =
@@ -77,7 +77,7 @@ fn limit(operations: usize) -> usize {
 /// unaffected. `Empty`, `Contains` and `Members` are pure, and can be dropped alone. A crashed removal with an unknown
 /// result must stay; if it took v, it now does not take effect.
 fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
-    // The first and last change of each value. All changes of a value are bonded in a ring.
+    // The first and last change of each value. The changes of a value are bonded in a cycle, so that dropping one drops them all.
     let mut rings: FxHashMap<&Value, (u32, u32)> = FxHashMap::default();
     let mut bonds = Vec::new();
     for (position, role) in (0..).zip(roles) {
@@ -183,8 +183,8 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
         let (Role::Read(value) | Role::CompareAndSet { expected: value, .. }) = *role else { return None };
         let of_value = writes.get(value)?;
         let completed = intervals[position as usize].completed.map_or(u64::MAX, |completed| completed.at);
-        let behind = of_value.partition_point(|&(invoked_at, _)| invoked_at <= completed);
-        let (_, writer) = of_value[behind.saturating_sub(1)];
+        let invoked_before = of_value.partition_point(|&(invoked_at, _)| invoked_at <= completed);
+        let (_, writer) = of_value[invoked_before.saturating_sub(1)];
         (writer != position).then_some((writer, position))
     };
     (0..).zip(roles).filter_map(source).collect()
@@ -227,8 +227,8 @@ impl Writes {
         Writes { completed_from }
     }
 
-    /// Returns the time by which `interval` is certainly overwritten: an operation invoked later has a write between
-    /// them.
+    /// Returns the time by which `interval` is certainly overwritten: a write lies entirely between `interval` and any operation
+    /// invoked after that time.
     fn overwritten_at<C>(&self, interval: &Interval<C>) -> u64 {
         let Some(completed) = interval.completed else { return u64::MAX };
         let later = self.completed_from.partition_point(|&(invoked, _)| invoked <= completed.at);

@@ -6,8 +6,8 @@
 //!   between;
 //! - a removal, with every addition of the value that can precede it with no other removal in between.
 //!
-//! An operation b can follow a with nothing in between unless b completed before a was invoked, or such an operation
-//! lies entirely between them.
+//! An operation b can follow a with no such change in between, unless b completed before a was invoked or such a change lies
+//! entirely between them.
 //!
 //! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining observation,
 //! and consider the last change of its value before it.
@@ -15,7 +15,7 @@
 //! - *o found the value.* That change is an addition, and it remains, because otherwise o would be in U. So o still
 //!   finds the value.
 //! - *o did not find it.* Suppose that it now does. Then some addition a remains, and all changes between a and o are
-//!   in U. The last of them is a removal. The first removal among them follows a with no other in between, so a is in
+//!   in U. The last of them is a removal. The first removal among them follows a with no other removal in between, so a is in
 //!   U: a contradiction.
 //!
 //! For readability, an observation that found or tested a value also keeps the last addition of it invoked before the
@@ -93,8 +93,8 @@ impl OnValue {
         let removals = Writes::from_intervals(self.removes.iter().map(interval));
         for &add in &self.adds {
             let added = interval(&add);
-            let behind = found.between(added.invoked_at, changes.overwritten_at(added));
-            bonds.extend(behind.map(|observer| (add, observer)));
+            let dependents = found.between(added.invoked_at, changes.overwritten_at(added));
+            bonds.extend(dependents.map(|observer| (add, observer)));
             let undoing = removes.between(added.invoked_at, removals.overwritten_at(added));
             bonds.extend(undoing.map(|remove| (remove, add)));
             if bonds.len() > limit {

@@ -1,4 +1,5 @@
-//! Refuses histories with parts that the chosen model would silently ignore. The readers do the same for what no model reads. O(n).
+//! Refuses histories with parts that the chosen model would silently ignore. The file readers do the same for fields that no
+//! model reads. O(n).
 
 use labrys_history::{Completion, History, Operation, Outcome, Process, Value, is_read};
 
@@ -12,7 +13,7 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, question: &Question)
     let untimed = history.source().untimed;
     if untimed > 0 && Available::from(spec.availability).is_limited() {
         return usage(format!(
-            "{untimed} events have no time, so availability cannot be measured. Remove its limits, e.g. --max-outage"
+            "{untimed} events have no time, so availability cannot be measured. Remove the availability limits, e.g. --max-outage"
         ));
     }
     if untimed > 0 && question.model == Lease::NAME {
@@ -48,7 +49,8 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, question: &Question)
     Ok(())
 }
 
-/// An operation without a key would be checked on an object of its own, which no other operation touches.
+/// Returns an error message if `operation` has no key although the operation `keyed` has one. It would be checked on an object of
+/// its own, which no keyed operation touches.
 fn missing_key(
     operation: &Operation<'_>,
     keyed: Option<&Operation<'_>>,

@@ -1,7 +1,7 @@
 //! Checks a history against a [`CheckSpec`]. This is the only place that chooses checkers, for runs and for files alike.
 //!
 //! A guess never decides a verdict. Where the specification and the file leave something open, the history is checked under each
-//! plausible *reading*, and the verdict is unknown if they disagree.
+//! plausible interpretation, called a *reading*, and the verdict is unknown if the readings disagree.
 //!
 //! - `question` resolves the model, the level and the initial value, and refuses options that would do nothing.
 //! - `input` refuses operations with parts that the model would ignore.
@@ -91,7 +91,7 @@ fn check_without_clients(
     })
 }
 
-/// Adds the checks that do not depend on the model to its verdict, and states the verdict's scope.
+/// Adds the model-independent checks to the model's `verdict`, and states the verdict's scope.
 fn complete(
     mut verdict: Verdict,
     history: &History,
@@ -156,7 +156,7 @@ fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
     if run.has_faults { config.with(coverage) } else { config }
 }
 
-/// A limit of zero, or one that every history meets, is no limit.
+/// A duration of zero, or a percentage that every history meets, disables that limit.
 impl From<Availability> for Available {
     fn from(limits: Availability) -> Available {
         let duration =

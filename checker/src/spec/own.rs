@@ -13,7 +13,7 @@ use crate::verdict::{CheckVerdict, Verdict};
 /// this is the same as `check`.
 ///
 /// # Errors
-/// Fails if a checker does, or if `spec` has options that only built-in models use.
+/// Fails if a checker fails, or if `spec` has options that only built-in models use.
 pub fn check_with(
     history: &History,
     spec: &CheckSpec,
@@ -32,7 +32,9 @@ pub fn check_with(
         ("compare", spec.compare.is_some()),
     ];
     if let Some((option, _)) = unused.into_iter().find(|(_, is_set)| *is_set) {
-        return usage(format!("--{option} does nothing: {model} decides that by itself. Remove the option"));
+        return usage(format!(
+            "--{option} does nothing: it applies only to built-in models, not to {model}. Remove the option"
+        ));
     }
     let (property, is_run, own) = (Property::Workload, is_run(history, spec), own.to_vec());
     let question = Question { model, is_detected: false, property, are_transactions: false, is_run, own };

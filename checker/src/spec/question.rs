@@ -1,4 +1,4 @@
-//! [`Question`]: the model and the property that a specification asks about.
+//! [`Question`]: the model and the property to check, resolved from a specification.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::transactions::consistency::Level;
 use crate::transactions::sessions::{Guarantee, Sessions};
 use crate::transactions::{AnomaliesFirst, Assumption, DataModel, Isolation};
 
-/// The default level of single operations.
+/// The default consistency level for operations that are not transactions.
 const LINEARIZABLE: &str = "linearizable";
 
 /// Models whose initial state is fixed, or is not revealed by any result.
@@ -33,7 +33,7 @@ pub fn model_names() -> impl Iterator<Item = &'static str> {
     MODELS.iter().map(|model| model.name).chain(data_models).chain(SPECIFICATIONS.iter().map(|row| row.name))
 }
 
-/// Returns the further fields that a built-in model reads.
+/// Returns the extra fields that a built-in model reads.
 #[must_use]
 pub fn fields_of(model: &str) -> &'static [&'static str] {
     match model {
@@ -119,7 +119,7 @@ impl Question {
         })
     }
 
-    /// Returns whether the model holds many keys, which the operations name.
+    /// Returns whether the model holds many keys, which are named in the operations' arguments.
     pub fn is_map(&self) -> bool {
         matches!(self.property, Property::Isolation(..))
             || matches!(&*self.model, "kv" | "multi-register" | "ordered-kv")
@@ -131,14 +131,14 @@ impl Question {
             || !WITHOUT_UNKNOWN_INITIAL.contains(&&*self.model) && !WITHOUT_INITIAL.contains(&&*self.model)
     }
 
-    /// Parses the initial state. Without one, it is the file's own, or else nil.
+    /// Parses the initial state. If `text` is `None`, uses the initial value that the file declares, or else nil.
     pub fn initial(&self, history: &History, text: Option<&str>) -> Result<Initial, CheckError> {
         let model = &self.model;
         let value = match text {
             Some(CheckSpec::UNKNOWN) if self.can_infer_initial() => return Ok(Initial::Unknown),
             Some(CheckSpec::UNKNOWN) => {
                 return usage(format!(
-                    "--initial unknown: the model {model} cannot infer its initial state. Give it, or remove the option"
+                    "--initial unknown: the model {model} cannot infer its initial state. Give an explicit value, or remove the option"
                 ));
             }
             Some(text) => read_value(text).or_else(|error| usage(format!("--initial {text}: {error}")))?,
@@ -205,7 +205,7 @@ impl Question {
             let search = config.checkers.remove(0);
             config.checkers.insert(0, Box::new(AnomaliesFirst::new(initial.clone(), search)));
         }
-        // The times of other programs' histories have no certain unit.
+        // `LocksExclude` needs times in nanoseconds. In a history from another program, the unit is not known.
         Ok(if model == FencedRegister::NAME && self.is_run { config.with(LocksExclude) } else { config })
     }
 
@@ -282,8 +282,8 @@ fn property(model: &str, level: Option<&str>, spec: &CheckSpec) -> Result<Proper
             "--consistency {name} needs transactions, and these are single reads and writes. Use one of {guarantees}, {LINEARIZABLE}"
         )),
         _ => usage(format!(
-            "--consistency {name} cannot be checked: the model {model} has no levels. Those that have are list-append and rw-register for \
-             transactions, and {} for single reads and writes. Remove the option to check the model's own property",
+            "--consistency {name} cannot be checked: the model {model} has no levels. The models with levels are list-append and \
+             rw-register for transactions, and {} for single reads and writes. Remove the option to check the model's own property",
             Sessions::MODELS.join(", ")
         )),
     }
@@ -299,7 +299,7 @@ fn assumption(name: &str) -> Result<Assumption, CheckError> {
     }
 }
 
-/// Returns the data model under which the transactions have isolation levels.
+/// Detects the data model with which to check the transactions' isolation level.
 fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError> {
     let Some(data) = DataModel::meant_by(history, &DataModel::ALL, sampled) else {
         let obstacle = DataModel::obstacle(history)
@@ -338,9 +338,9 @@ fn detect(
         {
             Ok(model)
         }
-        ModelChoiceError::NoneMatches { nearly: Some(_), .. } => {
-            usage(format!("cannot detect the model: {error}. Correct that, or choose a model with --model"))
-        }
+        ModelChoiceError::NoneMatches { nearly: Some(_), .. } => usage(format!(
+            "cannot detect the model: {error}. Fix the history, or choose a model with --model"
+        )),
         _ => usage(format!(
             "cannot detect the model: {error}. Map the functions to those of a model, e.g. --function fetch=read; `labrys check --help` lists the models"
         )),

@@ -2,13 +2,14 @@
 //!
 //! | open | readings | plausible if |
 //! | --- | --- | --- |
-//! | the order of events | by line, by time | the two contradict each other |
+//! | the order of events | by line, by time | line order and timestamps contradict each other |
 //! | comparison | exact, loose | a key or a value is spelled in two ways |
 //! | the initial state | empty, inferred | a result shows something that no operation had written by then |
 //! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
 //!
-//! Another order, or merging two keys, can create a violation, so those readings are always checked. The others can only remove
-//! violations. They are tried one after the other, and only while the history is invalid, so a valid history is checked once.
+//! A different event order, or treating two spellings of a key as one key, can create a violation, so those readings are always
+//! checked. The other readings can only remove violations. They are tried one after the other, and only while the history is
+//! invalid, so a valid history is checked once.
 
 use std::borrow::Cow;
 
@@ -22,7 +23,7 @@ use crate::initial::{FromInitial, Initial};
 use crate::transactions::Anomaly;
 use crate::verdict::{CheckVerdict, Evidence, Reading, Validity, Verdict};
 
-/// Checks one history under the readings of one order and one spelling of keys.
+/// Checks one history under all readings that share an event order and a way of comparing keys.
 struct Readings<'a> {
     history: &'a History,
     question: &'a Question,

@@ -58,7 +58,7 @@ pub(super) fn without_nil_reads(history: &History) -> History {
     })
 }
 
-/// Returns the canonical form of a scalar under loose comparison, if it has another one.
+/// Returns the canonical form of a scalar under loose comparison, if that differs from the scalar itself.
 fn canonical(value: &Value) -> Option<Value> {
     let text = value.as_text()?;
     let number = Value::integer(text).filter(|number| number.to_string() == text);
@@ -142,7 +142,7 @@ pub(super) fn has_numbers(history: &History) -> bool {
 
 /// Returns the history with all keys and values in their canonical form.
 pub(super) fn loosened(history: &History) -> History {
-    // What is appended to a text must stay text, even if it consists of digits.
+    // A value that is appended to a string must stay a string, even if it consists of digits.
     let is_text = client_events(history).any(|event| &*event.f == "append")
         && !client_events(history).any(|event| event.value.as_sequence().is_some());
     let has_numbers = has_numbers(history);

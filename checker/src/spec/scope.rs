@@ -1,4 +1,4 @@
-//! What a verdict assumes, and what it leaves unchecked, as sentences for people. O(n).
+//! Describes a verdict's assumptions and the properties that it leaves unchecked, as human-readable sentences. O(n).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,12 +44,13 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
     let mut assumptions = Vec::new();
     let detected = if question.is_detected { ", as the operations suggest (--model)" } else { "" };
     let level = match question.property {
-        Property::Linearizable => ", linearizable".to_owned(),
-        Property::Isolation(_, level, _) => format!(", {level}"),
-        Property::Sessions(guarantee) => format!(", {guarantee}"),
-        Property::Workload => String::new(),
+        Property::Linearizable => Some("linearizable"),
+        Property::Isolation(_, level, _) => Some(level.name()),
+        Property::Sessions(guarantee) => Some(guarantee.name()),
+        Property::Workload => None,
     };
-    assumptions.push(format!("the model is {}{level}{detected}", question.model));
+    let level = level.map(|level| format!(", and the consistency level is {level}")).unwrap_or_default();
+    assumptions.push(format!("the model is {}{detected}{level}", question.model));
     assumptions.extend(initial_state(history, question, verdict));
     assumptions
         .extend(spec.assume.as_ref().map(|property| format!("single keys satisfy {property} (--assume)")));
@@ -171,7 +172,7 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     gaps
 }
 
-/// Names the further fields of Jepsen's formats, which are metadata by definition.
+/// Names the extra fields of Jepsen's formats, which are metadata by definition.
 fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
     let clients = history.events().iter().filter(|event| event.process.is_client());
     let names: BTreeSet<&str> = clients.flat_map(|event| event.extra()).map(|(name, _)| &**name).collect();
@@ -214,7 +215,7 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
         .then(|| format!("{}, because {why}", missing.join(", ")))
 }
 
-/// Describes what the reads of another program's history leave unobserved.
+/// Describes a property that could not be checked in a history from another program, because no result observes it.
 fn unobserved(history: &History, question: &Question) -> Option<String> {
     let operations = history.operations();
     let is_register =

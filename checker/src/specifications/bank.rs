@@ -105,7 +105,7 @@ fn has_transfer_before(operations: &[Operation<'_>], read: &Operation<'_>) -> bo
     })
 }
 
-/// Checks that each final balance is the initial one, which the read's argument has, plus all acknowledged transfers and possibly
+/// Checks that each final balance is the initial balance, given in the read's argument, plus all acknowledged transfers and possibly
 /// some of those whose outcome is unknown.
 fn check_final_read(
     operations: &[Operation<'_>],

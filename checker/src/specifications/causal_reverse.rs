@@ -37,9 +37,11 @@ pub(super) fn check(
     initial: &Initial,
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
-    let held = initial.of(None);
-    let initial: FxHashSet<&Value> =
-        elements(&held).ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", &held))?.iter().collect();
+    let initial_value = initial.of(None);
+    let initial: FxHashSet<&Value> = elements(&initial_value)
+        .ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", &initial_value))?
+        .iter()
+        .collect();
     let (mut writes, mut numbers) = (Vec::new(), FxHashMap::default());
     for operation in operations.iter().filter(|operation| operation.f() == "write") {
         if matches!(operation.completion(), Completion::Fail { .. }) {

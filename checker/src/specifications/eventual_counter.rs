@@ -1,7 +1,7 @@
-//! The checker `eventual-counter`, for a counter whose replicas only converge, such as a G-Counter or a PN-Counter.
+//! The checker `eventual-counter`, for a counter that is only eventually consistent, such as a G-Counter or a PN-Counter.
 //!
 //! The operations are `add`, `increment`, `decrement` and `read`, as in the model `counter`. Reads with the field `final` are
-//! those after the replicas had time to converge, usually one for each replica.
+//! made after the replicas had time to converge, usually one for each replica.
 //!
 //! | anomaly | description |
 //! | --- | --- |
@@ -83,10 +83,10 @@ pub(super) fn check(
             check_final_read(read, total, counter.init(), (&updates, &reads), findings);
         }
     }
-    let is_answered =
+    let has_result =
         |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. });
     let mut last = operations.iter().filter(|operation| is_marked_final(operation)).peekable();
-    if last.peek().is_none() || !last.all(is_answered) {
+    if last.peek().is_none() || !last.all(has_result) {
         findings.mark_unknown("convergence was not observed: it needs reads with the field `final`, and all of them must succeed".to_owned());
     }
     Ok(())

@@ -47,9 +47,9 @@ impl Findings {
         kind.count += 1;
         if kind.examples.len() < MAX_EXAMPLES {
             let events = operations.iter().map(|operation| operation.invoke_index()).collect();
-            let place = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
+            let location = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
             // `verdict` puts the anomaly's name in front.
-            kind.examples.push(Evidence::Broken { what: format!("{place}: {message}"), events });
+            kind.examples.push(Evidence::Broken { what: format!("{location}: {message}"), events });
         }
     }
 
@@ -61,8 +61,8 @@ impl Findings {
     /// Records why the history cannot be declared valid. Unless there is a violation, the verdict is then
     /// unknown.
     pub fn mark_unknown(&mut self, why: String) {
-        let place = self.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
-        self.unknown_reason.get_or_insert(place + &why);
+        let location = self.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
+        self.unknown_reason.get_or_insert(location + &why);
     }
 
     /// Increments the statistic `name`.

@@ -150,14 +150,14 @@ impl<'h> Logs<'h> {
         let record = self.record(log, value);
         // A failed retry does not undo an earlier attempt, so keep the attempt that most likely
         // took effect.
-        let was_sent = |number: usize| match operations[number].completion() {
+        let certainty = |number: usize| match operations[number].completion() {
             Completion::Ok { .. } => 2,
             Completion::Info { .. } => 1,
             Completion::Fail { .. } => 0,
         };
         let Record { sent_by, attempts, first_sent_at, .. } = &mut self.records[record];
-        *sent_by = sent_by.filter(|&first| was_sent(first) > was_sent(number)).or(Some(number));
-        if was_sent(number) > 0 {
+        *sent_by = sent_by.filter(|&first| certainty(first) > certainty(number)).or(Some(number));
+        if certainty(number) > 0 {
             *attempts += 1;
             first_sent_at.get_or_insert(operation.invoked_at());
         }
@@ -204,7 +204,7 @@ impl<'h> Logs<'h> {
         Some(())
     }
 
-    /// Reports each `fetch` that left out the first record from its offset on. All accesses must be of one log.
+    /// Reports each `fetch` that skipped the first record at or after its offset. All accesses must be to the same log.
     fn check_fetches(&self, operations: &[Operation<'_>], findings: &mut Findings) {
         let mut offsets: Vec<i64> = self.accesses.iter().filter_map(|access| access.offset).collect();
         offsets.sort_unstable();
@@ -282,12 +282,12 @@ impl<'h> Logs<'h> {
             let Record { log, rank, .. } = self.records[access.record];
             first_sent[log] = first_sent[log].min(rank.unwrap_or(usize::MAX));
         }
-        let nothing = Initial::Value(Value::Nil);
+        let empty = Initial::Value(Value::Nil);
         let mut unseen = 0;
         for record in &self.records {
             if let Some(poll) = record.polled_by {
                 let is_new = record.rank.is_some_and(|rank| rank >= first_sent[record.log]);
-                let initial = if is_new { &nothing } else { initial };
+                let initial = if is_new { &empty } else { initial };
                 self.check_sender(record, poll, operations, initial, findings);
                 continue;
             }
@@ -459,7 +459,7 @@ pub(super) fn check(
     }
     findings.observe(logs.polls);
     logs.rank_records(operations, findings);
-    // A skipped record is often lost too. The skip comes first, because it shows where that happened.
+    // A skipped record is often lost too. The skip is reported first, because it shows where the record went missing.
     logs.check_process_order(operations, findings);
     logs.check_delivery(operations, initial, findings);
     logs.check_fetches(operations, findings);

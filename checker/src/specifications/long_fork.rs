@@ -1,4 +1,4 @@
-//! The `long-fork` checker. Transactions write one key, each key once, or read several keys. All reads must
+//! The `long-fork` checker. A transaction either writes one key or reads several, and each key is written only once. All reads must
 //! agree on the order of the writes. A long fork is one read that sees x but not y, and another that sees y
 //! but not x. Parallel snapshot isolation allows it; snapshot isolation does not.
 //!

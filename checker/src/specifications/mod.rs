@@ -44,19 +44,19 @@ pub struct SpecificationRow {
 pub static SPECIFICATIONS: &[SpecificationRow] = &[
     SpecificationRow {
         name: "bank",
-        description: "transfer, read of all balances: the total is constant; --initial TOTAL (default: from the first read)",
+        description: "transfer, read of all balances: the total is constant; --initial TOTAL (default: taken from the first read)",
         functions: &["read", "transfer"],
         check: bank::check,
     },
     SpecificationRow {
         name: "causal-reverse",
-        description: "write, read of all values: a read that sees a write also sees all earlier writes; --initial VALUES ([])",
+        description: "write, read of all values: a read that sees a write also sees all earlier writes; --initial VALUES (default: [])",
         functions: &[],
         check: causal_reverse::check,
     },
     SpecificationRow {
         name: "eventual-counter",
-        description: "add, read: reads may be stale, but those with the field `final` show every update; --initial NUMBER (0)",
+        description: "add, read: reads may be stale, but those with the field `final` show every update; --initial NUMBER (default: 0)",
         functions: &[],
         check: eventual_counter::check,
     },
@@ -86,13 +86,13 @@ pub static SPECIFICATIONS: &[SpecificationRow] = &[
     },
     SpecificationRow {
         name: "set-full",
-        description: "add, read of all elements: no element is permanently lost; --initial ELEMENTS ([])",
+        description: "add, read of all elements: no element is permanently lost; --initial ELEMENTS (default: [])",
         functions: &[],
         check: set_full::check_set,
     },
     SpecificationRow {
         name: "total-queue",
-        description: "enqueue, dequeue until it is empty: every value is dequeued, in any order; --initial VALUES ([])",
+        description: "enqueue, dequeue until it is empty: every value is dequeued, in any order; --initial VALUES (default: [])",
         functions: &[],
         check: total_queue::check,
     },

@@ -4,15 +4,15 @@
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `add v` | `ok` | `v` must eventually be visible |
-//! | `add v` | `info` | the same, if any read returns `v` |
+//! | `add v` | `info` | `v` must eventually be visible if any read returns it |
 //! | `read` | `ok [v …]` | the elements of the set |
 //!
 //! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked later
 //! should contain it. The element is
 //!
 //! - *lost*, a violation, if the final reads miss it;
-//! - *diverged*, a violation, if only some of the reads with the field `final` have it. Those are the reads of each replica after it had
-//!   time to converge;
+//! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Such a read is made on each replica
+//!   after it had time to converge;
 //! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
 //! - *never read* if no read was invoked after it became known.
 //!
@@ -20,8 +20,8 @@
 //! one whose `add` had not been invoked. O(total size of all reads).
 //!
 //! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be
-//! duplicated and separated by padding (nil), and only an acknowledged record is known. See Ghemawat, Gobioff and Leung, "The Google file system", SOSP
-//! 2003, section 3.3.
+//! duplicated and separated by padding (nil), and only an acknowledged record is known. See Ghemawat, Gobioff and Leung, "The
+//! Google file system", SOSP 2003, section 3.3.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -87,8 +87,9 @@ fn check(
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
     let Collection { name, add, .. } = collection;
-    let held = initial.of(None);
-    let initial = elements(&held).ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &held))?;
+    let initial_value = initial.of(None);
+    let initial = elements(&initial_value)
+        .ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &initial_value))?;
     let (mut states, mut numbers) = (Vec::new(), FxHashMap::default());
     let element =
         |value, began, added, known| Element { value, began, added, known, present: None, absent: None };
@@ -214,8 +215,8 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mu
                 );
             }
             Some(missed_by) if is_due && began(present) < began(absent) => {
-                let was = if added.is_some() { "was added" } else { "was in the initial state" };
-                let message = format!("{value} {was}, but is missing from the final reads");
+                let origin = if added.is_some() { "was added" } else { "was in the initial state" };
+                let message = format!("{value} {origin}, but is missing from the final reads");
                 let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();
                 findings.add("lost", &operations, &message);
             }

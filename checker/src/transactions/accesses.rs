@@ -22,7 +22,7 @@ pub(super) struct Accesses {
     pub sessions: Vec<Vec<u32>>,
     /// For each operation, the previous one in its session with a known outcome, or [`NONE`].
     pub previous: Vec<u32>,
-    /// The transitive reduction of real-time order. Empty if real time does not count.
+    /// The transitive reduction of real-time order. Empty if the level does not require real-time order.
     pub in_real_time: Vec<(u32, u32)>,
     /// For each operation, its session and whether its outcome is known.
     session: Vec<(u32, bool)>,
@@ -37,7 +37,7 @@ pub(super) struct Accesses {
     /// For list histories: for each key, [`INITIAL`] followed by its appenders in version order.
     pub lists: Vec<u32>,
     /// For each write, its index in `lists`; [`NONE`], which sorts last, if no read shows it.
-    places: Vec<u32>,
+    list_indices: Vec<u32>,
 }
 
 impl Accesses {
@@ -68,12 +68,12 @@ impl Accesses {
 
     /// Marks the keys as lists. `lists` yields the appenders of each key in version order.
     pub fn set_lists<'l>(&mut self, lists: impl Iterator<Item = &'l [u32]>) {
-        self.places = vec![NONE; self.writes.len()];
+        self.list_indices = vec![NONE; self.writes.len()];
         for (key, writers) in (0..).zip(lists) {
             self.lists.push(INITIAL);
             for &writer in writers {
                 if let Some(write) = self.write(writer, key) {
-                    self.places[write] = self.lists.len() as u32;
+                    self.list_indices[write] = self.lists.len() as u32;
                 }
                 self.lists.push(writer);
             }
@@ -95,11 +95,11 @@ impl Accesses {
     }
 
     /// Returns the index in `lists` of an operation's append to `key`; `None` for registers.
-    pub fn place(&self, operation: u32, key: u32) -> Option<u32> {
+    pub fn list_index(&self, operation: u32, key: u32) -> Option<u32> {
         if self.lists.is_empty() || operation == INITIAL {
             return None;
         }
-        self.write(operation, key).map(|write| self.places[write])
+        self.write(operation, key).map(|write| self.list_indices[write])
     }
 
     /// Returns the operations whose effects a read shows.
@@ -107,10 +107,10 @@ impl Accesses {
         if read.writer == INITIAL {
             return &[];
         }
-        let Some(place) = self.place(read.writer, read.key) else {
+        let Some(index) = self.list_index(read.writer, read.key) else {
             return std::slice::from_ref(&read.writer);
         };
-        let lists = &self.lists[..=place as usize];
+        let lists = &self.lists[..=index as usize];
         let start = lists.iter().rposition(|writer| *writer == INITIAL).map_or(0, |initial| initial + 1);
         &lists[start..]
     }
@@ -135,7 +135,8 @@ impl Accesses {
         self.session[operation as usize].0
     }
 
-    /// Returns the operations of a session that are totally ordered: those with a known outcome, and the last one in any case.
+    /// Returns the operations of a session that are totally ordered: those with a known outcome, and the last one even if its
+    /// outcome is unknown.
     pub fn in_session(&self, session: u32) -> impl Iterator<Item = u32> {
         self.sessions[session as usize].iter().copied().chain(self.unfinished[session as usize])
     }
@@ -154,7 +155,7 @@ impl Accesses {
             split.push(session, is_known, reads, &[]);
             split.push(session, is_known, &[], self.writes(operation));
         }
-        // Reads are from the second half.
+        // A read observes the second half of its writer.
         for read in split.reads.iter_mut().filter(|read| read.writer != INITIAL) {
             read.writer = 2 * read.writer + 1;
         }
@@ -163,8 +164,8 @@ impl Accesses {
         split
     }
 
-    /// Returns the first operation that takes place when this one is [split](Self::split). If it is indeterminate, that
-    /// is the second half.
+    /// Returns the first half of this operation after it is [split](Self::split), or the second half if it is indeterminate,
+    /// because its reads are then unknown.
     pub fn first_of(&self, operation: u32) -> u32 {
         2 * operation + u32::from(!self.is_known(operation))
     }

@@ -16,7 +16,7 @@ pub enum Anomaly {
     DuplicateElements,
     /// The version order of a key is cyclic, or a list contradicts the order of one transaction's appends.
     CyclicVersions,
-    /// Of two lists read from a key, neither is a prefix of the other.
+    /// Two lists were read from a key, and neither is a prefix of the other.
     IncompatibleOrder,
     /// Aborted read: a transaction read from a failed one.
     G1a,

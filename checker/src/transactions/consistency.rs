@@ -146,7 +146,7 @@ impl Level {
     /// Looks up a level by name or alias.
     #[must_use]
     pub fn named(name: &str) -> Option<Level> {
-        let name = ALIASES.iter().find(|(also, _)| *also == name).map_or(name, |(_, name)| name);
+        let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
         Level::all().find(|level| level.name() == name)
     }
 

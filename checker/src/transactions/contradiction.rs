@@ -10,7 +10,7 @@ use super::cycles::Link;
 use super::explain;
 use super::graph::{Dependency, Graph};
 use super::history::{INITIAL, NONE};
-use super::seen::{Constraint, Kept, operation_of, read_of, relations, write_of};
+use super::seen::{Constraint, SessionOrders, operation_of, read_of, relations, write_of};
 use crate::budget::{Exhausted, Meter};
 use crate::verdict::{InvolvedTransaction, IsolationAnomaly};
 
@@ -43,7 +43,7 @@ pub(super) enum Orders {
 /// Returns the limit that was reached.
 pub(super) fn find(
     accesses: &Accesses,
-    kept: Kept,
+    kept: SessionOrders,
     constraints: &[Constraint],
     orders: Orders,
     meter: &Meter<'_>,
@@ -82,7 +82,7 @@ pub(super) fn find(
 /// Returns the known order of the writes. Each edge points from a node to an earlier one.
 fn order(
     accesses: &Accesses,
-    kept: Kept,
+    kept: SessionOrders,
     constraints: &[Constraint],
     meter: &Meter<'_>,
 ) -> Result<Graph, Exhausted> {
@@ -109,7 +109,7 @@ fn replaced(accesses: &Accesses, operation: u32) -> impl Iterator<Item = &Read> 
 }
 
 /// Returns the contradiction for a read that misses a visible write.
-fn missed_write(accesses: &Accesses, kept: Kept, constraint: Constraint) -> Contradiction {
+fn missed_write(accesses: &Accesses, kept: SessionOrders, constraint: Constraint) -> Contradiction {
     let graph = relations(accesses, kept).into_graph();
     let (reader, before) = (read_of(constraint.reader), write_of(constraint.before));
     let mut steps = path(&graph, reader, before, None).unwrap_or_default();
@@ -212,9 +212,9 @@ impl Contradiction {
     pub fn evidence(
         &self,
         accesses: &Accesses,
-        kept: Kept,
+        kept: SessionOrders,
         violates: &str,
-        words: &dyn Describe,
+        describer: &dyn Describe,
     ) -> IsolationAnomaly {
         let graph = relations(accesses, kept).into_graph();
         IsolationAnomaly {
@@ -223,9 +223,9 @@ impl Contradiction {
             is_shortest: self.is_shortest,
             ..explain::contradiction(
                 &self.links,
-                |operation| words.operation(operation),
+                |operation| describer.operation(operation),
                 |link, later, names| {
-                    let reason = self.reason(accesses, &graph, link, later, names, words);
+                    let reason = self.reason(accesses, &graph, link, later, names, describer);
                     (serde_json::Value::Null, reason)
                 },
             )
@@ -240,7 +240,7 @@ impl Contradiction {
         link: Link,
         later: u32,
         [first, second]: [&str; 2],
-        words: &dyn Describe,
+        describer: &dyn Describe,
     ) -> String {
         let earlier = link.transaction;
         let between = |constraint: &&Constraint| (constraint.before, constraint.after) == (earlier, later);
@@ -248,39 +248,39 @@ impl Contradiction {
             (Dependency::WriteRead, _) => {
                 let shows = |read: &&Read| accesses.shown(read).contains(&earlier);
                 let key = accesses.reads(later).iter().find(shows).map_or(0, |read| read.key);
-                let value = words.value(earlier, key);
-                format!("{second} read {value} from {}, which {first} wrote", words.key(key))
+                let value = describer.value(earlier, key);
+                format!("{second} read {value} from {}, which {first} wrote", describer.key(key))
             }
             (Dependency::WriteWrite, Some(Constraint { after, reader, key, .. })) if reader == after => {
-                let (value, key) = (words.value(later, *key), words.key(*key));
+                let (value, key) = (describer.value(later, *key), describer.key(*key));
                 format!("{second} wrote {value} to {key} after {first}, by the per-key order of --assume")
             }
             (Dependency::WriteWrite, Some(constraint)) => {
-                let (value, key) = (words.value(later, constraint.key), words.key(constraint.key));
-                let reader = words.operation(constraint.reader).operation;
-                let between = through(graph, *constraint, words);
+                let (value, key) = (describer.value(later, constraint.key), describer.key(constraint.key));
+                let reader = describer.operation(constraint.reader).operation;
+                let between = through(graph, *constraint, describer);
                 format!("#{reader} read {value} from {key}, but must have seen {first}{between}")
             }
             (Dependency::ReadWrite, _) => {
                 let key = self.constraints.first().map_or(0, |constraint| constraint.key);
-                let (value, key) = (words.value(later, key), words.key(key));
+                let (value, key) = (describer.value(later, key), describer.key(key));
                 format!("{first} did not see {value}, which {second} wrote to {key}")
             }
             (Dependency::Realtime, _) => format!("{first} ended before {second} began"),
-            _ => format!("process {} executed {first} before {second}", words.process(earlier)),
+            _ => format!("process {} executed {first} before {second}", describer.process(earlier)),
         }
     }
 }
 
 /// Names the operations through which a write is visible to a read.
-fn through(graph: &Graph, constraint: Constraint, words: &dyn Describe) -> String {
+fn through(graph: &Graph, constraint: Constraint, describer: &dyn Describe) -> String {
     let steps = path(graph, read_of(constraint.reader), write_of(constraint.before), None);
     let between: Vec<String> = steps
         .unwrap_or_default()
         .iter()
         .skip(1)
         .filter_map(|(node, _)| operation_of(*node))
-        .map(|operation| format!("#{}", words.operation(operation).operation))
+        .map(|operation| format!("#{}", describer.operation(operation).operation))
         .collect();
     match between.len() {
         0 => String::new(),

@@ -17,11 +17,11 @@ use crate::checker::Context;
 use crate::delta::minimise;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// A larger counterexample is not reported.
+/// A counterexample with more operations is not reported.
 const OPERATIONS_LIMIT: usize = 200;
 /// Work limit for naming the transactions of a failed search: a constant, and a multiple of the number of events.
 const WORK_LIMIT: (usize, usize) = (50_000, 20);
-/// Maximum number of those transactions in the reason.
+/// Maximum number of transactions that the reason for a failed search names.
 const NAMED: usize = 12;
 
 /// A subset of a history that violates an isolation level by itself.
@@ -46,7 +46,8 @@ impl Isolation {
         self.reduce(history, verdict, context, usize::MAX)
     }
 
-    /// A failed search for a commit order blames no transaction. This adds a small set that has no commit order either.
+    /// If the evidence is a failed search for a commit order, which names no transaction, adds a small set of transactions that
+    /// already has no commit order.
     pub(super) fn name_transactions(
         &self,
         history: &History,
@@ -70,7 +71,7 @@ impl Isolation {
         verdict.evidence[0] = Evidence::Broken { what, events };
     }
 
-    /// Stops reducing once the candidates have had `work` transactions in total.
+    /// Returns a small counterexample. Stops reducing once the candidates checked total `work` transactions.
     fn reduce(
         &self,
         history: &History,
@@ -167,14 +168,14 @@ impl<'h> Whole<'h> {
             Completion::Fail { .. } | Completion::Info { .. } => &[],
         };
         // A register read of a dropped value is removed entirely, from the invocation too.
-        let is_gone = |position: usize| {
+        let is_removed = |position: usize| {
             let read = seen.get(position).and_then(|step| self.data.parts(step));
             self.data == DataModel::RwRegister
                 && read.is_some_and(|(action, key, value)| action == Action::Read && is_left_out(key, value))
         };
         let rest_of = |event: &Event| {
             let Some(steps) = event.value.as_sequence() else { return event.clone() };
-            let steps = steps.iter().enumerate().filter(|(position, _)| !is_gone(*position));
+            let steps = steps.iter().enumerate().filter(|(position, _)| !is_removed(*position));
             let steps = steps.map(|(_, step)| self.without(step, &is_left_out)).collect();
             Event { value: Value::Vector(steps), ..event.clone() }
         };

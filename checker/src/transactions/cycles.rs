@@ -106,7 +106,7 @@ enum Further {
 }
 
 impl Shape {
-    /// Returns the set of dependencies of which every cycle of this shape has at least one.
+    /// Returns the characteristic dependencies: every cycle of this shape has at least one of them.
     fn characteristic(self) -> u8 {
         match self {
             Shape::G0 => Dependency::WriteWrite.bit(),
@@ -135,17 +135,17 @@ impl Order {
 
 /// The search for one shape in one strongly connected component.
 ///
-/// It runs on the product graph, whose nodes are *places*: twice the node ID, plus one if the last edge was an
-/// anti-dependency that no other may follow.
+/// It runs on the product graph, whose nodes are called *vertices*. A vertex is twice the node ID, plus one if the last edge was an
+/// anti-dependency that must not be followed by another one.
 struct Search<'g> {
     graph: &'g Graph,
     shape: Shape,
     /// The set of allowed dependencies, other than anti-dependencies.
     allowed: u8,
     further: Further,
-    /// The strongly connected component of each place. Cycles stay within one.
+    /// The strongly connected component of each vertex. Cycles stay within one.
     component: Vec<u32>,
-    /// For each place, the last round that reached it. `before` holds its BFS parent.
+    /// For each vertex, the last round that reached it. `before` holds its BFS parent.
     reached: Vec<u32>,
     before: Vec<(u32, Dependency)>,
     round: u32,
@@ -160,27 +160,27 @@ impl<'g> Search<'g> {
             Shape::GSingle | Shape::GNonadjacent => Further::Apart,
             Shape::G2 => Further::Always,
         };
-        let places = 2 * graph.nodes();
+        let vertices = 2 * graph.nodes();
         let mut search = Search {
             graph,
             shape,
             allowed: Dependency::WriteWrite.bit() | reads | order.bits(),
             further,
             component: Vec::new(),
-            reached: vec![0; places as usize],
-            before: vec![(NONE, Dependency::WriteWrite); places as usize],
+            reached: vec![0; vertices as usize],
+            before: vec![(NONE, Dependency::WriteWrite); vertices as usize],
             round: 0,
         };
-        let next = |place: u32, edge: &mut u32| {
-            while let Some(&taken) = graph.edges_of(place / 2).get(*edge as usize) {
+        let next = |vertex: u32, edge: &mut u32| {
+            while let Some(&taken) = graph.edges_of(vertex / 2).get(*edge as usize) {
                 *edge += 1;
-                if let Some(to) = search.step(place, taken) {
+                if let Some(to) = search.step(vertex, taken) {
                     return Some(to);
                 }
             }
             None
         };
-        let component = strongly_connected(places, next);
+        let component = strongly_connected(vertices, next);
         search.component = component;
         if shape == Shape::GSingle {
             search.further = Further::Never;
@@ -188,10 +188,10 @@ impl<'g> Search<'g> {
         search
     }
 
-    /// Returns the place that `edge` leads to, if this shape allows it.
-    fn step(&self, place: u32, edge: Edge) -> Option<u32> {
-        let is_junction = place / 2 >= self.graph.transactions;
-        let after_anti_dependency = place % 2;
+    /// Returns the vertex that `edge` leads to, if this shape allows it.
+    fn step(&self, vertex: u32, edge: Edge) -> Option<u32> {
+        let is_junction = vertex / 2 >= self.graph.transactions;
+        let after_anti_dependency = vertex % 2;
         let state = if is_junction {
             // A junction continues the same dependency.
             after_anti_dependency
@@ -213,7 +213,7 @@ impl<'g> Search<'g> {
     fn shortest(&mut self, meter: &Meter<'_>) -> (Option<Vec<Link>>, Option<Exhausted>) {
         // Always enough to find one cycle.
         let mut steps = Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * self.graph.size()) };
-        // A shorter cycle would have another shape.
+        // A shorter cycle would have a different shape.
         let fewest = if self.shape == Shape::GNonadjacent { 4 } else { 2 };
         let mut best: Option<Vec<Link>> = None;
         for transaction in 0..self.graph.transactions {
@@ -249,13 +249,13 @@ impl<'g> Search<'g> {
         loop {
             // Junctions extend the current level during the loop.
             let mut position = 0;
-            while let Some(&place) = level.get(position) {
+            while let Some(&vertex) = level.get(position) {
                 position += 1;
-                steps.take(graph.edges_of(place / 2).len())?;
-                for &edge in graph.edges_of(place / 2) {
-                    match self.step(place, edge) {
-                        Some(to) if to == start => return Ok(Some(self.path(place, edge.label, start))),
-                        Some(to) => self.reach(to, place, edge.label, &mut level, &mut next),
+                steps.take(graph.edges_of(vertex / 2).len())?;
+                for &edge in graph.edges_of(vertex / 2) {
+                    match self.step(vertex, edge) {
+                        Some(to) if to == start => return Ok(Some(self.path(vertex, edge.label, start))),
+                        Some(to) => self.reach(to, vertex, edge.label, &mut level, &mut next),
                         None => {}
                     }
                 }
@@ -270,27 +270,27 @@ impl<'g> Search<'g> {
 
     /// Enqueues `to`, unless it was reached before or lies in another component.
     fn reach(&mut self, to: u32, from: u32, label: Dependency, level: &mut Vec<u32>, next: &mut Vec<u32>) {
-        let place = to as usize;
-        if self.reached[place] == self.round || self.component[place] != self.component[from as usize] {
+        let vertex = to as usize;
+        if self.reached[vertex] == self.round || self.component[vertex] != self.component[from as usize] {
             return;
         }
-        self.reached[place] = self.round;
-        self.before[place] = (from, label);
+        self.reached[vertex] = self.round;
+        self.before[vertex] = (from, label);
         if to / 2 < self.graph.transactions { next.push(to) } else { level.push(to) }
     }
 
     /// Reconstructs the cycle from `start` to `last`, which an edge with `label` closes.
     fn path(&self, last: u32, label: Dependency, start: u32) -> Vec<Link> {
-        let (mut place, mut label) = (last, label);
+        let (mut vertex, mut label) = (last, label);
         let mut links = Vec::new();
         loop {
-            if place / 2 < self.graph.transactions {
-                links.push(Link { transaction: place / 2, label });
+            if vertex / 2 < self.graph.transactions {
+                links.push(Link { transaction: vertex / 2, label });
             }
-            if place == start {
+            if vertex == start {
                 break;
             }
-            (place, label) = self.before[place as usize];
+            (vertex, label) = self.before[vertex as usize];
         }
         links.reverse();
         links
@@ -319,8 +319,8 @@ fn is_nonadjacent(links: &[Link]) -> bool {
     !links.iter().zip(next).any(|(link, next)| is_rw(link) && is_rw(next))
 }
 
-/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits into two; if it has no adjacent
-/// anti-dependencies, neither has at least one of the two.
+/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits into two closed walks. If the original has
+/// no adjacent anti-dependencies, at least one of the two has none either.
 fn without_repetition(mut links: Vec<Link>) -> Vec<Link> {
     while let Some((first, second)) = repetition(&links) {
         let inner: Vec<Link> = links.drain(first..second).collect();

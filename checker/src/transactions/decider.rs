@@ -1,10 +1,10 @@
-//! Decides a level that no anomaly violates. If it finishes, the answer is exact.
+//! Decides an isolation level when no anomaly violates it. If it finishes, the answer is exact.
 //!
 //! Registers reveal their version order only in part, so a level may be violated without any anomaly. Lists reveal it,
 //! which settles serializability. But no anomaly covers a fractured read, and appends that no read shows may have no
 //! order that a level allows.
 //!
-//! With unique writes, each level can be stated as an axiom ([`Demand`]): there is a commit order, and each transaction
+//! With unique writes, each level can be stated as an axiom ([`Axiom`]): there is a commit order, and each transaction
 //! must see certain others. A register read must return the last visible write, which constrains the commit order; a
 //! list read must contain all visible appends. A weak level holds if these constraints are acyclic. That takes O(n ·
 //! sessions), or O(n²) if session order is violated but not required. For stronger levels, a commit order is searched
@@ -26,19 +26,19 @@ use super::findings::Findings;
 use super::history::{Action, INITIAL, NONE, Step, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
 use super::rw_register::{Assumption, Registers};
-use super::seen::{self, Constraint, Kept};
+use super::seen::{self, Constraint, SessionOrders};
 use super::sequence::Effort;
 use super::{Isolation, Order, explain, real_time, sequence, within};
 use crate::budget::{Exhausted, Meter};
 use crate::verdict::{Evidence, InvolvedTransaction, IsolationAnomaly};
 
-/// The greedy search rescans all indeterminate transactions at every step. With more than this, the fast path is
-/// skipped so that it cannot use up the time needed to find a contradiction.
+/// The greedy search rescans all indeterminate transactions at every step. With more indeterminate transactions than this, the
+/// fast path is skipped so that it cannot use up the time needed to find a contradiction.
 const MAX_INDETERMINATE: usize = 1 << 9;
 
 /// A level's visibility axiom: what each transaction must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Demand {
+enum Axiom {
     /// After reading from a transaction, it sees all effects of that transaction.
     MonotonicView,
     /// It sees all effects of each transaction that it reads from.
@@ -55,21 +55,21 @@ enum Demand {
 
 /// The levels that have a decider, with their axioms and required orders. Weaker levels come first. There are no
 /// predicate reads, so repeatable read equals serializability.
-const DECIDED: [(&str, Demand, Order); 14] = [
-    ("monotonic-atomic-view", Demand::MonotonicView, Order::Data),
-    ("read-atomic", Demand::Atomic, Order::Data),
-    ("causal-cerone", Demand::Causal, Order::Data),
-    ("prefix", Demand::Snapshot, Order::Data),
-    ("repeatable-read", Demand::Serial, Order::Data),
-    ("snapshot-isolation", Demand::ExclusiveSnapshot, Order::Data),
-    ("serializable", Demand::Serial, Order::Data),
-    ("strong-session-read-atomic", Demand::Atomic, Order::Process),
-    ("strong-session-causal", Demand::Causal, Order::Process),
-    ("strong-session-prefix", Demand::Snapshot, Order::Process),
-    ("strong-session-snapshot-isolation", Demand::ExclusiveSnapshot, Order::Process),
-    ("strong-session-serializable", Demand::Serial, Order::Process),
-    ("strong-snapshot-isolation", Demand::ExclusiveSnapshot, Order::Realtime),
-    ("strict-serializable", Demand::Serial, Order::Realtime),
+const DECIDED: [(&str, Axiom, Order); 14] = [
+    ("monotonic-atomic-view", Axiom::MonotonicView, Order::Data),
+    ("read-atomic", Axiom::Atomic, Order::Data),
+    ("causal-cerone", Axiom::Causal, Order::Data),
+    ("prefix", Axiom::Snapshot, Order::Data),
+    ("repeatable-read", Axiom::Serial, Order::Data),
+    ("snapshot-isolation", Axiom::ExclusiveSnapshot, Order::Data),
+    ("serializable", Axiom::Serial, Order::Data),
+    ("strong-session-read-atomic", Axiom::Atomic, Order::Process),
+    ("strong-session-causal", Axiom::Causal, Order::Process),
+    ("strong-session-prefix", Axiom::Snapshot, Order::Process),
+    ("strong-session-snapshot-isolation", Axiom::ExclusiveSnapshot, Order::Process),
+    ("strong-session-serializable", Axiom::Serial, Order::Process),
+    ("strong-snapshot-isolation", Axiom::ExclusiveSnapshot, Order::Realtime),
+    ("strict-serializable", Axiom::Serial, Order::Realtime),
 ];
 
 /// The strongest level whose violations are all anomalies, even without a version order.
@@ -101,20 +101,20 @@ pub(super) fn decide(
         findings.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
         return Ok(());
     }
-    let levels = DECIDED.iter().map(|&(name, demand, order)| (Level::expect_named(name), demand, order));
-    let including: Vec<(Level, Demand, Order)> =
+    let levels = DECIDED.iter().map(|&(name, axiom, order)| (Level::expect_named(name), axiom, order));
+    let including: Vec<(Level, Axiom, Order)> =
         levels.clone().filter(|(other, ..)| other.included().contains(level)).collect();
     let is_shown =
-        |(other, demand, _): &(Level, Demand, Order)| *demand == Demand::Serial && !doubtful.contains(*other);
+        |(other, axiom, _): &(Level, Axiom, Order)| *axiom == Axiom::Serial && !doubtful.contains(*other);
     // List histories without a cycle are serializable.
     if lists.is_some() && including.iter().any(is_shown) {
         return Ok(());
     }
-    for (other, demand, order) in including {
+    for (other, axiom, order) in including {
         if doubtful.contains(other) {
             continue;
         }
-        let check = AxiomCheck { isolation, lists, demand };
+        let check = AxiomCheck { isolation, lists, axiom };
         let Some(violation) = check.violation(order, transactions, meter)? else { return Ok(()) };
         if other == level {
             findings.violation = Some(violation);
@@ -122,9 +122,9 @@ pub(super) fn decide(
         }
         doubtful = doubtful.union(Levels::of([other]).with_stronger());
     }
-    if let Some((_, demand, order)) = levels.clone().rfind(|(other, ..)| level.included().contains(*other))
+    if let Some((_, axiom, order)) = levels.clone().rfind(|(other, ..)| level.included().contains(*other))
         && let Some(violation) =
-            (AxiomCheck { isolation, lists, demand }).violation(order, transactions, meter)?
+            (AxiomCheck { isolation, lists, axiom }).violation(order, transactions, meter)?
     {
         findings.violation = Some(violation);
         return Ok(());
@@ -138,7 +138,7 @@ pub(super) fn decide(
 struct AxiomCheck<'q> {
     isolation: &'q Isolation,
     lists: Option<&'q Lists>,
-    demand: Demand,
+    axiom: Axiom,
 }
 
 impl AxiomCheck<'_> {
@@ -150,7 +150,7 @@ impl AxiomCheck<'_> {
         transactions: &mut Transactions<'_>,
         meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
-        let is_searched = matches!(self.demand, Demand::ExclusiveSnapshot | Demand::Serial);
+        let is_searched = matches!(self.axiom, Axiom::ExclusiveSnapshot | Axiom::Serial);
         if is_searched && self.lists.is_none() && self.has_real_time_order(transactions, meter)? {
             return Ok(None);
         }
@@ -168,22 +168,24 @@ impl AxiomCheck<'_> {
         meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
         let accesses = accesses(transactions, self.lists, order);
-        let mut constraints = match self.demand {
-            Demand::MonotonicView => view_constraints(&accesses, false),
-            Demand::Atomic => {
+        let mut constraints = match self.axiom {
+            Axiom::MonotonicView => view_constraints(&accesses, false),
+            Axiom::Atomic => {
                 let mut constraints = view_constraints(&accesses, true);
                 constraints.extend(seen::of_own_writes(&accesses));
                 constraints
             }
-            _ => seen::constraints(&accesses, Kept::ALL, meter)?,
+            _ => seen::constraints(&accesses, SessionOrders::ALL, meter)?,
         };
         constraints.extend(self.assumed_order(transactions));
         let level = self.isolation.level;
-        if let Some(found) = contradiction::find(&accesses, Kept::ALL, &constraints, Orders::One, meter)? {
-            let anomaly = found.evidence(&accesses, Kept::ALL, level.name(), &*transactions);
+        if let Some(found) =
+            contradiction::find(&accesses, SessionOrders::ALL, &constraints, Orders::One, meter)?
+        {
+            let anomaly = found.evidence(&accesses, SessionOrders::ALL, level.name(), &*transactions);
             return Ok(Some(Evidence::Anomaly(anomaly)));
         }
-        if matches!(self.demand, Demand::MonotonicView | Demand::Atomic | Demand::Causal) {
+        if matches!(self.axiom, Axiom::MonotonicView | Axiom::Atomic | Axiom::Causal) {
             return Ok(None);
         }
         let anomaly = self.anomaly_of_keys(transactions, meter)?;
@@ -203,8 +205,8 @@ impl AxiomCheck<'_> {
         Ok(Some(Evidence::Broken { what, events: Vec::new() }))
     }
 
-    /// Returns the version order that follows from the user's assumption. For the default one, the reads already imply
-    /// it.
+    /// Returns the version order that follows from the user's assumption. Empty for the default assumption, whose order the reads
+    /// already imply.
     fn assumed_order(&self, transactions: &Transactions<'_>) -> Vec<Constraint> {
         let assumption = self.isolation.assumption;
         if self.lists.is_some() || assumption <= Assumption::WritesFollowReads {
@@ -269,11 +271,11 @@ impl AxiomCheck<'_> {
         meter: &Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let constraints = self.lists.map_or(constraints, |lists| order_of_appends(transactions, lists));
-        if self.demand == Demand::Serial {
+        if self.axiom == Axiom::Serial {
             let ends = ends(transactions, false);
             return sequence::exists(accesses, &constraints, &ends, false, effort, meter);
         }
-        let is_exclusive = self.demand == Demand::ExclusiveSnapshot;
+        let is_exclusive = self.axiom == Axiom::ExclusiveSnapshot;
         // The second operation of each transaction is its commit. Both transactions of a constraint write the same key.
         let of_commits = |constraint: &Constraint| Constraint {
             before: 2 * constraint.before + 1,

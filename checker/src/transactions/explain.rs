@@ -186,7 +186,7 @@ fn sentence(
 pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> InvolvedTransaction {
     let operation = &transactions.operations[transaction as usize];
     let steps = transactions.steps(transaction);
-    let mut words: Vec<String> = steps
+    let mut parts: Vec<String> = steps
         .iter()
         .take(STEPS_LIMIT)
         .map(|step| {
@@ -198,7 +198,7 @@ pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> Inv
         })
         .collect();
     if steps.len() > STEPS_LIMIT {
-        words.push(format!("and {} more", steps.len() - STEPS_LIMIT));
+        parts.push(format!("and {} more", steps.len() - STEPS_LIMIT));
     }
     let end = match transactions.outcomes[transaction as usize] {
         Outcome::Committed => "",
@@ -208,7 +208,7 @@ pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> Inv
     InvolvedTransaction {
         operation: operation.invoke_index(),
         completion: operation.completion().index(),
-        description: format!("{}{end}", words.join(", ")),
+        description: format!("{}{end}", parts.join(", ")),
     }
 }
 
@@ -216,12 +216,12 @@ pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> Inv
 pub(super) fn brief(value: &Value) -> String {
     match value.as_sequence() {
         Some(elements) if elements.len() > 2 * ELEMENTS_SHOWN + 1 => {
-            let words = |elements: &[Value]| {
+            let parts = |elements: &[Value]| {
                 elements.iter().map(ToString::to_string).collect::<Vec<String>>().join(" ")
             };
             let (beginning, end) =
                 (&elements[..ELEMENTS_SHOWN], &elements[elements.len() - ELEMENTS_SHOWN..]);
-            format!("[{} … {}]", words(beginning), words(end))
+            format!("[{} … {}]", parts(beginning), parts(end))
         }
         _ => value.to_string(),
     }

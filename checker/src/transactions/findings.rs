@@ -21,7 +21,7 @@ pub(super) struct Findings {
     pub violation: Option<Evidence>,
     /// Levels whose check did not finish.
     undecided: Levels,
-    /// The first reason why it did not.
+    /// The reason why the first unfinished check stopped.
     given_up: Option<String>,
     /// Whether any transaction read or overwrote another's write.
     pub is_related: bool,
@@ -62,11 +62,11 @@ impl Findings {
     }
 
     fn cases_of(&mut self, anomaly: Anomaly) -> &mut Cases {
-        let place = self.cases.partition_point(|(other, _)| *other < anomaly);
-        if self.cases.get(place).is_none_or(|(other, _)| *other != anomaly) {
-            self.cases.insert(place, (anomaly, Cases::default()));
+        let position = self.cases.partition_point(|(other, _)| *other < anomaly);
+        if self.cases.get(position).is_none_or(|(other, _)| *other != anomaly) {
+            self.cases.insert(position, (anomaly, Cases::default()));
         }
-        &mut self.cases[place].1
+        &mut self.cases[position].1
     }
 
     /// Marks `levels` as undecided.

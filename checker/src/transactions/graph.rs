@@ -27,9 +27,9 @@ pub(super) enum Dependency {
     Process = 8,
     /// The first completed before the second was invoked.
     Realtime = 16,
-    /// A write-write edge from an indeterminate transaction. Only a read shows that it committed, and under read
-    /// uncommitted not even that. So this edge counts like [`Dependency::WriteRead`]: either the cycle is G1c, or the
-    /// read is G1a.
+    /// A write-write edge from an indeterminate transaction. The only evidence that it committed is that another transaction read
+    /// from it, and under read uncommitted even that proves nothing. So this edge counts like [`Dependency::WriteRead`]: either
+    /// the cycle is G1c, or the read is G1a.
     UnconfirmedWriteWrite = 32,
 }
 
@@ -126,25 +126,25 @@ impl Edges {
         let count = writers.len() as u32;
         let (onward, backward) = (self.nodes, self.nodes + count);
         self.nodes += 2 * count;
-        for (place, &writer) in (0..).zip(writers) {
-            self.add(onward + place, writer, RW);
-            self.add(backward + place, writer, RW);
-            if place > 0 {
-                self.add(onward + place - 1, onward + place, RW);
-                self.add(backward + place, backward + place - 1, RW);
+        for (position, &writer) in (0..).zip(writers) {
+            self.add(onward + position, writer, RW);
+            self.add(backward + position, writer, RW);
+            if position > 0 {
+                self.add(onward + position - 1, onward + position, RW);
+                self.add(backward + position, backward + position - 1, RW);
             }
         }
         for &reader in readers {
-            let Ok(place) = writers.binary_search(&reader) else {
+            let Ok(position) = writers.binary_search(&reader) else {
                 self.add(reader, onward, RW);
                 continue;
             };
-            let place = place as u32;
-            if place + 1 < count {
-                self.add(reader, onward + place + 1, RW);
+            let position = position as u32;
+            if position + 1 < count {
+                self.add(reader, onward + position + 1, RW);
             }
-            if place > 0 {
-                self.add(reader, backward + place - 1, RW);
+            if position > 0 {
+                self.add(reader, backward + position - 1, RW);
             }
         }
     }
@@ -221,9 +221,9 @@ impl Edges {
         let mut filled = starts.clone();
         let mut edges = vec![Edge { to: NONE, label: Dependency::WriteWrite }; self.list.len()];
         for (from, edge) in self.list {
-            let place = &mut filled[from as usize];
-            edges[*place as usize] = edge;
-            *place += 1;
+            let position = &mut filled[from as usize];
+            edges[*position as usize] = edge;
+            *position += 1;
         }
         Graph { transactions: self.transactions, starts, edges }
     }
@@ -265,18 +265,18 @@ impl Graph {
         let components = strongly_connected(self.nodes(), next);
         let mut sizes = vec![0_u32; components.iter().max().map_or(0, |last| *last as usize + 1)];
         components.iter().for_each(|component| sizes[*component as usize] += 1);
-        let mut places = vec![NONE; sizes.len()];
+        let mut part_of = vec![NONE; sizes.len()];
         let mut parts: Vec<Vec<u32>> = Vec::new();
         for (node, component) in (0..).zip(components) {
             let component = component as usize;
             if sizes[component] == 1 {
                 continue;
             }
-            if places[component] == NONE {
-                places[component] = parts.len() as u32;
+            if part_of[component] == NONE {
+                part_of[component] = parts.len() as u32;
                 parts.push(Vec::with_capacity(sizes[component] as usize));
             }
-            parts[places[component] as usize].push(node);
+            parts[part_of[component] as usize].push(node);
         }
         parts
     }

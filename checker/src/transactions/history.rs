@@ -1,6 +1,6 @@
 //! The transactions of a history in flat arrays, with dense IDs for transactions, keys and versions.
 //!
-//! A **version** is a value of a key. Each value is written once, so it identifies its writer. A list's version is
+//! A **version** is a value of a key. Written values are unique per key, so a value identifies its writer. A list's version is
 //! identified by its last element.
 //!
 //! An indeterminate transaction counts only if another one read from it. The reads of indeterminate and failed

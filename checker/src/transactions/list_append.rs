@@ -78,38 +78,38 @@ impl Lists {
     }
 
     /// Returns the range of a key in `order`.
-    fn places_of(&self, key: u32) -> Range<usize> {
+    fn range_of(&self, key: u32) -> Range<usize> {
         self.starts[key as usize] as usize..self.starts[key as usize + 1] as usize
     }
 
     /// Returns the appenders of a key in version order.
     pub fn writers(&self, key: u32) -> &[u32] {
-        &self.order[self.places_of(key)]
+        &self.order[self.range_of(key)]
     }
 
     /// Returns the index in `order` just after the last element of a read.
     fn after(&self, read: &Step<'_>) -> usize {
         match read.version {
-            INITIAL => self.places_of(read.key).start,
+            INITIAL => self.range_of(read.key).start,
             version => self.after[version as usize] as usize,
         }
     }
 
     /// Returns the appender of the last element of a read that is not `reader`'s own, or [`INITIAL`].
     pub fn last_shown(&self, reader: u32, read: &Step<'_>) -> u32 {
-        let shown = &self.order[self.places_of(read.key).start..self.after(read)];
+        let shown = &self.order[self.range_of(read.key).start..self.after(read)];
         shown.iter().rev().copied().find(|writer| *writer != reader).unwrap_or(INITIAL)
     }
 
     /// Returns the transactions whose appends are known to precede this one, in order.
     pub fn before(&self, append: &Step<'_>) -> &[u32] {
         let known = self.writers(append.key);
-        let place = match self.after[append.version as usize] {
+        let position = match self.after[append.version as usize] {
             UNCLEAR => 0,
             NONE => known.len(),
-            after => after as usize - 1 - self.places_of(append.key).start,
+            after => after as usize - 1 - self.range_of(append.key).start,
         };
-        &known[..place]
+        &known[..position]
     }
 
     /// Adds the data dependencies. O(steps).
@@ -149,7 +149,7 @@ impl Lists {
                 if let Some(writer) = transactions.writer(step.version) {
                     edges.add(writer, transaction, Dependency::WriteRead);
                 }
-                let (known, after) = (self.places_of(step.key), self.after(step));
+                let (known, after) = (self.range_of(step.key), self.after(step));
                 if known.contains(&after) {
                     edges.add(transaction, self.order[after], Dependency::ReadWrite);
                 } else if after == known.end {
@@ -196,8 +196,8 @@ fn versions_of<'h>(
                 add_element(transactions, Anomaly::DuplicateElements, reader, version, findings);
                 continue;
             }
-            let has = |previous: u32| is_shown[previous as usize];
-            check_order_of_steps(transactions, reader, version, has, findings);
+            let has_appeared = |previous: u32| is_shown[previous as usize];
+            check_order_of_steps(transactions, reader, version, has_appeared, findings);
             if transactions.versions[version as usize].writer != NONE {
                 is_after_appends = true;
             } else if is_after_appends {
@@ -267,8 +267,8 @@ fn check_reads<'h>(
             let version = transactions.observe(key, element);
             unclear.push(version);
             shown.insert(version);
-            let has = |previous: u32| shown.contains(&previous);
-            check_order_of_steps(transactions, reader, version, has, findings);
+            let has_appeared = |previous: u32| shown.contains(&previous);
+            check_order_of_steps(transactions, reader, version, has_appeared, findings);
             if is_aborted(transactions, version) {
                 add_aborted_read(transactions, reader, version, findings);
             } else if transactions.versions[version as usize].writer == NONE
@@ -281,30 +281,30 @@ fn check_reads<'h>(
     unclear
 }
 
-/// Checks that an element follows the same transaction's previous append. `has` says whether a version appeared earlier
+/// Checks that an element follows the same transaction's previous append. `has_appeared` says whether a version appeared earlier
 /// in the list.
 fn check_order_of_steps(
     transactions: &Transactions<'_>,
     reader: u32,
     version: u32,
-    has: impl Fn(u32) -> bool,
+    has_appeared: impl Fn(u32) -> bool,
     findings: &mut Findings,
 ) {
     let Version { key, value, writer, previous, .. } = transactions.versions[version as usize];
     // A failed transaction may leave any subset of its appends.
-    if previous == NONE || !transactions.took_effect(writer) || has(previous) {
+    if previous == NONE || !transactions.took_effect(writer) || has_appeared(previous) {
         return;
     }
-    let (anomaly, so) = match transactions.is_committed(writer) {
+    let (anomaly, conclusion) = match transactions.is_committed(writer) {
         true => (Anomaly::CyclicVersions, ""),
         false => (Anomaly::G1a, ", so T1 failed"),
     };
     findings.add(transactions, anomaly, || {
         let (key, first) = (transactions.keys[key as usize], transactions.versions[previous as usize].value);
-        let (involved, who) =
+        let (involved, subject) =
             if reader == writer { (vec![writer], "") } else { (vec![writer, reader], "T2 ") };
-        let what = format!("T1 appended {first} to key {key} and then {value}, but {who}read a list");
-        (involved, format!("{what} that has {value} without {first} before it{so}"))
+        let what = format!("T1 appended {first} to key {key} and then {value}, but {subject}read a list");
+        (involved, format!("{what} that has {value} without {first} before it{conclusion}"))
     });
 }
 

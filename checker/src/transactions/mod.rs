@@ -1,6 +1,6 @@
 //! Checks the isolation level of a transactional history.
 //!
-//! Transactions append to lists or write to registers, and each value is written once ([`DataModel`]). Every read
+//! Transactions append to lists or write to registers, and written values are unique per key ([`DataModel`]). Every read
 //! therefore identifies the transactions whose effects it observed, which gives a dependency graph. A cycle in the
 //! graph is an anomaly, and each anomaly violates some levels. This is the method of Elle (Kingsbury and Alvaro, "Elle:
 //! inferring isolation anomalies from experimental observations", VLDB 2020), with the definitions of Adya 1999 and
@@ -91,10 +91,10 @@ impl DataModel {
     pub fn description(self) -> &'static str {
         match self {
             DataModel::ListAppend => {
-                "isolation of transactions: txn [[append key value] [r key values] …], each value once"
+                "isolation of transactions: txn [[append key value] [r key values] …]; appended values must be unique"
             }
             DataModel::RwRegister => {
-                "isolation of transactions: txn [[w key value] [r key value] …], each value once"
+                "isolation of transactions: txn [[w key value] [r key value] …]; written values must be unique"
             }
         }
     }
@@ -106,13 +106,13 @@ impl DataModel {
     }
 
     /// Returns the first data model in `among` under which all operations are transactions with unique writes. Only the
-    /// first `looked_at` operations of each independent key are examined.
+    /// first `sample_size` operations of each independent key are examined.
     #[must_use]
-    pub fn meant_by(history: &History, among: &[DataModel], looked_at: usize) -> Option<DataModel> {
+    pub fn meant_by(history: &History, among: &[DataModel], sample_size: usize) -> Option<DataModel> {
         let groups = history.by_key();
         let is_meant = |data: &DataModel| {
             let mut read = groups.iter().map(|(_, operations)| {
-                let first = operations.iter().take(looked_at).cloned().collect();
+                let first = operations.iter().take(sample_size).cloned().collect();
                 Transactions::read_steps(*data, first, &Initial::Inferred)
             });
             read.all(|transactions| transactions.is_ok())

@@ -32,7 +32,7 @@ pub(super) fn constraints(
     let mut effects = Effects {
         accesses,
         order: Vec::with_capacity(number),
-        places: vec![NONE; number],
+        positions: vec![NONE; number],
         before: vec![0; number],
         latest: vec![Vec::new(); accesses.keys],
         seen_by: vec![NONE; number],
@@ -56,7 +56,7 @@ struct Effects<'a> {
     /// In the order in which that became certain.
     order: Vec<u32>,
     /// Each operation's index in `order`, or [`NONE`].
-    places: Vec<u32>,
+    positions: Vec<u32>,
     /// For each operation, the length of `order` at its invocation.
     before: Vec<u32>,
     /// For each key, the latest writes made or read, each with the index of an operation that shows it.
@@ -91,7 +91,8 @@ impl Effects<'_> {
             end = end.max(self.before[next as usize]);
             for read in accesses.reads(next).iter().filter(|read| read.writer != INITIAL) {
                 let writer = read.writer as usize;
-                if self.places[writer] >= first && replace(&mut self.seen_by[writer], operation) != operation
+                if self.positions[writer] >= first
+                    && replace(&mut self.seen_by[writer], operation) != operation
                 {
                     seen.push(read.writer);
                 }
@@ -113,11 +114,11 @@ impl Effects<'_> {
     }
 
     fn take_effect(&mut self, operation: u32) -> Result<(), Exhausted> {
-        if self.places[operation as usize] != NONE {
+        if self.positions[operation as usize] != NONE {
             return Ok(());
         }
-        let (place, first) = (self.order.len() as u32, self.before[operation as usize]);
-        self.places[operation as usize] = place;
+        let (index, first) = (self.order.len() as u32, self.before[operation as usize]);
+        self.positions[operation as usize] = index;
         self.order.push(operation);
         let writes = self.accesses.writes(operation);
         let only_read = self.accesses.reads(operation).iter().filter(|read| !writes.contains(&read.key));
@@ -126,9 +127,9 @@ impl Effects<'_> {
             let latest = &mut self.latest[key as usize];
             self.steps.take(latest.len())?;
             // Writes that took effect before this operation's invocation precede the one that it shows.
-            latest.retain(|(place, other)| *place >= first && *other != write);
+            latest.retain(|(index, other)| *index >= first && *other != write);
             if write != INITIAL {
-                latest.push((place, write));
+                latest.push((index, write));
             }
         }
         Ok(())
@@ -136,7 +137,7 @@ impl Effects<'_> {
 
     /// Like [`Constraint::new`], but omits constraints that real time implies.
     fn constraint(&self, reader: u32, read: Read, before: u32) -> Option<Constraint> {
-        let had_taken_effect = |count: &u32| self.places[before as usize] < *count;
+        let had_taken_effect = |count: &u32| self.positions[before as usize] < *count;
         if self.before.get(read.writer as usize).is_some_and(had_taken_effect) {
             return None;
         }
@@ -154,7 +155,7 @@ mod tests {
     use crate::budget::Budget;
     use crate::initial::Initial;
     use crate::transactions::history::{Transactions, end_of};
-    use crate::transactions::seen::{self, Kept};
+    use crate::transactions::seen::{self, SessionOrders};
     use crate::transactions::{DataModel, Order, decider, sequence};
 
     /// Returns each operation's transitive predecessors as a bit set, under real time, reads and `constraints`.
@@ -196,7 +197,7 @@ mod tests {
             let accesses = decider::accesses(&transactions, None, Order::Realtime);
             let moments = transactions.moments(transactions.with_effect());
             let found = constraints(&accesses, &moments, &meter).unwrap();
-            let of_sessions = seen::constraints(&accesses, Kept::ALL, &meter).unwrap();
+            let of_sessions = seen::constraints(&accesses, SessionOrders::ALL, &meter).unwrap();
             assert_eq!(earlier(&accesses, &found), earlier(&accesses, &of_sessions), "{number}: {recipe:?}");
             let ends: Vec<u64> = transactions.operations.iter().map(end_of).collect();
             let exists =

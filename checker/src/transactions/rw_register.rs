@@ -32,7 +32,7 @@ pub enum Assumption {
     /// A transaction's write to a key follows the version that it read.
     #[default]
     WritesFollowReads,
-    /// Each key is sequentially consistent: no process sees it go back.
+    /// Each key is sequentially consistent: no process sees an older version after a newer one.
     SequentialKeys,
     /// Each key is linearizable.
     LinearizableKeys,
@@ -102,12 +102,12 @@ impl Registers {
         if assumption >= Assumption::LinearizableKeys {
             add_order_of_real_time(transactions, accesses, &mut pairs);
         }
-        // If the key had another initial value, nil means "no answer".
-        let is_unanswered = |earlier: u32, later: u32| {
+        // If the key had another initial value, a read of nil means that the result was not recorded.
+        let is_unrecorded = |earlier: u32, later: u32| {
             later == INITIAL && transactions.versions[earlier as usize].writer == NONE
         };
         pairs.retain(|&(earlier, later, _)| {
-            earlier != later && earlier != INITIAL && !is_unanswered(earlier, later)
+            earlier != later && earlier != INITIAL && !is_unrecorded(earlier, later)
         });
         remove_cycles(transactions, &mut pairs, findings);
         let mut pairs: Vec<(u32, u32)> =
@@ -184,12 +184,12 @@ fn add_order_of_processes(transactions: &Transactions<'_>, accesses: &[Access], 
     let mut latest: FxHashMap<(u32, &Process), u32> = FxHashMap::default();
     for access in accesses {
         let process = transactions.operations[access.transaction as usize].process();
-        let place = (access.key, process);
-        if let Some(before) = latest.get(&place) {
+        let key_and_process = (access.key, process);
+        if let Some(before) = latest.get(&key_and_process) {
             pairs.push((*before, access.first(), Assumption::SequentialKeys));
         }
         if transactions.is_committed(access.transaction) {
-            latest.insert(place, access.last());
+            latest.insert(key_and_process, access.last());
         }
     }
 }

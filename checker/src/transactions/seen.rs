@@ -5,7 +5,7 @@
 //! verifying causal consistency", POPL 2017; Biswas and Enea, "On the complexity of checking transactional
 //! consistency", OOPSLA 2019). A list read shows every visible append, so a missing one is a contradiction by itself.
 //!
-//! Visibility depends on the session guarantees in force ([`Kept`]). O(sessions · operations).
+//! Visibility depends on the session guarantees in force ([`SessionOrders`]). O(sessions · operations).
 
 use super::accesses::{Accesses, Read};
 use super::graph::{Dependency, Edges, Graph};
@@ -14,20 +14,20 @@ use crate::budget::{Exhausted, Meter, Pace};
 
 /// The parts of session order that visibility respects: the session guarantees of Terry et al. 1994.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Kept {
-    /// A write before a read.
+pub(super) struct SessionOrders {
+    /// A write is ordered before the session's later reads.
     pub read_your_writes: bool,
-    /// A read before a read.
+    /// A read is ordered before the session's later reads.
     pub monotonic_reads: bool,
-    /// A write before a write.
+    /// A write is ordered before the session's later writes.
     pub monotonic_writes: bool,
-    /// A read before a write.
+    /// A read is ordered before the session's later writes.
     pub writes_follow_reads: bool,
 }
 
-impl Kept {
+impl SessionOrders {
     /// All four: causal consistency.
-    pub const ALL: Kept = Kept {
+    pub const ALL: SessionOrders = SessionOrders {
         read_your_writes: true,
         monotonic_reads: true,
         monotonic_writes: true,
@@ -51,8 +51,8 @@ impl Constraint {
     /// Returns the constraint, if any, that follows if the write `before` is visible to this `read`.
     pub fn new(accesses: &Accesses, reader: u32, read: Read, before: u32) -> Option<Constraint> {
         let Read { key, writer } = read;
-        let in_list = accesses.place(before, key);
-        if before == writer || (in_list.is_some() && accesses.place(writer, key) >= in_list) {
+        let in_list = accesses.list_index(before, key);
+        if before == writer || (in_list.is_some() && accesses.list_index(writer, key) >= in_list) {
             return None;
         }
         // A list that lacks a visible append is a contradiction.
@@ -79,9 +79,9 @@ pub(super) fn write_of(operation: u32) -> u32 {
     nodes(operation)[1]
 }
 
-/// Returns the node of the list prefix that ends at `place`.
-fn list_of(accesses: &Accesses, place: u32) -> u32 {
-    nodes(accesses.number() + place)[2]
+/// Returns the node of the list prefix that ends at `index`.
+fn list_of(accesses: &Accesses, index: u32) -> u32 {
+    nodes(accesses.number() + index)[2]
 }
 
 /// Returns the operation of a read or write node, or `None` for a session or list prefix.
@@ -90,20 +90,20 @@ pub(super) fn operation_of(node: u32) -> Option<u32> {
 }
 
 /// Returns the visibility graph. Each edge points from a node to one that it must have seen.
-pub(super) fn relations(accesses: &Accesses, kept: Kept) -> Edges {
+pub(super) fn relations(accesses: &Accesses, kept: SessionOrders) -> Edges {
     let mut edges = Edges::new(PARTS as usize * (accesses.number() as usize + accesses.lists.len()));
-    for (place, pair) in (1..).zip(accesses.lists.windows(2)).filter(|(_, pair)| pair[1] != INITIAL) {
-        let list = list_of(accesses, place);
+    for (index, pair) in (1..).zip(accesses.lists.windows(2)).filter(|(_, pair)| pair[1] != INITIAL) {
+        let list = list_of(accesses, index);
         edges.add(list, write_of(pair[1]), Dependency::WriteRead);
         if pair[0] != INITIAL {
-            edges.add(list, list_of(accesses, place - 1), Dependency::WriteRead);
+            edges.add(list, list_of(accesses, index - 1), Dependency::WriteRead);
         }
     }
     for operation in 0..accesses.number() {
         let [read, write, all_read, all_written] = nodes(operation);
         let reads = accesses.reads(operation);
         for source in reads.iter().filter(|read| read.writer != INITIAL) {
-            let list = accesses.place(source.writer, source.key).map(|place| list_of(accesses, place));
+            let list = accesses.list_index(source.writer, source.key).map(|index| list_of(accesses, index));
             let shown = list.unwrap_or(write_of(source.writer));
             edges.add(read, shown, Dependency::WriteRead);
             if kept.writes_follow_reads {
@@ -151,7 +151,7 @@ pub(super) fn relations(accesses: &Accesses, kept: Kept) -> Edges {
 /// Returns the limit that was reached.
 pub(super) fn constraints(
     accesses: &Accesses,
-    kept: Kept,
+    kept: SessionOrders,
     meter: &Meter<'_>,
 ) -> Result<Vec<Constraint>, Exhausted> {
     if !kept.monotonic_reads {

@@ -26,8 +26,8 @@ use super::seen::Constraint;
 use crate::budget::{Account, Exhausted, Meter, Pace};
 
 /// This many dead ends without progress cost about as much as one deadlock test.
-const USUAL_DEAD_ENDS: usize = 16;
-/// The greedy search gives up after this many dead ends without progress, and one more for each 64 operations.
+const DEAD_ENDS_BEFORE_DEADLOCK_TEST: usize = 16;
+/// The greedy search gives up after this many dead ends without progress, plus one for every 64 operations.
 const MAX_DEAD_ENDS: usize = 256;
 
 /// Returns whether an order exists that also satisfies `constraints`.
@@ -107,7 +107,7 @@ fn pairs(graph: &Graph) -> impl Iterator<Item = (u32, u32)> {
 /// # Errors
 /// Returns the rule that is broken.
 fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32]) -> Result<(), &'static str> {
-    let require = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
+    let require = |condition: bool, rule| if condition { Ok(()) } else { Err(rule) };
     let mut positions = vec![NONE; accesses.number() as usize];
     let mut last_writers = vec![INITIAL; accesses.keys];
     for (position, &operation) in (0..).zip(order) {
@@ -138,7 +138,7 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
 }
 
 /// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`] after `dead_ends`
-/// dead ends without progress, or after that many more than there are operations.
+/// dead ends without progress, or once the total exceeds the number of operations by `dead_ends`.
 fn search(
     mut order: Order<'_>,
     ends: &[u64],
@@ -165,7 +165,7 @@ fn search(
         let next = loop {
             let Some((placed, untried)) = choices.last_mut() else { return Ok(None) };
             order.truncate(*placed);
-            let is_slow = failed.len() - failed_before > USUAL_DEAD_ENDS;
+            let is_slow = failed.len() - failed_before > DEAD_ENDS_BEFORE_DEADLOCK_TEST;
             if let Some(operation) = untried.pop()
                 && !(is_slow && order.is_deadlocked(longest, &mut pace)?)
             {

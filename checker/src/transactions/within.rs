@@ -42,8 +42,8 @@ pub(super) fn accesses(
     findings: &mut Findings,
 ) -> Vec<Access> {
     let mut accesses: Vec<Access> = Vec::new();
-    let nowhere = Progress { transaction: NONE, last: NONE, access: NONE };
-    let mut by_key = vec![nowhere; transactions.keys.len()];
+    let untouched = Progress { transaction: NONE, last: NONE, access: NONE };
+    let mut by_key = vec![untouched; transactions.keys.len()];
     // For each step, the transaction's previous step on the same key.
     let mut before: Vec<u32> = Vec::new();
     for transaction in transactions.with_effect() {
@@ -52,7 +52,7 @@ pub(super) fn accesses(
         for (position, step) in (0..).zip(steps) {
             let progress = &mut by_key[step.key as usize];
             if progress.transaction != transaction {
-                *progress = Progress { transaction, access: accesses.len() as u32, ..nowhere };
+                *progress = Progress { transaction, access: accesses.len() as u32, ..untouched };
                 accesses.push(Access {
                     key: step.key,
                     transaction,
@@ -178,14 +178,14 @@ fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) ->
 /// Finds registers from which two different unwritten values were read, nil included: only one can be initial. O(n).
 pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mut Findings) {
     // The first such value of each key, and its reader.
-    let mut held: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
+    let mut initial_reads: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
     for transaction in transactions.with_effect() {
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
             let version = transactions.versions.get(step.version as usize);
             if step.version != INITIAL && version.is_none_or(|version| version.writer != NONE) {
                 continue;
             }
-            let (first, value) = *held[step.key as usize].get_or_insert((transaction, step.value));
+            let (first, value) = *initial_reads[step.key as usize].get_or_insert((transaction, step.value));
             if value == step.value {
                 continue;
             }

@@ -23,7 +23,7 @@ fn small_history(seed: Seed) -> Vec<Op> {
     let shape = Shape { keys, ..Shape::small(rng.random_range(2..=9), &mut rng) };
     let mut ops = generate::linearizable(shape, &mut rng);
     for _ in 0..[0, 1, 3, 6][rng.random_range(0..4)] {
-        generate::spoil(&mut ops, shape.values, &mut rng);
+        generate::corrupt(&mut ops, shape.values, &mut rng);
     }
     ops
 }
@@ -89,11 +89,15 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     };
     let (with_end, before_end) = (prefix(&|moment| moment <= end), prefix(&|moment| moment < end));
     assert!(!brute_force::is_linearizable(&with_end, 0), "{context}: the prefix is linearizable: {ops:#?}");
-    assert!(brute_force::is_linearizable(&before_end, 0), "{context}: a shorter one is not: {ops:#?}");
+    assert!(
+        brute_force::is_linearizable(&before_end, 0),
+        "{context}: a shorter prefix is already non-linearizable: {ops:#?}"
+    );
 
     // The order is legal, respects real time, has all required operations, and is a longest one.
-    let position_of =
-        |operation: u64| inside.iter().position(|&p| indices[p].0 == operation).expect("inside");
+    let position_of = |operation: u64| {
+        inside.iter().position(|&p| indices[p].0 == operation).expect("an operation of the prefix")
+    };
     let order: Vec<usize> =
         evidence.longest_linearization.iter().map(|step| position_of(step.operation)).collect();
     let mut state = 0;
@@ -102,7 +106,7 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
         assert_eq!(evidence.longest_linearization[at].state, format!("register = {state}"), "{context}");
         for &later in &order[at + 1..] {
             assert!(before_end[later].completed >= before_end[position].invoked, "{context}: {ops:#?}");
-            assert_ne!(later, position, "{context}: twice");
+            assert_ne!(later, position, "{context}: an operation appears twice");
         }
     }
     assert_eq!(evidence.state, format!("register = {state}"), "{context}");
@@ -153,16 +157,19 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
                 assert!(!order.contains(&position), "{context}: {operation} is done: {ops:#?}");
                 let does_not_help = candidate.reason.starts_with("possible");
                 assert_eq!(is_legal, does_not_help, "{context}: {candidate:?} in {state}: {ops:#?}");
-                assert!(!(is_legal && counts(position)), "{context}: it would have made a longer order");
+                assert!(
+                    !(is_legal && counts(position)),
+                    "{context}: a legal candidate would extend the longest order"
+                );
             }
             None => {
                 let is_done = order.contains(&position);
-                let stands_for_it = before_end.iter().enumerate().any(|(other, twin)| {
+                let has_equal_crashed = before_end.iter().enumerate().any(|(other, twin)| {
                     other != position && twin.call == op.call && twin.completed == u64::MAX
                 });
-                let says_nothing =
+                let is_pure =
                     matches!(op.call, Call::Read(_)) || matches!(op.call, Call::Cas(a, b) if a == b);
-                let is_left_out = !counts(position) && (stands_for_it || says_nothing);
+                let is_left_out = !counts(position) && (has_equal_crashed || is_pure);
                 assert!(is_done || is_left_out, "{context}: {operation} is missing: {evidence:#?} {ops:#?}");
             }
         }
@@ -198,7 +205,7 @@ fn unique_values_are_decided_in_polynomial_time_except_for_some_failed_compariso
         let shape = Shape { values: 0, ..Shape::small(rng.random_range(2..=8), &mut rng) };
         let mut ops = generate::linearizable(shape, &mut rng);
         for _ in 0..[0, 1, 2, 4][rng.random_range(0..4)] {
-            generate::spoil(&mut ops, shape.values, &mut rng);
+            generate::corrupt(&mut ops, shape.values, &mut rng);
         }
         let verdict = checked(&ops, Algorithm::Auto);
         assert_eq!(verdict.validity, expected(&ops), "seed {seed}: {ops:#?}");
@@ -232,12 +239,12 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
                 ..CheckSpec::of_model("cas-register")
             };
             let validity = spec::check(&history_of(&ops).0, &spec, &Default::default()).unwrap().validity;
-            let is_right = match validity {
+            let is_correct = match validity {
                 Validity::Valid => is_explained,
                 Validity::Invalid => !is_explained,
                 Validity::Unknown => is_explained && initial.is_none(),
             };
-            assert!(is_right, "seed {seed}, {initial:?}: {validity:?} {ops:#?}");
+            assert!(is_correct, "seed {seed}, {initial:?}: {validity:?} {ops:#?}");
             doubtful += u64::from(validity == Validity::Unknown);
         }
     }

@@ -12,7 +12,7 @@ use labrys_checker::verdict::{CheckVerdict, CutShort, Evidence, ExplanationPart,
 use labrys_checker::{Budget, CheckConfig, Linearizable, Model, check};
 use labrys_history::{Event, EventKind, History, Process, Value};
 
-use crate::support::watched::{Asked, Watched};
+use crate::support::watched::{ModelCall, Watched};
 use crate::support::{Call, Op, history_of, mini, proofs};
 
 /// Returns a hard history: many concurrent compare-and-sets on repeated values, and a concurrent read of an unwritten
@@ -48,7 +48,7 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
         " of 261 completed operations; up to 261 were concurrent and 0 crashed",
     );
     assert!(verdict.reason.starts_with(begin) && verdict.reason.ends_with(end), "{}", verdict.reason);
-    assert_eq!(readings.into_inner(), 51, "looked at until it said 50, and not again");
+    assert_eq!(readings.into_inner(), 51, "the clock is not read again once it reaches 50 ms");
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn the_memory_limit_is_enforced() {
     assert!(verdict.reason.starts_with("Key 0: the memory limit of 8 MiB was reached"), "{}", verdict.reason);
     let peak = verdict.partitions[0].statistics["peak-bytes"].as_u64().unwrap() as usize;
     assert!(peak <= limit + limit / 5, "{peak}");
-    assert!(peak > limit / 4, "{peak}: given up long before the limit");
+    assert!(peak > limit / 4, "{peak}: the search gave up long before the limit");
 }
 
 /// Seven concurrent appends of 1 KiB to one key, followed by a read that shows none: 13,700 states, 82 MiB.
@@ -131,8 +131,8 @@ fn checked_within<M: Model + 'static>(
     let clock = || Duration::from_micros(work.load(Ordering::Relaxed));
     let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_micros(limit));
     let counted = work.clone();
-    let watch = move |asked: Asked| {
-        if let Asked::State(bytes) = asked {
+    let watch = move |call: ModelCall| {
+        if let ModelCall::State(bytes) = call {
             counted.fetch_add(1 + bytes as u64 / 128, Ordering::Relaxed);
         }
     };
@@ -158,7 +158,7 @@ fn concurrent(number: u64, f: &str, value: impl Fn(u64) -> Value, last: (&str, V
 /// The work between two budget checks, for the states of these histories.
 const SLACK: u64 = 30_000;
 
-fn assert_held<M: Model + 'static>(make: impl Fn() -> M, history: &History, name: &str) {
+fn assert_time_limit_holds<M: Model + 'static>(make: impl Fn() -> M, history: &History, name: &str) {
     for algorithm in [Algorithm::Auto, Algorithm::DepthFirst, Algorithm::BreadthFirst] {
         for limit in [0, 20_000, 200_000, 500_000] {
             let (verdict, work) = checked_within(make(), history, limit, algorithm);
@@ -179,12 +179,12 @@ fn the_time_limit_holds_where_states_are_large_and_many() {
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
     let kv =
         concurrent(20, "append", |n| pair(texts(n)), ("get", pair(Value::Nil), pair(Value::string("none"))));
-    assert_held(|| Map::new(&Value::Nil), &kv, "kv");
+    assert_time_limit_holds(|| Map::new(&Value::Nil), &kv, "kv");
     let number = |n: u64| Value::Int(n as i64 % 40);
     let list = concurrent(60, "append", number, ("read", Value::Nil, Value::vector([Value::Int(-1)])));
-    assert_held(List::default, &list, "list");
+    assert_time_limit_holds(List::default, &list, "list");
     let queue = concurrent(60, "enqueue", number, ("dequeue", Value::Nil, Value::Int(-1)));
-    assert_held(Queue::default, &queue, "queue");
+    assert_time_limit_holds(Queue::default, &queue, "queue");
 }
 
 /// Sequential long strings and a wrong final read: the explanation costs as much as the search.
@@ -213,9 +213,9 @@ fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
         assert_eq!(evidence.is_some(), verdict.validity == Validity::Invalid, "{}", verdict.reason);
         if let Some(Evidence::NonLinearizable(evidence)) = evidence {
             assert_eq!((evidence.operation, evidence.prefix_end), (800, 801));
-            let is_all_there = evidence.minimal.as_ref().is_some_and(|minimal| minimal.is_minimal)
+            let is_complete = evidence.minimal.as_ref().is_some_and(|minimal| minimal.is_minimal)
                 && !evidence.state.is_empty();
-            assert!(is_all_there || !evidence.cut_short.is_empty(), "{limit}: {evidence:?}");
+            assert!(is_complete || !evidence.cut_short.is_empty(), "{limit}: {evidence:?}");
             cut_short.extend(evidence.cut_short.iter().map(|cut| format!("{:?}", cut.part)));
         }
     }
@@ -250,7 +250,7 @@ fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
         }
         let is_done = evidence.cut_short.is_empty();
         let after = readings.into_inner().saturating_sub(limit);
-        assert!(after <= 8, "{limit}: {after} looks after the last");
+        assert!(after <= 8, "{limit}: {after} clock reads after the time limit");
         assert!(is_done || after > 0, "{limit}: {evidence:?}");
     }
     assert!(longer > 3 && exact > 3, "{longer} longer, {exact} exact");

@@ -1,4 +1,4 @@
-//! The models that read further fields: `versioned-register` and `ordered-kv`.
+//! The models that read extra fields: `versioned-register` and `ordered-kv`.
 
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Checker as _, Context, models};

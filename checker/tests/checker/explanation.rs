@@ -6,7 +6,7 @@ use labrys_checker::verdict::{Candidate, ExplanationPart, NonLinearizable, Valid
 use labrys_checker::{CheckConfig, Context, Linearizable, check};
 use labrys_history::Value;
 
-use crate::support::watched::{Asked, Watched};
+use crate::support::watched::{ModelCall, Watched};
 use crate::support::{mini, proofs};
 
 fn verdict_on(text: &str) -> Verdict {
@@ -239,10 +239,13 @@ fn a_valid_partition_includes_its_linearization_on_request() {
 #[test]
 fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
     let history = mini::history("0 inv w1; 0 ok; 1 inv r; 1 ok 5");
-    for is_without_words in [false, true] {
+    for panics_on_description in [false, true] {
         // The model panics when it is asked for a description or a role.
-        let watch = move |asked: Asked| {
-            assert!(asked != Asked::Role && !(is_without_words && asked == Asked::Call), "on purpose");
+        let watch = move |call: ModelCall| {
+            assert!(
+                call != ModelCall::Role && !(panics_on_description && call == ModelCall::Call),
+                "on purpose"
+            );
         };
         let model = Watched { model: Register::new(Value::Nil), watch };
         let config = CheckConfig::default().with(Linearizable::new(model));
@@ -252,14 +255,14 @@ fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
         assert_eq!((evidence.operation, evidence.prefix_end), (2, 3));
         let parts: Vec<ExplanationPart> = evidence.cut_short.iter().map(|cut| cut.part).collect();
         let removal = ExplanationPart::MinimalHistory;
-        let expected = if is_without_words {
+        let expected = if panics_on_description {
             vec![ExplanationPart::LongestLinearization, removal]
         } else {
             vec![removal]
         };
         assert_eq!(parts, expected);
         assert!(evidence.cut_short[0].reason.contains("on purpose"), "{evidence:?}");
-        assert_eq!(evidence.longest_linearization.is_empty(), is_without_words);
+        assert_eq!(evidence.longest_linearization.is_empty(), panics_on_description);
     }
 }
 

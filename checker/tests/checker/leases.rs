@@ -1,6 +1,6 @@
-//! Tests `leases-last` on handwritten histories, and on random ones against a naive oracle.
+//! Tests `lease-ttl` on handwritten histories, and on random ones against a naive oracle.
 
-use labrys_checker::invariants::LeasesLast;
+use labrys_checker::invariants::LeaseTtl;
 use labrys_checker::verdict::Validity::{self, Invalid, Valid};
 use labrys_checker::verdict::{CheckVerdict, Evidence};
 use labrys_checker::{CheckConfig, check};
@@ -53,9 +53,7 @@ impl Op {
             (End::Ok(_), "grant") => {
                 (EventKind::Ok, Value::vector(vec![self.lease.into(), self.value()]), None)
             }
-            (End::Ok(is_there), "read") => {
-                (EventKind::Ok, if is_there { 1.into() } else { Value::Nil }, None)
-            }
+            (End::Ok(exists), "read") => (EventKind::Ok, if exists { 1.into() } else { Value::Nil }, None),
             (End::Ok(_), _) => (EventKind::Ok, self.value(), None),
             (End::Unknown, _) => (EventKind::Fail, self.value(), Some(Value::keyword("lease-unknown"))),
             (End::Fail, _) => (EventKind::Fail, self.value(), Some(Value::keyword("not-leader"))),
@@ -84,7 +82,7 @@ fn history(ops: &[Op], others: &[(u64, Process, &str)]) -> History {
 }
 
 fn verdict(history: &History) -> CheckVerdict {
-    check(history, &CheckConfig::default().with(LeasesLast)).unwrap().checks.remove(0)
+    check(history, &CheckConfig::default().with(LeaseTtl)).unwrap().checks.remove(0)
 }
 
 fn checked(ops: &[Op]) -> Validity {
@@ -126,7 +124,7 @@ fn an_acknowledged_keep_alive_extends_the_lease_from_its_invocation_on() {
 }
 
 #[test]
-fn the_answer_that_a_lease_does_not_exist_counts_as_a_read_of_nothing() {
+fn a_lease_unknown_error_counts_as_an_observed_expiry() {
     for f in ["keep-alive", "put", "revoke"] {
         assert_eq!(checked(&with(&[op(f, 400, 500, End::Unknown)])), Invalid, "{f}");
         assert_eq!(checked(&with(&[op(f, 400, 1500, End::Unknown)])), Valid, "{f}");
@@ -149,7 +147,7 @@ fn a_key_whose_lease_may_have_been_revoked_may_be_missing() {
 fn a_key_that_may_have_been_put_without_the_lease_may_be_missing() {
     let granted = op("grant", 0, 10, OK);
     let read = op("read", 30, 40, NIL);
-    assert_eq!(checked(&[granted, op("put", 20, 30, OK), read]), Valid, "they touch, so they are concurrent");
+    assert_eq!(checked(&[granted, op("put", 20, 30, OK), read]), Valid, "touching operations are concurrent");
     assert_eq!(checked(&[granted, op("put", 20, 29, End::Info), read]), Valid);
     assert_eq!(checked(&[granted, op("put", 20, 29, OK), read]), Invalid);
     for end in [OK, End::Info] {
@@ -164,7 +162,7 @@ fn leases_are_not_checked_after_the_first_clock_fault() {
     let nemesis = |ms, f| verdict(&history(&ops, &[(ms, Process::nemesis(), f)])).validity;
     assert_eq!(nemesis(450, "clock"), Valid);
     assert_eq!(nemesis(501, "clock"), Invalid);
-    assert_eq!(nemesis(450, "bump"), Valid, "as Jepsen calls it");
+    assert_eq!(nemesis(450, "bump"), Valid, "`bump` is one of Jepsen's clock faults");
     assert_eq!(nemesis(450, "pause"), Invalid);
 }
 
@@ -177,12 +175,12 @@ fn a_lease_that_never_ends_in_a_run_without_faults_is_a_violation() {
     let late = |first_ms, second_ms| late_with(update(1_011, 11_010, OK), first_ms, second_ms);
     // The last renewal completed at 10 ms. It lasts one second, plus ten seconds of grace.
     assert_eq!(checked(&late(11_011, 13_022)), Invalid);
-    assert_eq!(checked(&late(11_010, 13_022)), Valid, "the first is in time");
-    assert_eq!(checked(&late(11_011, 13_021)), Valid, "they are too close to one another");
+    assert_eq!(checked(&late(11_010, 13_022)), Valid, "the first read is within the grace period");
+    assert_eq!(checked(&late(11_011, 13_021)), Valid, "the two reads are too close together");
     let changed = |update| checked(&late_with(update, 11_011, 13_022));
-    assert_eq!(changed(update(1_011, 11_010, End::Info)), Valid, "nothing need have been agreed on since");
-    assert_eq!(changed(update(1_010, 11_010, OK)), Valid, "this may have been before the end was due");
-    assert_eq!(changed(update(1_011, 11_011, OK)), Valid, "this may have been after the first read");
+    assert_eq!(changed(update(1_011, 11_010, End::Info)), Valid, "no update is known to have committed");
+    assert_eq!(changed(update(1_010, 11_010, OK)), Valid, "the update may precede the lease's due time");
+    assert_eq!(changed(update(1_011, 11_011, OK)), Valid, "the update may follow the first read");
     let disturbed = |ms, process: Process, f: &str| {
         verdict(&history(&late(11_011, 13_022), &[(ms, process, f)])).validity
     };
@@ -191,11 +189,11 @@ fn a_lease_that_never_ends_in_a_run_without_faults_is_a_violation() {
     assert_eq!(
         disturbed(500, Process::observer(), "leader"),
         Valid,
-        "it may have begun again under this leader"
+        "the new leader may have restarted the TTL"
     );
     assert_eq!(disturbed(5, Process::observer(), "leader"), Invalid);
     let unsure = [late(11_011, 13_022), vec![op("keep-alive", 40, 50, End::Info)]].concat();
-    assert_eq!(checked(&unsure), Valid, "it may have taken effect at any time");
+    assert_eq!(checked(&unsure), Valid, "the keep-alive may have taken effect at any time");
 }
 
 #[test]
@@ -212,12 +210,12 @@ fn the_lease_model_checks_the_duration_of_leases_as_well() {
     let verdict = check(&early, &config).unwrap();
     let validities: Vec<(&str, Validity)> =
         verdict.checks.iter().map(|check| (check.checker.as_str(), check.validity)).collect();
-    assert_eq!(validities, [("linearizable", Valid), ("leases-last", Invalid)]);
+    assert_eq!(validities, [("linearizable", Valid), ("lease-ttl", Invalid)]);
 }
 
-/// Simulates a linearizable store with one lease and one key. A lease lasts `lasts` thousandths of its TTL, plus up to
+/// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille` thousandths of its TTL, plus up to
 /// `longer_ms`.
-fn random_history(rng: &mut Rng, lasts: u64, longer_ms: u64) -> Vec<Op> {
+fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(3..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
     let (mut expires_ms, mut is_put) = (0, false);
@@ -242,7 +240,7 @@ fn random_history(rng: &mut Rng, lasts: u64, longer_ms: u64) -> Vec<Op> {
         if has_effect && end == OK {
             match f {
                 "grant" | "keep-alive" => {
-                    expires_ms = at_ms + TTL_MS * lasts / 1000 + rng.random_range(0..=longer_ms);
+                    expires_ms = at_ms + TTL_MS * lifetime_per_mille / 1000 + rng.random_range(0..=longer_ms);
                 }
                 "put" => is_put = true,
                 "revoke" => (expires_ms, is_put) = (0, false),
@@ -281,14 +279,15 @@ fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_store_is
     let (mut valid, mut invalid) = (0, 0);
     for number in 0..3000 {
         let mut rng = Seed(0x1ea5e).fork_index(number).rng();
-        let is_right = number % 3 == 0;
+        let is_correct = number % 3 == 0;
         // Either a fast clock within the allowed drift, or a store that expires leases early.
-        let lasts = if is_right { [1000, 991][rng.random_range(0..2)] } else { rng.random_range(300..=1000) };
+        let lifetime_per_mille =
+            if is_correct { [1000, 991][rng.random_range(0..2)] } else { rng.random_range(300..=1000) };
         let longer_ms = [0, 500][rng.random_range(0..2)];
-        let ops = random_history(&mut rng, lasts, longer_ms);
+        let ops = random_history(&mut rng, lifetime_per_mille, longer_ms);
         let found = checked(&ops);
         assert_eq!(found == Invalid, is_too_early(&ops), "{number}: {ops:#?}");
-        assert!(!is_right || found == Valid, "{number} is of a right store: {ops:#?}");
+        assert!(!is_correct || found == Valid, "history {number} comes from a correct store: {ops:#?}");
         *if found == Valid { &mut valid } else { &mut invalid } += 1;
     }
     assert!(valid > 1000 && invalid > 300, "{valid} valid, {invalid} invalid");

@@ -56,28 +56,36 @@ fn checked(ops: &[Op]) -> Validity {
 }
 
 #[test]
-fn a_lock_that_two_processes_get_is_a_violation_until_its_time_is_over() {
+fn a_second_acquisition_within_the_ttl_is_a_violation() {
     // With 1 % clock drift, the lock is guaranteed until 990 ms after the invocation.
     let second = |from_ms, to_ms| [acquire(0, 0, 10, 1), acquire(1, from_ms, to_ms, 2)];
     assert_eq!(checked(&second(20, 989)), Invalid);
     assert_eq!(checked(&second(20, 990)), Valid);
-    assert_eq!(checked(&second(5, 100)), Valid, "the second one may have come first");
-    assert_eq!(checked(&[acquire(0, 0, 10, 1), acquire(0, 20, 30, 2)]), Valid, "it is the same process");
+    assert_eq!(checked(&second(5, 100)), Valid, "the second acquisition may have come first");
+    assert_eq!(
+        checked(&[acquire(0, 0, 10, 1), acquire(0, 20, 30, 2)]),
+        Valid,
+        "one process acquired the lock twice"
+    );
     assert_eq!(verdict(&history(&second(20, 30), Some(25))).validity, Valid, "a clock was changed");
 }
 
 #[test]
-fn a_release_that_may_have_had_an_effect_ends_it() {
+fn a_release_that_may_have_taken_effect_frees_the_lock() {
     let with = |release: Op| checked(&[acquire(0, 0, 10, 1), release, acquire(1, 60, 70, 2)]);
     for (end, expected) in [(EventKind::Ok, Valid), (EventKind::Info, Valid), (EventKind::Fail, Invalid)] {
         assert_eq!(with(release(20, 50, 1, end)), expected, "{end:?}");
     }
-    assert_eq!(with(release(20, 50, 3, EventKind::Ok)), Invalid, "of another acquisition");
-    assert_eq!(with(release(75, 80, 1, EventKind::Ok)), Invalid, "too late");
+    assert_eq!(with(release(20, 50, 3, EventKind::Ok)), Invalid, "the release has a different token");
+    assert_eq!(
+        with(release(75, 80, 1, EventKind::Ok)),
+        Invalid,
+        "the release follows the second acquisition"
+    );
 }
 
 #[test]
-fn the_evidence_has_both_acquisitions_and_the_model_of_locks_brings_the_checker() {
+fn the_evidence_names_both_acquisitions_and_fenced_register_adds_the_checker() {
     let twice = history(&[acquire(0, 0, 10, 5), acquire(1, 200, 212, 6)], None);
     let verdict = verdict(&twice);
     let what = "the lock was granted to two clients: with token 5 for 1000 ms, and with token 6 at most 212 ms later";
@@ -88,8 +96,8 @@ fn the_evidence_has_both_acquisitions_and_the_model_of_locks_brings_the_checker(
     assert_eq!(labrys_checker::spec::checker_names(&spec).unwrap(), ["linearizable", "locks-exclude"]);
 }
 
-/// Simulates a linearizable lock that expires after `lasts` thousandths of its TTL.
-fn random_history(rng: &mut Rng, lasts: u64) -> Vec<Op> {
+/// Simulates a linearizable lock that expires after `lifetime_per_mille` thousandths of its TTL.
+fn random_history(rng: &mut Rng, lifetime_per_mille: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(2..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
     let (mut free_ms, mut token) = (0_u64, 0_i64);
@@ -102,7 +110,7 @@ fn random_history(rng: &mut Rng, lasts: u64) -> Vec<Op> {
             free_ms = free_ms.min(at_ms);
             ops.push(Op { process, ..release(from_ms, to_ms, token, EventKind::Ok) });
         } else if at_ms >= free_ms {
-            (free_ms, token) = (at_ms + TTL_MS * lasts / 1000, token + 1);
+            (free_ms, token) = (at_ms + TTL_MS * lifetime_per_mille / 1000, token + 1);
             let end = if is_lost { EventKind::Info } else { EventKind::Ok };
             ops.push(Op { end, ..acquire(process, from_ms, to_ms, token) });
         }
@@ -129,12 +137,12 @@ fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_lock_is_
     let (mut valid, mut invalid) = (0, 0);
     for number in 0..3000 {
         let mut rng = Seed(0x10c5).fork_index(number).rng();
-        let is_right = number % 3 == 0;
-        let lasts = if is_right { 991 } else { rng.random_range(100..=1000) };
-        let ops = random_history(&mut rng, lasts);
+        let is_correct = number % 3 == 0;
+        let lifetime_per_mille = if is_correct { 991 } else { rng.random_range(100..=1000) };
+        let ops = random_history(&mut rng, lifetime_per_mille);
         let found = checked(&ops);
         assert_eq!(found == Invalid, is_held_twice(&ops), "{number}: {ops:#?}");
-        assert!(!is_right || found == Valid, "{number} is of a right lock: {ops:#?}");
+        assert!(!is_correct || found == Valid, "history {number} comes from a correct lock: {ops:#?}");
         *if found == Valid { &mut valid } else { &mut invalid } += 1;
     }
     assert!(valid > 1000 && invalid > 300, "{valid} valid, {invalid} invalid");

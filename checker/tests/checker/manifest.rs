@@ -98,16 +98,16 @@ fn external_corpus_has_its_linearizability_verdicts() {
 
 /// Steps an object by parsing the call's description in the evidence, independently of the models. States are strings.
 fn step(state: String, call: &str) -> Option<String> {
-    let held = |is_it: bool| is_it.then(|| state.clone());
+    let unchanged_if = |is_legal: bool| is_legal.then(|| state.clone());
     let words: Vec<&str> = call.split(' ').collect();
     match words[..] {
-        ["read", "→", value] => held(state == value),
+        ["read", "→", value] => unchanged_if(state == value),
         ["write", value] => Some(value.to_owned()),
-        ["cas", expected, "→", "unequal"] => held(state != expected),
+        ["cas", expected, "→", "unequal"] => unchanged_if(state != expected),
         ["cas", expected, "→", new] => (state == expected).then(|| new.to_owned()),
         ["acquire"] => (state == "free").then(|| "held".to_owned()),
         ["release"] => (state == "held").then(|| "free".to_owned()),
-        ["acquire" | "release", "→", what] => held(state == what),
+        ["acquire" | "release", "→", what] => unchanged_if(state == what),
         _ => text_step(&state, call),
     }
 }

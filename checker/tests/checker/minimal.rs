@@ -16,14 +16,14 @@ use crate::support::{Op, histories, history_of, interval_of, mini, proofs, unit}
 /// Default number of random histories.
 const HISTORIES: u64 = 20_000;
 
-fn small_history(seed: Seed, spoilt: bool) -> Vec<Op> {
+fn small_history(seed: Seed, is_corrupted: bool) -> Vec<Op> {
     let mut rng = seed.rng();
     let values = [0, 2, 3][rng.random_range(0..3)];
     let shape = Shape { values, ..Shape::small(rng.random_range(2..=8), &mut rng) };
     let mut ops = generate::linearizable(shape, &mut rng);
-    if spoilt {
+    if is_corrupted {
         for _ in 0..rng.random_range(1..=4) {
-            generate::spoil(&mut ops, 4, &mut rng);
+            generate::corrupt(&mut ops, 4, &mut rng);
         }
     }
     ops
@@ -61,7 +61,7 @@ fn operations_removed_by_the_rules_of_a_register_never_make_a_valid_history_inva
                 .filter(|position| !unit.contains(position))
                 .map(|position| ops[position])
                 .collect();
-            assert!(is_linearizable(&rest), "{number}: {first} takes {unit:?} with it: {ops:#?}");
+            assert!(is_linearizable(&rest), "{number}: {first} is dropped together with {unit:?}: {ops:#?}");
             removals += 1;
             writes += u64::from(!rest.is_empty() && unit.len() > 1);
         }
@@ -94,7 +94,9 @@ fn assert_minimal(ops: &[Op], evidence: &NonLinearizable, minimal: &MinimalHisto
     let kept: Vec<usize> = minimal
         .operations
         .iter()
-        .map(|op| prefix.iter().position(|(index, _)| *index == op.operation).expect("of the prefix"))
+        .map(|op| {
+            prefix.iter().position(|(index, _)| *index == op.operation).expect("an operation of the prefix")
+        })
         .collect();
     for (op, &position) in minimal.operations.iter().zip(&kept) {
         assert_eq!(
@@ -148,7 +150,10 @@ fn a_stale_read_among_thousands_of_operations_is_explained_with_three() {
         (3, "write 1", "read → 1"),
         "{descriptions:?}"
     );
-    assert!(descriptions[1].starts_with("write 1"), "some write that is between: {descriptions:?}");
+    assert!(
+        descriptions[1].starts_with("write 1"),
+        "the middle operation is an intervening write: {descriptions:?}"
+    );
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Tests the checkers of observer and nemesis events.
 
 use labrys_checker::invariants::{
-    FINAL_READS, FaultsOverlapped, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
+    FINAL_READS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, OperationsDuringFaults, RECOVERY,
+    REPLICAS_AGREE,
 };
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
 use labrys_checker::{CheckConfig, Checker, check};
@@ -93,7 +94,7 @@ fn an_unexpected_exit_of_a_node_is_a_violation() {
 
 #[test]
 fn a_crash_is_reported_with_its_cause_from_the_log() {
-    for (log, said) in [
+    for (log, quoted) in [
         (
             &["fatal: no leader yet", "Segmentation fault", "rax 0x7e01a0", "#0 sig_fatal+1"][..],
             "says: Segmentation fault",
@@ -108,27 +109,27 @@ fn a_crash_is_reported_with_its_cause_from_the_log() {
         let Value::Map(fields) = value else { panic!("a map") };
         let file = ("log-file".into(), "nodes/n2/db.log".into());
         let history = observed([(f, Value::Map(fields.iter().cloned().chain([file]).collect()))]);
-        let reason = format!("n2 exited unexpectedly (signal 6); nodes/n2/db.log {said}");
+        let reason = format!("n2 exited unexpectedly (signal 6); nodes/n2/db.log {quoted}");
         assert_broken(&history, NO_CRASHES, &reason, &[0]);
     }
 }
 
 #[test]
-fn a_node_ended_by_its_environment_makes_a_run_unknown_and_a_crash_makes_it_invalid() {
-    let ended = |node: &str, why: Option<&str>| {
+fn a_node_killed_by_its_environment_makes_a_run_unknown_and_a_crash_makes_it_invalid() {
+    let exited = |node: &str, why: Option<&str>| {
         let (f, value) = exit(node, "exit code 6", false, &["no space left"]);
         let Value::Map(fields) = value else { panic!("a map") };
         let environment = why.map(|why| ("environment".into(), why.into()));
         (f, Value::Map(fields.iter().cloned().chain(environment).collect()))
     };
-    let by_the_disk = checked(&observed([ended("n1", Some("its disk is full"))]), NO_CRASHES);
+    let by_the_disk = checked(&observed([exited("n1", Some("its disk is full"))]), NO_CRASHES);
     assert_eq!(by_the_disk.validity, Validity::Unknown);
     assert_eq!(
         by_the_disk.reason,
         "n1 exited because of its environment (exit code 6: its disk is full); its log ends: no space left"
     );
     assert_eq!((by_the_disk.evidence.len(), &by_the_disk.statistics["ended-by-environment"]), (0, &1.into()));
-    let both = checked(&observed([ended("n1", Some("its disk is full")), ended("n2", None)]), NO_CRASHES);
+    let both = checked(&observed([exited("n1", Some("its disk is full")), exited("n2", None)]), NO_CRASHES);
     assert_eq!((both.validity, both.evidence.len()), (Validity::Invalid, 1));
 }
 
@@ -207,17 +208,17 @@ fn faults_without_concurrent_operations_make_a_run_unknown() {
         (with_fault(201, Some(260), false), Validity::Unknown),
         (with_fault(201, Some(260), true), Validity::Valid),
     ] {
-        let verdict = checked(&history, FaultsOverlapped { requested: true });
+        let verdict = checked(&history, OperationsDuringFaults { requested: true });
         assert_eq!(verdict.validity, expected, "{history:?}");
         assert_eq!(verdict.statistics["faults"], 1);
-        let not_requested = checked(&history, FaultsOverlapped { requested: false });
+        let not_requested = checked(&history, OperationsDuringFaults { requested: false });
         assert_eq!(not_requested.validity, Validity::Valid);
     }
 }
 
 #[test]
 fn requested_faults_that_were_never_applied_make_a_run_unknown() {
-    let verdict = checked(&History::default(), FaultsOverlapped { requested: true });
+    let verdict = checked(&History::default(), OperationsDuringFaults { requested: true });
     assert_eq!(verdict.validity, Validity::Unknown);
     assert_eq!(verdict.reason, "faults were requested, but none was applied");
 }
@@ -232,12 +233,12 @@ fn only_faults_with_an_effect_count_and_a_partition_reports_its_effect_when_undo
         (None, [true, true], Validity::Valid),
     ] {
         let history = with_effect(150, undo_ns, false, Some(reported));
-        let verdict = checked(&history, FaultsOverlapped { requested: true });
+        let verdict = checked(&history, OperationsDuringFaults { requested: true });
         assert_eq!(verdict.validity, expected, "{history:?}");
-        assert_eq!(checked(&history, FaultsOverlapped { requested: false }).validity, Validity::Valid);
+        assert_eq!(checked(&history, OperationsDuringFaults { requested: false }).validity, Validity::Valid);
     }
     let undone = with_effect(150, Some(160), false, Some([false, false]));
-    let without_effect = checked(&undone, FaultsOverlapped { requested: true });
+    let without_effect = checked(&undone, OperationsDuringFaults { requested: true });
     assert_eq!(without_effect.reason, "no fault took effect (1 applied)");
     assert_eq!(without_effect.statistics["faults-with-effect"], 0);
 }
@@ -249,7 +250,8 @@ fn a_fault_that_could_not_be_applied_does_not_count() {
         let is_applied = event.value.get("phase").and_then(Value::as_text) == Some("complete");
         event.with_error(is_applied.then(|| Value::from("no such rule")))
     });
-    let verdict = checked(&History::from_validated(failed.collect()), FaultsOverlapped { requested: true });
+    let verdict =
+        checked(&History::from_validated(failed.collect()), OperationsDuringFaults { requested: true });
     assert_eq!((verdict.validity, &verdict.statistics["faults"]), (Validity::Unknown, &0.into()));
 }
 
@@ -291,8 +293,11 @@ fn a_key_without_a_final_read_makes_a_run_unknown_if_the_system_had_recovered() 
     let verdict = checked(&with_final_reads(true, [Ok, Fail]), FINAL_READS);
     let reason = "the system had recovered, but 1 of 2 keys have no successful final read: 2";
     assert_eq!((verdict.reason.as_str(), &verdict.statistics["keys"]), (reason, &2.into()));
-    let says_nothing = checked(&with_fault(150, Some(160), false), FINAL_READS);
-    assert_eq!((says_nothing.validity, &says_nothing.statistics["keys"]), (Validity::Valid, &0.into()));
+    let without_final_reads = checked(&with_fault(150, Some(160), false), FINAL_READS);
+    assert_eq!(
+        (without_final_reads.validity, &without_final_reads.statistics["keys"]),
+        (Validity::Valid, &0.into())
+    );
 }
 
 #[test]
@@ -308,7 +313,7 @@ fn a_run_is_checked_by_all_invariants() {
             "replicas-agree",
             "no-crashes",
             "node-invariants",
-            "faults-overlapped",
+            "operations-during-faults",
             "recovery",
             "final-reads"
         ]

@@ -43,7 +43,7 @@ fn history_from(seed: Seed, operations: usize, keys: i64) -> Vec<Op> {
     let shape = Shape { keys, crashed_per_mille, ..Shape::small(operations, &mut rng) };
     let mut ops = generate::linearizable(shape, &mut rng);
     for _ in 0..[0, 1, 3][rng.random_range(0..3)] {
-        generate::spoil(&mut ops, shape.values, &mut rng);
+        generate::corrupt(&mut ops, shape.values, &mut rng);
     }
     ops
 }

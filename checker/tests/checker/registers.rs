@@ -25,7 +25,7 @@ fn with_completion(text: &str, changed: impl FnOnce(Event) -> Event) -> History 
 }
 
 #[test]
-fn every_way_an_operation_can_end_means_what_the_table_says() {
+fn each_completion_has_its_documented_meaning() {
     let cas = || RegisterCall::Cas { expected: Value::Int(1), new: Value::Int(2) };
     let unequal = || RegisterCall::CasUnequal(Value::Int(1));
     for (text, expected) in [
@@ -50,7 +50,7 @@ fn every_way_an_operation_can_end_means_what_the_table_says() {
 }
 
 #[test]
-fn the_error_that_makes_a_failure_an_answer_may_be_a_string_or_a_keyword() {
+fn the_error_precondition_failed_may_be_a_string_or_a_keyword() {
     for error in [Value::string(PRECONDITION_FAILED), Value::keyword(PRECONDITION_FAILED)] {
         let failed = |event: Event| Event { value: Value::Nil, ..event.with_error(Some(error)) };
         let history = with_completion("0 inv c1>2; 0 fail", failed);
@@ -76,7 +76,7 @@ fn an_operation_that_the_model_does_not_know_is_named_with_its_event() {
 }
 
 #[test]
-fn a_cas_without_a_pair_is_named_with_what_it_has() {
+fn a_cas_without_a_pair_is_reported_with_its_argument() {
     let history = mini::history("0 inv w1; 0 ok; 0 inv cas; 0 ok");
     assert_eq!(
         error_of(&history, "cas-register"),
@@ -117,15 +117,15 @@ fn the_element_of_a_failed_append_is_not_taken_for_an_initial_one() {
 }
 
 #[test]
-fn a_value_that_operations_write_was_there_before_only_if_the_user_does_not_exclude_it() {
-    for (model, text, unknown, not_said) in [
+fn a_history_that_needs_an_initial_value_is_valid_only_with_initial_unknown() {
+    for (model, text, unknown, unspecified) in [
         ("register", "0 inv r; 0 ok 0; 0 inv w3; 0 ok; 0 inv w0; 0 ok", Validity::Valid, Validity::Unknown),
         ("register", "0 inv w3; 0 ok; 0 inv r; 0 ok 0", Validity::Invalid, Validity::Invalid),
         ("cas-register", "0 inv c2>2; 0 ok", Validity::Valid, Validity::Unknown),
         ("cas-register", "0 inv c0>1; 0 info; 1 inv r; 1 ok 1", Validity::Valid, Validity::Unknown),
         ("list", "0 inv append 1; 0 ok; 1 inv read; 1 ok [5 1]", Validity::Valid, Validity::Unknown),
     ] {
-        for (initial, expected) in [(Some(CheckSpec::UNKNOWN.to_owned()), unknown), (None, not_said)] {
+        for (initial, expected) in [(Some(CheckSpec::UNKNOWN.to_owned()), unknown), (None, unspecified)] {
             let spec = CheckSpec { initial, allow_vacuous: true, ..CheckSpec::of_model(model) };
             let verdict = spec::check(&mini::history(text), &spec, &Default::default()).unwrap();
             assert_eq!(verdict.validity, expected, "{text}, {spec:?}: {verdict:#?}");

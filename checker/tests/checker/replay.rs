@@ -9,7 +9,7 @@ use labrys_history::{Operation, Value};
 use crate::support::mini;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Lie {
+enum FalseHint {
     /// Writes do not change the state.
     WritesArePure,
     /// The register starts at 7.
@@ -17,9 +17,9 @@ enum Lie {
 }
 
 /// A register that starts at 0, with one false hint.
-struct Liar(Register, Lie);
+struct WronglyHinted(Register, FalseHint);
 
-impl Model for Liar {
+impl Model for WronglyHinted {
     type State = <Register as Model>::State;
     type Call = RegisterCall;
 
@@ -44,11 +44,11 @@ impl Model for Liar {
     }
 
     fn is_pure(&self, call: &RegisterCall) -> bool {
-        self.1 == Lie::WritesArePure || self.0.is_pure(call)
+        self.1 == FalseHint::WritesArePure || self.0.is_pure(call)
     }
 
     fn class(&self) -> Option<Class> {
-        (self.1 == Lie::InitialValue).then_some(Class::Register { initial: Value::Int(7) })
+        (self.1 == FalseHint::InitialValue).then_some(Class::Register { initial: Value::Int(7) })
     }
 
     fn role<'c>(&'c self, call: &'c RegisterCall) -> Option<Role<'c>> {
@@ -67,22 +67,22 @@ impl Model for Liar {
 #[test]
 fn a_false_hint_gives_unknown_with_a_bug_report() {
     let stale = "0 inv w1; 0 ok; 0 inv r; 0 ok 0";
-    for (lie, algorithm, text) in [
-        (Lie::InitialValue, Algorithm::Auto, "0 inv r; 0 ok 7; 0 inv w1; 0 ok"),
-        (Lie::WritesArePure, Algorithm::DepthFirst, stale),
-        (Lie::WritesArePure, Algorithm::BreadthFirst, stale),
+    for (hint, algorithm, text) in [
+        (FalseHint::InitialValue, Algorithm::Auto, "0 inv r; 0 ok 7; 0 inv w1; 0 ok"),
+        (FalseHint::WritesArePure, Algorithm::DepthFirst, stale),
+        (FalseHint::WritesArePure, Algorithm::BreadthFirst, stale),
     ] {
-        let liar = || Liar(Register::new(Value::Int(0)), lie);
+        let model = || WronglyHinted(Register::new(Value::Int(0)), hint);
         let (history, context) = (mini::history(text), Context { algorithm, ..Context::default() });
         let operations = history.operations();
-        let verdict = Linearizable::new(liar()).check_operations(&operations, &context).unwrap();
-        assert_eq!(verdict.validity, Validity::Unknown, "{lie:?}, {algorithm:?}: {verdict:#?}");
+        let verdict = Linearizable::new(model()).check_operations(&operations, &context).unwrap();
+        assert_eq!(verdict.validity, Validity::Unknown, "{hint:?}, {algorithm:?}: {verdict:#?}");
         assert!(verdict.reason.contains("bug in the checker"), "{verdict:#?}");
         assert!(verdict.reason.contains("is illegal in the linearization"), "{verdict:#?}");
 
-        let interval = |operation| Interval::of(&liar(), operation).unwrap();
+        let interval = |operation| Interval::of(&model(), operation).unwrap();
         let intervals: Vec<_> = operations.iter().filter_map(interval).collect();
-        let decision = decide(&liar(), &intervals, &context);
-        assert!(matches!(decision, Decision::Unknown(_)), "{lie:?}, {algorithm:?}: {decision:?}");
+        let decision = decide(&model(), &intervals, &context);
+        assert!(matches!(decision, Decision::Unknown(_)), "{hint:?}, {algorithm:?}: {decision:?}");
     }
 }

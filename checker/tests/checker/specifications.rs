@@ -227,7 +227,11 @@ fn a_record_is_polled_after_it_was_sent() {
     let early = "1 poll [[:poll]] → [[:poll {0 [[0 5]]}]]\n 0 send [[:send 0 5]] → [[:send 0 [0 5]]]";
     assert_found("kafka", early, "1 unexpected");
     let unknown = check_operations("kafka", Initial::Unknown, &parse(early));
-    assert_eq!(unknown.validity, Validity::Invalid, "it got its offset when it was sent: {unknown:#?}");
+    assert_eq!(
+        unknown.validity,
+        Validity::Invalid,
+        "the record's offset comes from its send, so it cannot be initial: {unknown:#?}"
+    );
     // The poll that is invoked first completes last.
     let mut ops = parse(&format!("2 poll [[:poll]] → [[:poll {{0 [[0 5]]}}]]\n {early}"));
     ops[0].completed = 9;

@@ -21,14 +21,14 @@ fn statistics_of(text: &str) -> CheckVerdict {
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-fn noted(second: u64, process: Process, f: &str, fields: [(&str, Value); 2]) -> Event {
+fn info_event(second: u64, process: Process, f: &str, fields: [(&str, Value); 2]) -> Event {
     Event::new(0, second * SECOND_NS, process, EventKind::Info, f, Value::fields(fields))
 }
 
 /// Returns the observer's recovery event at `second`.
 fn recovery(second: u64) -> Event {
     let fields = [("recovered", Value::Bool(true)), ("what", Value::from("recovered"))];
-    noted(second, Process::observer(), "recovery", fields)
+    info_event(second, Process::observer(), "recovery", fields)
 }
 
 /// Returns one read and one failing `cas` per second. The first `successful` reads succeed after three seconds; the
@@ -99,13 +99,13 @@ fn a_function_that_never_succeeded_is_reported_with_its_own_error() {
 }
 
 #[test]
-fn a_cas_may_find_another_value_every_time() {
+fn a_cas_may_fail_every_time() {
     let verdict = statistics_of("0 inv c1>2; 0 fail; 1 inv r; 1 ok nil");
     assert_eq!(verdict.validity, Validity::Valid, "{}", verdict.reason);
 }
 
 #[test]
-fn a_client_that_is_replaced_on_purpose_never_succeeds() {
+fn jepsens_crash_operation_need_not_succeed() {
     let event = |index, kind, f| Event::new(index, index, Process::Client(0), kind, f, Value::Nil);
     let events = vec![
         event(0, EventKind::Invoke, "read"),
@@ -138,12 +138,17 @@ fn a_run_in_which_the_system_hung_without_a_fault_is_unknown() {
         checked(&in_order([operations(seconds, successful), more].concat()))
     };
     let hung = run(10, 4, vec![recovery(15)]);
-    let reason = "operations succeeded in only 4 of 10 s, though no fault was active; the most frequent error, 6 times: \"timed out\"";
+    let reason = "only 4 of 10 seconds had a successful operation, though no fault was active; \
+                  the most frequent error, 6 times: \"timed out\"";
     assert_eq!((hung.validity, hung.reason.as_str()), (Validity::Unknown, reason));
     assert_eq!(run(10, 5, vec![recovery(15)]).validity, Validity::Valid);
     assert_eq!(run(4, 1, vec![recovery(15)]).validity, Validity::Valid, "the run was short");
-    assert_eq!(run(10, 4, Vec::new()).validity, Validity::Valid, "who knows which faults there were");
+    assert_eq!(
+        run(10, 4, Vec::new()).validity,
+        Validity::Valid,
+        "the harness did not record this history, so its faults are unknown"
+    );
     let fields = [("fault", Value::Int(1)), ("action", Value::from("apply"))];
-    let pause = noted(2, Process::nemesis(), "pause", fields);
+    let pause = info_event(2, Process::nemesis(), "pause", fields);
     assert_eq!(run(10, 4, vec![pause, recovery(15)]).validity, Validity::Valid, "a fault was active");
 }

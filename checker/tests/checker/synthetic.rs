@@ -34,7 +34,7 @@ fn checkers_of(model: &str) -> CheckConfig<'static> {
     }
 }
 
-fn assert_verdicts_as_made(model: &str, recipes: &[Recipe]) {
+fn assert_expected_verdicts(model: &str, recipes: &[Recipe]) {
     for recipe in recipes {
         for seed in 0..3 {
             let history = recipe.history(Seed(seed)).unwrap_or_else(|error| panic!("{recipe:?}: {error}"));
@@ -49,44 +49,44 @@ fn assert_verdicts_as_made(model: &str, recipes: &[Recipe]) {
 #[test]
 fn generated_registers_with_unique_values_have_the_expected_verdicts() {
     let object = Object::Register { values: Values::Unique, has_cas: false };
-    assert_verdicts_as_made("register", &recipes(object, 1));
+    assert_expected_verdicts("register", &recipes(object, 1));
     let object = Object::Register { values: Values::Unique, has_cas: true };
-    assert_verdicts_as_made("cas-register", &recipes(object, 1));
+    assert_expected_verdicts("cas-register", &recipes(object, 1));
 }
 
 #[test]
 fn generated_registers_with_few_values_have_the_expected_verdicts() {
     let object = Object::Register { values: Values::Below(5), has_cas: true };
-    assert_verdicts_as_made("cas-register", &recipes(object, 1));
-    assert_verdicts_as_made("cas-register", &recipes(object, 3));
+    assert_expected_verdicts("cas-register", &recipes(object, 1));
+    assert_expected_verdicts("cas-register", &recipes(object, 3));
     let object = Object::Register { values: Values::Below(2), has_cas: false };
-    assert_verdicts_as_made("register", &recipes(object, 1));
+    assert_expected_verdicts("register", &recipes(object, 1));
 }
 
 #[test]
 fn generated_texts_lists_logs_and_counters_have_the_expected_verdicts() {
-    assert_verdicts_as_made("kv", &recipes(Object::Texts, 1));
-    assert_verdicts_as_made("kv", &recipes(Object::Texts, 3));
-    assert_verdicts_as_made("list", &recipes(Object::List, 1));
-    assert_verdicts_as_made("log", &recipes(Object::Log, 1));
-    assert_verdicts_as_made("counter", &recipes(Object::Counter(1), 1));
-    assert_verdicts_as_made("counter", &recipes(Object::Counter(5), 1));
+    assert_expected_verdicts("kv", &recipes(Object::Texts, 1));
+    assert_expected_verdicts("kv", &recipes(Object::Texts, 3));
+    assert_expected_verdicts("list", &recipes(Object::List, 1));
+    assert_expected_verdicts("log", &recipes(Object::Log, 1));
+    assert_expected_verdicts("counter", &recipes(Object::Counter(1), 1));
+    assert_expected_verdicts("counter", &recipes(Object::Counter(5), 1));
 }
 
 #[test]
 fn generated_sets_have_the_expected_verdicts() {
-    assert_verdicts_as_made("set", &recipes(Object::Set(5), 1));
+    assert_expected_verdicts("set", &recipes(Object::Set(5), 1));
 }
 
 #[test]
 fn generated_transactions_have_the_expected_verdicts() {
     for keys in [1, 3] {
-        assert_verdicts_as_made("list-append", &recipes(Object::ListAppend, keys));
-        assert_verdicts_as_made("rw-register", &recipes(Object::RwRegister, keys));
+        assert_expected_verdicts("list-append", &recipes(Object::ListAppend, keys));
+        assert_expected_verdicts("rw-register", &recipes(Object::RwRegister, keys));
     }
 }
 
 #[test]
 fn generated_queues_have_the_expected_verdicts() {
-    assert_verdicts_as_made("queue", &recipes(Object::Queue, 1));
+    assert_expected_verdicts("queue", &recipes(Object::Queue, 1));
 }

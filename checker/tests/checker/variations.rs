@@ -26,7 +26,7 @@ struct Recorded {
 
 impl Recorded {
     /// Returns the function and the value as EDN.
-    fn words(&self) -> (&'static str, String) {
+    fn function_and_value(&self) -> (&'static str, String) {
         match self.call {
             Call::Read(value) if self.kind == "ok" => ("read", value.to_string()),
             Call::Read(_) => ("read", "nil".to_owned()),
@@ -51,7 +51,7 @@ fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
     };
     let mut ops = generate::linearizable(shape, rng);
     for _ in 0..rng.random_range(0..3) {
-        generate::spoil(&mut ops, shape.values, rng);
+        generate::corrupt(&mut ops, shape.values, rng);
     }
     // Give every invocation and completion a distinct time.
     let given_up: Vec<u64> = ops.iter().map(|op| op.invoked + rng.random_range(1..200)).collect();
@@ -102,7 +102,7 @@ fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
 fn edn(events: &[Recorded], name: impl Fn(usize) -> String) -> String {
     let mut text = String::new();
     for event in events {
-        let (f, value) = event.words();
+        let (f, value) = event.function_and_value();
         let Recorded { client, kind, time_ns, .. } = event;
         let client = name(*client);
         let error = if *kind == "fail" { " :error :precondition-failed" } else { "" };
@@ -159,13 +159,13 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
         // With concatenated logs and a stepped clock, the user must choose the order.
         let order_by = Some(OrderBy::Record);
         let options = ReadOptions { order_by, ..ReadOptions::default() };
-        let asked = read_bytes(text.as_bytes(), "h.edn", &options).unwrap().history;
+        let in_record_order = read_bytes(text.as_bytes(), "h.edn", &options).unwrap().history;
         if let Ok(report) = read_bytes(text.as_bytes(), "h.edn", &ReadOptions::default()) {
             assert_ne!(verdict(&report.history), expected(!is_valid), "seed {seed}:\n{text}");
         }
         for format in [Format::JsonLines, Format::Edn, Format::Porcupine] {
             let mut bytes = Vec::new();
-            write_history(&mut bytes, &asked, format).unwrap();
+            write_history(&mut bytes, &in_record_order, format).unwrap();
             let again =
                 read_bytes(&bytes, "h", &ReadOptions { format: Some(format), ..ReadOptions::default() });
             let again = again.unwrap_or_else(|error| panic!("seed {seed}: {format}: {error}")).history;

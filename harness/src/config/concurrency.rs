@@ -5,11 +5,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A number of client threads, in total or per node: `10`, `2n`.
+/// The number of client threads. As in Jepsen, `10` means ten in total, and `2n` means two per node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "toml::Value", into = "String")]
 pub enum Concurrency {
-    /// The number of threads.
+    /// The total number of threads.
     Threads(usize),
     /// The number of threads for each node.
     PerNode(usize),
@@ -20,7 +20,7 @@ impl Concurrency {
     pub fn threads(self, nodes: usize) -> usize {
         match self {
             Concurrency::Threads(threads) => threads,
-            Concurrency::PerNode(times) => times.saturating_mul(nodes),
+            Concurrency::PerNode(per_node) => per_node.saturating_mul(nodes),
         }
     }
 }
@@ -29,7 +29,7 @@ impl fmt::Display for Concurrency {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Concurrency::Threads(threads) => write!(formatter, "{threads}"),
-            Concurrency::PerNode(times) => write!(formatter, "{times}n"),
+            Concurrency::PerNode(per_node) => write!(formatter, "{per_node}n"),
         }
     }
 }

@@ -1,4 +1,6 @@
-//! The option `disk`. Of power cuts and disk faults, a real file system supports one: a power cut that loses all unsynced data.
+//! Validates the option `disk`.
+//!
+//! A real file system (`disk = "ext4"`) supports only one storage fault: a power cut that loses all unsynced data.
 
 use labrys_nemesis::{DiskKind, Family, Fault, FaultKind, PowerLoss};
 
@@ -8,8 +10,8 @@ use super::{ClockBy, ConfigError, NETNS, TestConfig, check};
 const PLAIN_POWER_CUT: &str = "power-cut-plain";
 
 impl TestConfig {
-    /// Returns the kind that `--nemesis all` selects from `family`, given the disk and the clock mechanism,
-    /// if any.
+    /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file system supports none of its kinds. Under
+    /// libfaketime, `resource` is narrowed to CPU limits.
     pub(super) fn kind_for_all(&self, family: &'static str) -> Option<&'static str> {
         match (self.disk, family) {
             (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),
@@ -19,7 +21,7 @@ impl TestConfig {
         }
     }
 
-    /// ext4 works only for local nodes, and supports no storage fault but [`PLAIN_POWER_CUT`].
+    /// Checks that ext4 is used only for local nodes, and with no storage fault other than [`PLAIN_POWER_CUT`].
     pub(super) fn check_disk(&self) -> Result<(), ConfigError> {
         if self.disk != DiskKind::Ext4 {
             return Ok(());

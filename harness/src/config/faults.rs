@@ -187,8 +187,8 @@ impl TestConfig {
                 invalid("--nemesis", format!("`{name}={text}`: {error}. Use a duration, e.g. kill=3s"))
             })?;
             check_interval("--nemesis", interval)?;
-            let of_name = TestConfig { nemesis: vec![name.to_owned()], ..self.clone() };
-            intervals.extend(of_name.fault_kinds()?.into_iter().map(|kind| (kind, interval)));
+            let only_this_kind = TestConfig { nemesis: vec![name.to_owned()], ..self.clone() };
+            intervals.extend(only_this_kind.fault_kinds()?.into_iter().map(|kind| (kind, interval)));
         }
         Ok(intervals)
     }
@@ -215,7 +215,7 @@ impl TestConfig {
         Ok(required.into_iter().collect())
     }
 
-    /// `libfaketime` works only for programs that are started on this machine.
+    /// Checks that libfaketime is used only for local nodes, and only with faults that it supports.
     pub(super) fn check_clock_by(&self) -> Result<(), ConfigError> {
         check(self.clock_by == ClockBy::Own || self.testbed == NETNS, "clock-by", || {
             format!(
@@ -338,28 +338,28 @@ impl TestConfig {
 
     /// Refuses a name in a target that is neither a node, a role nor a group.
     pub(crate) fn check_target_names(&self, groups: &[labrys_nemesis::Group]) -> Result<(), ConfigError> {
-        let of_groups: std::collections::BTreeSet<&String> =
+        let group_names: std::collections::BTreeSet<&String> =
             groups.iter().flat_map(|group| [&group.role, &group.name]).collect();
         let known: Vec<String> =
-            self.node_names().into_iter().chain(of_groups.into_iter().cloned()).collect();
+            self.node_names().into_iter().chain(group_names.into_iter().cloned()).collect();
         let is_unknown = |name: &&str| !known.iter().any(|node| node == name);
-        let use_known =
+        let hint =
             || format!("Use one of {}, or a target such as `leader` (docs/faults.md)", known.join(", "));
         let unknown = self.faults.named_nodes().into_iter().find(is_unknown);
         check(unknown.is_none(), "--faults", || {
-            format!("unknown node `{}`. {}", unknown.unwrap_or_default(), use_known())
+            format!("unknown node `{}`. {}", unknown.unwrap_or_default(), hint())
         })?;
         for kind in self.fault_kinds()? {
             let Some(target) = kind.target() else { continue };
             let has_unknown = target.names().iter().any(is_unknown);
             check(!has_unknown && target.largest_number() <= self.nodes, "--nemesis", || {
-                format!("`{kind}`: unknown node. {}", use_known())
+                format!("`{kind}`: unknown node. {}", hint())
             })?;
         }
         Ok(())
     }
 
-    /// Names are checked with the system, which defines the roles.
+    /// Checks the node numbers in targets. Names are checked later, by `check_target_names`, because the system defines the roles.
     fn check_targets(&self) -> Result<(), ConfigError> {
         let largest = self.faults.largest_number();
         check(largest <= self.nodes, "--faults", || {

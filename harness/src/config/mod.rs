@@ -88,7 +88,7 @@ macro_rules! options {
             /// Simulator-only options. They can be set only in a file.
             #[arg(skip)]
             pub simulation: Option<SimulationOptions>,
-            /// Randomize the options that you leave unset, and print them. With false, they have their defaults [default: true; false with
+            /// Randomize the options that you leave unset, and print them. With false, they keep fixed defaults [default: true; false with
             /// a campaign file]
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
@@ -180,7 +180,7 @@ options! {
     /// What the clients do, e.g. register or list-append; a file such as inventory.py; or none for faults without clients
     [value_name = "NAME|FILE"] workload: String = |_| "register".to_owned();
     /// What the system promises, e.g. total-queue for a queue that delivers at least once, or a file with a model or a checker. Defaults to
-    /// the entry in `models` of the system's description, or else to the workload's own. See docs/workloads.md
+    /// the entry in `models` of the system's description, or else to the workload's default model. See docs/workloads.md
     [value_name = "NAME|FILE"] model: String = |_| String::new();
     /// Isolation level that clients request and transactions must satisfy, e.g. snapshot-isolation. For the sessions workload, a session
     /// guarantee such as read-your-writes (causal if unset). See docs/transactions.md
@@ -220,7 +220,7 @@ options! {
     [value_name = "N"] key_count: usize = |_| 5;
     /// Number of operations on a key before a new key replaces it
     [value_name = "N"] ops_per_key: u64 = |_| 500;
-    /// Write a distinct value each time, so that every read identifies its write. Otherwise there are five values
+    /// Write a distinct value each time, so that every read identifies its write. Otherwise writes choose among five values
     [value_name = "BOOL"] unique_values: bool = |_| false;
     /// Where the nodes run: netns (network namespaces on this machine), ssh (remote machines; needs --hosts), attached (a running cluster; use
     /// --attach) or sim (the simulator)
@@ -230,11 +230,11 @@ options! {
     @skip disk: DiskKind = |_| DiskKind::Fuse;
     /// System under test: a name from `labrys system list`, or a path
     ///
-    /// The path is that of a description; see docs/systems.md
+    /// A path names a system.toml or its directory; see docs/systems.md
     [value_name = "NAME|PATH"] system: String = |_| DEFAULT_SYSTEM.to_owned();
     /// Option of the system, e.g. read-mode=lease; repeatable
     ///
-    /// `labrys system show NAME` lists them
+    /// `labrys system show NAME` lists a system's options
     [value_name = "NAME=VALUE"] option: Vec<String> = |_| Vec::new();
     /// Option or environment variable whose value must not appear in the files and output of the run; repeatable. See SECURITY.md
     [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
@@ -260,13 +260,13 @@ options! {
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_outage: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::ZERO;
-    /// The run is invalid if outages of 500ms or more take a larger share of it; 100 means unlimited
+    /// The run is invalid if outages of 500ms or more take more than this percentage of its duration; 100 means unlimited
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     max_outage_percent: u8 = |_| 100;
     /// The run is invalid if the first success after a fault takes longer than this; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
-    /// The run is invalid if a smaller share of operations succeeds. A failed cas, acquire or release is not counted
+    /// The run is invalid if less than this percentage of operations succeeds. A failed cas, acquire or release is not counted
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     min_success_percent: u8 = |_| 0;
     /// Stop a run at its first violation
@@ -276,7 +276,7 @@ options! {
     fail_fast: bool = |_| false;
     /// Enable a known bug of the reference store; repeatable
     ///
-    /// `labrys-store defects` lists them
+    /// `labrys-store defects` lists the names
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
     /// File that lists the machines for --testbed ssh, in node order; see docs/ssh.md
     [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();
@@ -394,7 +394,7 @@ impl TestConfig {
         }
     }
 
-    /// Returns the name of the model that checks the history, or the path of the file that has it or names it.
+    /// Returns the name of the model that checks the history, or the path of a file that defines or names the model.
     pub fn checked_by(&self) -> &str {
         let of_workload =
             || labrys_workloads::entry(&self.workload).map_or(&*self.workload, |entry| entry.model);
@@ -453,7 +453,8 @@ fn closest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
         .max_by(|a, b| strsim::jaro_winkler(name, a).total_cmp(&strsim::jaro_winkler(name, b)))
 }
 
-/// If `error` points at an unknown top-level key of a campaign file, returns a message with the closest option. Serde would list all.
+/// If `error` points at an unknown top-level key of a campaign file, returns a message with the closest option. Serde's own message would
+/// list every option.
 fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let key = text.get(span.clone())?;
@@ -466,8 +467,8 @@ fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     Some(format!("line {line}: unknown option `{key}`. The closest is `{}`", closest(key, &known)?))
 }
 
-fn check(holds: bool, option: &'static str, problem: impl FnOnce() -> String) -> Result<(), ConfigError> {
-    if holds { Ok(()) } else { Err(invalid(option, problem())) }
+fn check(condition: bool, option: &'static str, problem: impl FnOnce() -> String) -> Result<(), ConfigError> {
+    if condition { Ok(()) } else { Err(invalid(option, problem())) }
 }
 
 #[cfg(test)]

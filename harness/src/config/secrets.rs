@@ -1,4 +1,5 @@
-//! Secrets in a configuration. In memory it has their values; as TOML it has placeholders (see [`labrys_sanitize::secrets`]).
+//! Secrets in a configuration. In memory, a configuration holds the real values; its TOML form has placeholders (see
+//! [`labrys_sanitize::secrets`]).
 
 use labrys_sanitize::secrets;
 use serde::Serialize;

@@ -13,7 +13,7 @@ pub struct SimulationOptions {
     pub randomize_store: bool,
     /// Whether the store keeps only the tail of its log, so that a briefly absent node needs a snapshot.
     pub short_log: bool,
-    /// Whether a random majority alone must make progress at the end.
+    /// Whether, at the end, a random majority of the nodes must make progress without the others.
     pub core: bool,
     /// The property or checker that the run violates, if it is known; `labrys shrink` writes it.
     pub violates: Option<String>,
@@ -23,7 +23,7 @@ pub struct SimulationOptions {
     pub log_write_us: (u64, u64),
     /// Duration of one step of snapshot I/O, in microseconds.
     pub snapshot_us: (u64, u64),
-    /// Delay before a node handles a message, batched with later arrivals, in microseconds.
+    /// Delay before a node handles a message, in microseconds. Messages that arrive meanwhile join the same batch.
     pub wake_up_us: (u64, u64),
     /// Time from the start of a process until it serves, in milliseconds.
     pub start_ms: (u64, u64),

@@ -29,8 +29,8 @@ fn error_of(text: &str) -> String {
 /// Checks that each case, combined with `others`, is rejected with the expected message.
 fn assert_rejected(others: &str, cases: &[(&str, &str)]) {
     for (text, expected) in cases {
-        let error_of = error_of(&format!("{others}\n{text}"));
-        assert!(error_of.contains(expected), "{text}: {error_of}");
+        let error = error_of(&format!("{others}\n{text}"));
+        assert!(error.contains(expected), "{text}: {error}");
     }
 }
 
@@ -73,8 +73,8 @@ fn availability_is_checked_only_with_a_limit() {
 
 #[test]
 fn the_simulation_table_is_written_only_if_it_is_not_the_default() {
-    let usual = config("testbed = 'sim'").to_toml();
-    assert!(!usual.contains("simulation"), "{usual}");
+    let default_toml = config("testbed = 'sim'").to_toml();
+    assert!(!default_toml.contains("simulation"), "{default_toml}");
     let changed = config("[simulation]\nshort-log = true\nlog-write-us = [5, 20]").simulation;
     let (short_log, log_write_us) = (true, (5, 20));
     assert_eq!(changed, SimulationOptions { short_log, log_write_us, ..SimulationOptions::default() });
@@ -128,8 +128,8 @@ fn a_directory_that_toml_cannot_express_is_refused() {
     use std::os::unix::ffi::OsStrExt;
     let out = PathBuf::from(std::ffi::OsStr::from_bytes(b"runs-\xff"));
     let options = TestOptions { out: Some(out), ..TestOptions::default() };
-    let error_of = options.resolve(Seed(1)).expect_err("not UTF-8").to_string();
-    assert!(error_of.starts_with("--out: "), "{error_of}");
+    let error = options.resolve(Seed(1)).expect_err("not UTF-8").to_string();
+    assert!(error.starts_with("--out: "), "{error}");
 }
 
 #[test]
@@ -267,8 +267,8 @@ fn any_fault_can_be_given_explicitly_and_the_simulator_refuses_those_it_does_not
         config(&explicit_fault(fault));
         let simulated = options(&format!("testbed = 'sim'\n{}", explicit_fault(fault))).resolve(Seed(1));
         assert_eq!(simulated.is_ok(), is_simulated, "{fault}");
-        let error_of = simulated.err().map(|error| error.to_string()).unwrap_or_default();
-        assert!(is_simulated || error_of.contains("the simulator does not support"), "{error_of}");
+        let error = simulated.err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(is_simulated || error.contains("the simulator does not support"), "{error}");
     }
 }
 

@@ -8,14 +8,14 @@ use crate::config::{NO_WORKLOAD, TestConfig};
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
-/// The budget of this many seconds is available from the start. Otherwise the first fault would end before a slow
-/// system reacts.
+/// From its start, a run may spend the budget that it would accumulate in this many seconds. Otherwise the first fault would end
+/// before a slow system reacts.
 const MIN_ADVANCE_S: u64 = 20;
 
 /// The same advance in multiples of the failover time, for slower systems. The larger of the two applies.
 const ADVANCE_FAILOVERS: u32 = 10;
 
-/// Below this many operations per second, a second without a success may be chance.
+/// Below this many operations per second, a second without a success may occur by chance.
 const MIN_RATE: f64 = 10.0;
 
 /// Compares the seconds without a successful operation to the allowed share. All methods are O(1).

@@ -28,7 +28,7 @@ use crate::system::Readiness;
 /// The contents of the nemesis process's setup file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NemesisSetup {
-    /// The tag on everything that it creates on hosts.
+    /// The tag on everything that the nemesis creates on hosts.
     pub run_tag: RunTag,
     /// The write-ahead journal of faults.
     pub journal: PathBuf,
@@ -58,19 +58,19 @@ impl State {
     /// Sends a request. A nemesis that times out is killed, because its late response could be mistaken for the next
     /// one.
     fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
-        let Some(nemesis) = &mut self.nemesis else { return Err(ClientError::Ended) };
-        let asked = Instant::now();
-        let answer = nemesis.request(request);
-        if let Err(ClientError::Connection(error)) = &answer
+        let Some(nemesis) = &mut self.nemesis else { return Err(ClientError::NemesisExited) };
+        let sent_at = Instant::now();
+        let response = nemesis.request(request);
+        if let Err(ClientError::Connection(error)) = &response
             && error.kind() == ErrorKind::WouldBlock
             && let Some(nemesis) = self.nemesis.take()
         {
             // If this fails too, the kernel kills it with the test's namespaces.
             let _ = nemesis.finish(Duration::ZERO);
-            let detail = format!("no response for {:.1} s", asked.elapsed().as_secs_f64());
+            let detail = format!("no response for {:.1} s", sent_at.elapsed().as_secs_f64());
             return Err(ClientError::Connection(std::io::Error::new(ErrorKind::TimedOut, detail)));
         }
-        answer
+        response
     }
 
     fn apply(&mut self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
@@ -79,8 +79,8 @@ impl State {
     }
 
     /// If only membership faults could not be undone, returns a message with the reason.
-    fn missing_members(&self, answer: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
-        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = answer else { return None };
+    fn missing_members(&self, response: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
+        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = response else { return None };
         let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
         let why = left.flat_map(|report| &report.failures).next_back();
         let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
@@ -92,7 +92,9 @@ impl State {
     /// unknown.
     fn request_one(&mut self, request: Request) -> Result<FaultReport, ClientError> {
         let report = self.request(request)?.pop();
-        report.ok_or_else(|| ClientError::Confused("the response has no report of the fault".to_owned()))
+        report.ok_or_else(|| {
+            ClientError::MalformedResponse("the response has no report of the fault".to_owned())
+        })
     }
 }
 
@@ -194,9 +196,9 @@ impl FaultDriver {
 
     fn apply(&self, state: &mut State, planned: &Scheduled, resolved: &Fault<Nodes>) -> Result<FaultReport> {
         lock(&self.active).insert(planned.id, resolved.to_string());
-        let answer = state.apply(planned.id, resolved);
-        let applied_at_ms = answer.is_ok().then(|| self.now_ms());
-        let report = answer.as_ref().ok().cloned().unwrap_or_default();
+        let response = state.apply(planned.id, resolved);
+        let applied_at_ms = response.is_ok().then(|| self.now_ms());
+        let report = response.as_ref().ok().cloned().unwrap_or_default();
         let injected = InjectedFault {
             id: planned.id,
             planned: Some(planned.clone()),
@@ -205,10 +207,10 @@ impl FaultDriver {
             undone_at_ms: None,
             took_effect: report.evidence.took_effect,
             evidence: report.evidence,
-            errors: answer.as_ref().err().map(ToString::to_string).into_iter().collect(),
+            errors: response.as_ref().err().map(ToString::to_string).into_iter().collect(),
         };
         state.injected.insert(planned.id, injected);
-        answer.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
+        response.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
     /// Undoes a fault. On failure it stays active until a retry or [`FaultDriver::heal`].
@@ -262,8 +264,8 @@ impl FaultDriver {
         let resolved = state.resolver.resolve(&Scheduled::at(0, 0, fault.clone()), View::clone(&self.view));
         state.unscheduled += 1;
         let fault_id = self.planned.keys().last().map_or(0, |id| *id).saturating_add(state.unscheduled);
-        let answer = state.apply(fault_id, &resolved);
-        answer.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
+        let response = state.apply(fault_id, &resolved);
+        response.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
     /// Undoes all faults that are still active because the run was stopped or an undo failed, and records the results
@@ -286,19 +288,19 @@ impl FaultDriver {
         }
         let began = Instant::now();
         loop {
-            let answer = state.request(Request::UndoAll);
-            let missing = state.missing_members(&answer);
+            let response = state.request(Request::UndoAll);
+            let missing = state.missing_members(&response);
             let is_last = missing.is_none() || began.elapsed() >= within;
             let has_ended =
-                |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || outcome_of(*id, &answer).is_ok();
+                |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || outcome_of(*id, &response).is_ok();
             for (id, op, resolved) in still_applied.extract_if(.., has_ended) {
-                let end = outcome_of(id, &answer);
+                let end = outcome_of(id, &response);
                 let value = describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten());
                 let error = end.as_ref().err().map(|error| Value::from(error.clone()));
                 self.record_end(&mut state, id, end)?;
                 history.record(nemesis_event(&op, value, error))?;
             }
-            match (answer, missing) {
+            match (response, missing) {
                 (Ok(_), _) => return Ok(Ok(())),
                 (Err(error), None) => bail!("the nemesis could not undo all faults: {error}"),
                 (_, Some(why)) if is_last => return Ok(Err(why)),
@@ -346,10 +348,10 @@ impl NemesisDriver for FaultDriver {
 /// Extracts one fault's outcome, and its report if there is one, from the response to `UndoAll`.
 fn outcome_of(
     id: u64,
-    answer: &Result<Vec<FaultReport>, ClientError>,
+    response: &Result<Vec<FaultReport>, ClientError>,
 ) -> Result<Option<&FaultReport>, String> {
     let find = |reports: &'_ [FaultReport]| reports.iter().position(|report| report.fault_id == id);
-    match answer {
+    match response {
         Ok(reports) => Ok(find(reports).map(|position| &reports[position])),
         Err(ClientError::Refused(failure)) if !failure.left_behind.contains(&id) => {
             Ok(find(&failure.faults).map(|position| &failure.faults[position]))
@@ -403,15 +405,15 @@ mod tests {
 
     impl Fixture {
         /// Creates a driver whose fake nemesis sends these responses in order, and then hangs.
-        fn new(answers: Vec<Outcome>) -> Fixture {
-            Fixture::with(Fault::Pause { target: Target::One }, answers)
+        fn new(outcomes: Vec<Outcome>) -> Fixture {
+            Fixture::with(Fault::Pause { target: Target::One }, outcomes)
         }
 
-        fn with(fault: Fault, answers: Vec<Outcome>) -> Fixture {
+        fn with(fault: Fault, outcomes: Vec<Outcome>) -> Fixture {
             // Use a short timeout only when the test expects it to fire.
-            let response_timeout = Duration::from_millis(if answers.is_empty() { 500 } else { 60_000 });
-            let responses = answers.into_iter().map(|answer| {
-                let line = serde_json::to_string(&answer).expect("an answer");
+            let response_timeout = Duration::from_millis(if outcomes.is_empty() { 500 } else { 60_000 });
+            let responses = outcomes.into_iter().map(|response| {
+                let line = serde_json::to_string(&response).expect("a serializable response");
                 format!("read line; echo '{line}'\n")
             });
             let script = responses.collect::<String>() + "while read line; do :; done";
@@ -464,7 +466,7 @@ mod tests {
     }
 
     fn refused() -> Outcome {
-        let message = "n1 is stubborn".to_owned();
+        let message = "n1 did not resume".to_owned();
         Err(Failure { message, faults: vec![report()], left_behind: vec![0] })
     }
 
@@ -475,10 +477,10 @@ mod tests {
     #[test]
     fn a_fault_undone_by_heal_is_recorded() {
         for undo_failed_before in [false, true] {
-            let mut answers = vec![Ok(vec![report()])];
-            answers.extend(undo_failed_before.then(refused));
-            answers.push(Ok(vec![report()]));
-            let fixture = Fixture::new(answers);
+            let mut outcomes = vec![Ok(vec![report()])];
+            outcomes.extend(undo_failed_before.then(refused));
+            outcomes.push(Ok(vec![report()]));
+            let fixture = Fixture::new(outcomes);
             assert_eq!(fixture.perform(Action::Apply), None);
             if undo_failed_before {
                 assert!(fixture.perform(Action::Undo).is_some());
@@ -512,7 +514,7 @@ mod tests {
         let fixture = Fixture::new(vec![Ok(vec![report()]), refused()]);
         fixture.perform(Action::Apply);
         let error = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect_err("left behind");
-        assert!(error.to_string().contains("n1 is stubborn"), "{error}");
+        assert!(error.to_string().contains("n1 did not resume"), "{error}");
         assert_eq!(fixture.steps(), [step("invoke", false, None), step("complete", true, None)]);
         let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
         assert_eq!((fault.undone_at_ms, fault.errors.len()), (None, 1));
@@ -551,8 +553,12 @@ mod tests {
         assert!(fixture.perform(Action::Apply).is_some());
         let failure = fixture.driver.failure().expect("a failure").to_string();
         assert!(failure.contains("no response for "), "{failure}");
-        let error = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect_err("it is gone").to_string();
+        let error = fixture
+            .driver
+            .heal(&fixture.sink, Duration::ZERO)
+            .expect_err("the nemesis was killed")
+            .to_string();
         assert!(error.contains("the nemesis exited"), "{error}");
-        fixture.driver.finish().expect("there is nothing left to end");
+        fixture.driver.finish().expect("the nemesis has already exited");
     }
 }

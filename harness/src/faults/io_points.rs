@@ -13,16 +13,16 @@ use serde::{Deserialize, Serialize};
 use crate::config::TestConfig;
 
 const FILE: &str = ".io-points.jsonl";
-/// Operations in the order of their first visit. Changes of names come first: they are rare, so timed faults miss them.
+/// Operations in the order of their first visit. Operations on directory entries come first: they are rare, so timed faults miss them.
 const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];
 
-/// A line of the file: a point is known, or a fault has waited at it.
+/// A line of the file. It records that a point was discovered, or that a fault was armed at it.
 #[derive(Serialize, Deserialize)]
 struct Line {
     system: String,
     point: String,
     action: PointAction,
-    /// Whether the fault fired; `None` if none has waited.
+    /// Whether the fault fired; `None` if the line only records the point's discovery.
     fired: Option<bool>,
 }
 
@@ -41,7 +41,7 @@ impl IoPoints {
         IoPoints { file: config.out.join(FILE), system: config.system.clone(), reached }
     }
 
-    /// Gives a fault that has no point the one where its action has been tried least. Leaves it without if none is known.
+    /// If `fault` names no point, assigns the point where its action has been tried least often. Does nothing if no point is known yet.
     pub fn choose(&self, fault: &mut Fault<Nodes>) {
         let Fault::IoPoint { target, action, point: chosen @ None } = fault else { return };
         let mut tries: BTreeMap<String, usize> = BTreeMap::new();

@@ -38,17 +38,17 @@ impl NemesisProcess {
 
     /// Spawns `command` with sockets as its standard input and output. Unlike pipes, they support timeouts.
     pub fn spawn(mut command: Command, response_timeout: Duration) -> std::io::Result<NemesisProcess> {
-        let ((input, its_input), (output, its_output)) = (UnixStream::pair()?, UnixStream::pair()?);
+        let ((input, child_input), (output, child_output)) = (UnixStream::pair()?, UnixStream::pair()?);
         input.set_write_timeout(Some(response_timeout))?;
         output.set_read_timeout(Some(response_timeout))?;
-        let child = command.stdin(OwnedFd::from(its_input)).stdout(OwnedFd::from(its_output)).spawn()?;
+        let child = command.stdin(OwnedFd::from(child_input)).stdout(OwnedFd::from(child_output)).spawn()?;
         Ok(NemesisProcess { child, client: NemesisClient::new(BufReader::new(output), input) })
     }
 }
 
 impl FaultLink for NemesisProcess {
     fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
-        self.client.ask(&request)
+        self.client.call(&request)
     }
 
     /// Closes its input and waits for it to undo its faults and exit. Kills it after `within`.
@@ -77,7 +77,8 @@ mod tests {
         let mut command = Command::new("sleep");
         command.arg("1000");
         let process = NemesisProcess::spawn(command, RESPONSE_TIMEOUT).expect("sleep");
-        let error = Box::new(process).finish(Duration::from_millis(20)).expect_err("it sleeps");
+        let error =
+            Box::new(process).finish(Duration::from_millis(20)).expect_err("the process does not exit");
         assert_eq!(error.kind(), ErrorKind::TimedOut);
     }
 }

@@ -56,7 +56,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
     // With an interval of zero, all durations scale with the failover time, including fault-free periods.
     let interval_ms = milliseconds(config.nemesis_interval);
     let failover_ms = milliseconds(config.failover_time);
-    let usual = PlanConfig::new(
+    let defaults = PlanConfig::new(
         config.fault_kinds()?,
         if interval_ms == 0 { failover_ms } else { interval_ms },
         milliseconds(config.time_limit),
@@ -69,7 +69,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
         fault_period_ms: if config.fault_free.is_zero() { 0 } else { milliseconds(config.fault_free_every) },
         fault_free_ms: milliseconds(config.fault_free),
         outage_percent: config.outage_budget,
-        ..usual
+        ..defaults
     })
 }
 

@@ -22,13 +22,13 @@ struct TokioClock(tokio::time::Instant);
 
 impl Clock for TokioClock {
     fn now_ns(&self) -> u64 {
-        u64::try_from(self.0.elapsed().as_nanos()).expect("a test does not last so long")
+        u64::try_from(self.0.elapsed().as_nanos()).expect("the elapsed time fits in 64 bits")
     }
 }
 
-type Answer = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+type PendingOutcome = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 /// Maps an operation and its process to the outcome.
-type Behaviour = Arc<dyn Fn(Op, u64) -> Answer + Send + Sync>;
+type Behaviour = Arc<dyn Fn(Op, u64) -> PendingOutcome + Send + Sync>;
 
 /// A client factory with a scripted behaviour, which counts opens, closes and drops.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ impl Scripted {
     }
 
     fn opened(&self) -> Vec<(u64, usize)> {
-        self.opened.lock().expect("no test panics with it").clone()
+        self.opened.lock().expect("the lock is not poisoned").clone()
     }
 }
 
@@ -66,7 +66,7 @@ struct ScriptedClient {
 #[async_trait]
 impl ClientFactory for Scripted {
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
-        self.opened.lock().expect("no test panics with it").push((process, node));
+        self.opened.lock().expect("the lock is not poisoned").push((process, node));
         Ok(Box::new(ScriptedClient { script: self.clone(), process }))
     }
 }
@@ -186,13 +186,13 @@ fn run_into(file: &Path, operations: u64) -> [u64; 3] {
         let recorder = Arc::new(Recorder::create(file, clock).expect("the file can be made"));
         let mut workload = register(3, 10);
         let mut interpreter = Fixture::new(10, unreliable()).interpreter(recorder.clone(), Arc::new(clock));
-        let breaking = repeat(op("break")).stagger(Duration::from_millis(5), Seed(1)).limit(10);
+        let faults = repeat(op("break")).stagger(Duration::from_millis(5), Seed(1)).limit(10);
         let main = workload.generator.limit(operations).boxed();
-        let mut both = any(vec![main, nemesis(breaking).boxed()]);
+        let mut both = any(vec![main, nemesis(faults).boxed()]);
         let end = interpreter.run(&mut both, &Stop::new()).await;
-        assert_eq!(end.expect("nothing goes wrong"), RunEnd::Exhausted);
+        assert_eq!(end.expect("the run succeeds"), RunEnd::Exhausted);
         let last = workload.final_generator.as_mut().expect("it has final reads");
-        interpreter.run(last, &Stop::new()).await.expect("nothing goes wrong");
+        interpreter.run(last, &Stop::new()).await.expect("the run succeeds");
         let counts = interpreter.counters().now();
         interpreter.close().await;
         recorder.finish().expect("the disk has room");
@@ -233,7 +233,7 @@ async fn consecutive_generators_share_processes_and_clients() {
     let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));
     let mut interpreter = Fixture::new(1, script.clone()).interpreter(sink.clone(), clock);
     for _ in 0..3 {
-        interpreter.run(&mut reads(2), &Stop::new()).await.expect("nothing goes wrong");
+        interpreter.run(&mut reads(2), &Stop::new()).await.expect("the run succeeds");
     }
     interpreter.close().await;
     assert_eq!(sink.events().len(), 12);
@@ -261,16 +261,16 @@ fn a_node_is_found_by_name_address_or_unique_host() {
 
 // --- outcomes ---
 
-fn unlucky() -> Outcome {
-    panic!("no such luck")
+fn panicking_client() -> Outcome {
+    panic!("injected panic")
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_indeterminate_outcome_retires_the_process_and_drops_the_client() {
-    let ends: [(&str, fn() -> Answer); 3] = [
+    let ends: [(&str, fn() -> PendingOutcome); 3] = [
         (":lost", || Box::pin(async { Outcome::Info { error: Value::keyword("lost") } })),
         (":timeout", || Box::pin(std::future::pending())),
-        ("[:client-panicked \"no such luck\"]", || Box::pin(async { unlucky() })),
+        ("[:client-panicked \"injected panic\"]", || Box::pin(async { panicking_client() })),
     ];
     for (error, first) in ends {
         let script = Scripted::new(move |op, process| async move {
@@ -309,7 +309,7 @@ impl ClientFactory for FlakyFactory {
             0 | NEVER.. => {
                 Err(OpenError { process, address: "n1:1".to_owned(), detail: "refused".to_owned() })
             }
-            1 => panic!("no such luck"),
+            1 => panic!("injected panic"),
             2 => std::future::pending().await,
             _ => Ok(Box::new(NoOp)),
         }
@@ -324,7 +324,7 @@ async fn a_client_that_cannot_be_opened_fails_the_operation_and_keeps_the_proces
         line("0", "invoke", ""),
         line("0", "fail", refused),
         line("0", "invoke", ""),
-        line("0", "fail", "[:cannot-open \"panicked: no such luck\"]"),
+        line("0", "fail", "[:cannot-open \"panicked: injected panic\"]"),
         line("0", "invoke", ""),
         line("0", "fail", "[:cannot-open \"not within 1s\"]"),
         line("0", "invoke", ""),
@@ -342,7 +342,7 @@ async fn failed_opens_back_off() {
     let result = Fixture::new(1, FlakyFactory(AtomicU64::new(NEVER))).run(generator).await;
     let failed = result.count(EventKind::Fail);
     assert!((10..40).contains(&failed), "{failed}");
-    assert_eq!(result.end.expect("it ends"), RunEnd::Exhausted);
+    assert_eq!(result.end.expect("the run ends"), RunEnd::Exhausted);
 }
 
 // --- time ---
@@ -367,7 +367,7 @@ async fn invocation_and_completion_enclose_the_client_call() {
         }
     });
     let mut interpreter = Fixture::new(4, script).interpreter(sink, clock);
-    interpreter.run(&mut reads(40), &Stop::new()).await.expect("nothing goes wrong");
+    interpreter.run(&mut reads(40), &Stop::new()).await.expect("the run succeeds");
     assert_eq!(interpreter.counters().now(), [40, 0, 0]);
     interpreter.close().await;
 }
@@ -404,9 +404,9 @@ async fn raising_the_timeout_affects_later_operations_and_never_lowers_it() {
         fixture.config.operation_timeout = Duration::from_secs(configured_s);
         let clock: Arc<dyn Clock> = Arc::new(TokioClock(tokio::time::Instant::now()));
         let mut interpreter = fixture.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
-        interpreter.run(&mut reads(1), &fixture.stop).await.expect("it ends");
+        interpreter.run(&mut reads(1), &fixture.stop).await.expect("the run ends");
         interpreter.raise_operation_timeout(Duration::from_secs(raised_s));
-        interpreter.run(&mut reads(2), &fixture.stop).await.expect("it ends");
+        interpreter.run(&mut reads(2), &fixture.stop).await.expect("the run ends");
         interpreter.counters().now()
     };
     assert_eq!(outcomes(1, 20).await, [2, 0, 1]);
@@ -435,7 +435,7 @@ struct FakeNemesis;
 impl NemesisDriver for FakeNemesis {
     async fn invoke(&self, op: &Op) -> (Value, Option<Value>) {
         match &*op.f {
-            "panic" => panic!("no such luck"),
+            "panic" => panic!("injected panic"),
             "hang" => std::future::pending().await,
             "refuse" => (op.value.clone(), Some(Value::keyword("refused"))),
             _ => (Value::from("n1 | n2"), None),
@@ -459,13 +459,13 @@ async fn nemesis_operations_are_pairs_of_info_events() {
 #[tokio::test(start_paused = true)]
 async fn a_nemesis_panic_or_hang_is_recorded_and_fails_the_run() {
     for (f, error, what) in [
-        ("panic", "[:nemesis-panicked \"no such luck\"]", "it panicked: no such luck"),
+        ("panic", "[:nemesis-panicked \"injected panic\"]", "it panicked: injected panic"),
         ("hang", ":timeout", "it timed out after 60 s"),
     ] {
         let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
         let result = fixture.run(nemesis(from_iter([op(f), op("partition")]))).await;
         let expected = [line("nemesis", "info", ""), line("nemesis", "info", error)];
-        assert_eq!(shape(&result.events), expected, "nothing is asked of it afterwards");
+        assert_eq!(shape(&result.events), expected, "the failed nemesis gets no further operations");
         assert_eq!(result.end.expect_err(f).to_string(), format!("the nemesis failed: {what}"));
     }
 }
@@ -501,7 +501,7 @@ async fn stop_starts_nothing_new_and_drains_operations_in_flight() {
     let begun = |event: &&Event| event.kind == EventKind::Invoke;
     assert!(result.events.iter().filter(begun).all(|event| event.time_ns < 251_000_000));
     assert_eq!((result.count(EventKind::Invoke), result.count(EventKind::Ok)), (12, 12));
-    assert_eq!(result.end.expect("it ends"), RunEnd::Stopped);
+    assert_eq!(result.end.expect("the run ends"), RunEnd::Stopped);
 }
 
 #[tokio::test(start_paused = true)]
@@ -512,12 +512,16 @@ async fn stop_interrupts_waiting_for_a_timer_or_a_hung_client() {
         stop_after(fixture.stop.clone(), 10);
         let result = fixture.run(generator).await;
         assert_eq!((result.count(EventKind::Invoke), result.count(EventKind::Info)), (begun, begun));
-        assert_eq!(result.end.expect("it ends"), RunEnd::Stopped);
+        assert_eq!(result.end.expect("the run ends"), RunEnd::Stopped);
     }
     let fixture = Fixture::new(1, NoOp);
     fixture.stop.request();
     let result = fixture.run(reads(10)).await;
-    assert_eq!((result.end.expect("it ends"), result.events.len()), (RunEnd::Stopped, 0), "before it began");
+    assert_eq!(
+        (result.end.expect("the run ends"), result.events.len()),
+        (RunEnd::Stopped, 0),
+        "stopped before the first operation"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -536,7 +540,7 @@ struct FailingSink {
 impl EventSink for FailingSink {
     fn record(&self, draft: Draft) -> Result<Event, RecordError> {
         if self.inner.events().len() as u64 == self.at {
-            assert!(!self.panics, "no such luck");
+            assert!(!self.panics, "injected panic");
             return Err(RecordError::Finished);
         }
         self.inner.record(draft)
@@ -555,7 +559,7 @@ async fn run_into_breaking_sink(at: u64, panics: bool) -> anyhow::Result<RunEnd>
 #[tokio::test(start_paused = true)]
 async fn a_sink_error_or_worker_panic_fails_the_run() {
     for at in [0, 1, 100, 101] {
-        let error = run_into_breaking_sink(at, false).await.expect_err("it cannot be written");
+        let error = run_into_breaking_sink(at, false).await.expect_err("the sink fails");
         assert!(matches!(error.downcast_ref(), Some(RecordError::Finished)), "{at}: {error}");
     }
     let error = run_into_breaking_sink(50, true).await.expect_err("a worker dies").to_string();

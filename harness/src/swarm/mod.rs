@@ -81,14 +81,14 @@ pub fn randomize(
 /// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
 pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
-    let is_usual = config.consistency == Level::default().name();
+    let is_default_level = config.consistency == Level::default().name();
     let is_longer = config.time_limit > tables::TIME_LIMIT_BOUNDS.0;
     let has_inbound_cut = config.inbound_cut != InboundCut::None;
     let flags = [
         ("nodes", given.nodes.is_none(), config.nodes.to_string()),
         ("time-limit", given.time_limit.is_none() && is_longer, duration(config.time_limit)),
         ("workload", given.workload.is_none(), config.workload.clone()),
-        ("consistency", given.consistency.is_none() && !is_usual, config.consistency.clone()),
+        ("consistency", given.consistency.is_none() && !is_default_level, config.consistency.clone()),
         ("concurrency", given.concurrency.is_none(), config.concurrency.to_string()),
         ("key-count", given.key_count.is_none(), config.key_count.to_string()),
         ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
@@ -110,11 +110,11 @@ pub fn not_covered(given: &TestOptions, runs: &[TestConfig], description: &Descr
         given.workload.is_none() && weight_of(name) > 0 && runs.iter().all(|run| run.workload != **name)
     });
     let faults = runs.iter().filter_map(|run| planned(run).ok()).flat_map(|schedule| schedule.faults);
-    let had: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
+    let covered: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
     let is_planned = given.nemesis.is_none() && given.faults.is_none();
     let offered: BTreeSet<Family> =
         tables::UNIVERSAL_FAMILIES.iter().chain(&description.faults).copied().collect();
-    let families = offered.difference(&had).filter(|_| is_planned).map(Family::to_string);
+    let families = offered.difference(&covered).filter(|_| is_planned).map(Family::to_string);
     let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families.collect())];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
     lists.map(|(what, names)| format!("{what} {}", names.join(", "))).collect()
@@ -131,7 +131,7 @@ fn is_given(given: &TestOptions, option: &str) -> bool {
     given.option.iter().flatten().any(|other| name(other) == name(option))
 }
 
-/// Returns the name of a liveness check in a description's `unless`.
+/// Returns the name by which a description's `unless` refers to this liveness check.
 fn liveness_check(inbound_cut: InboundCut) -> &'static str {
     match inbound_cut {
         InboundCut::None => "",
@@ -156,7 +156,7 @@ fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
         (0..weight).map(move |time| ((u64::from(time) << 32) / u64::from(weight), choice))
     };
     let mut round: Vec<(u64, T)> = choices.iter().flat_map(of_choice).collect();
-    round.sort_by_key(|(place, _)| *place);
+    round.sort_by_key(|(position, _)| *position);
     Some(round[turn.checked_rem(round.len() as u64)? as usize].1)
 }
 
@@ -199,7 +199,7 @@ impl<'a> Swarm<'a> {
             inbound_cut,
             nemesis_interval: Some(Duration::ZERO),
             failover_time: Some(failover_time),
-            // An explicit interval asks for that many faults, so no budget applies.
+            // An explicit interval fixes how often faults occur, so no outage budget applies.
             outage_budget: (!self.has_interval()).then_some(tables::OUTAGE_BUDGET),
             option: Some(option),
             simulation: self.is_simulated().then(|| self.simulation()),
@@ -218,10 +218,10 @@ impl<'a> Swarm<'a> {
     /// probability 1/3 would occur at most once in 10% of blocks.
     fn stratified(&self, name: &str, count: u64) -> u64 {
         let rng = &mut Seed(self.turn / SEEDS_PER_BLOCK).fork("swarm block").fork(name).rng();
-        let mut places: Vec<u64> = (0..SEEDS_PER_BLOCK).collect();
-        places.shuffle(rng);
-        let place = places[(self.turn % SEEDS_PER_BLOCK) as usize];
-        (place * count + rng.random_range(0..count.max(1))) / SEEDS_PER_BLOCK
+        let mut strata: Vec<u64> = (0..SEEDS_PER_BLOCK).collect();
+        strata.shuffle(rng);
+        let position = strata[(self.turn % SEEDS_PER_BLOCK) as usize];
+        (position * count + rng.random_range(0..count.max(1))) / SEEDS_PER_BLOCK
     }
 
     fn pick<T: Copy>(&self, name: &str, choices: &[(u32, T)]) -> T {

@@ -43,21 +43,21 @@ pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
 /// The failover time of a system whose description does not state one.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
-/// The duration of a run with faults, in multiples of the failover time. With ten, most Redis runs had no failover.
+/// The duration of a run with faults, in multiples of the failover time. With a factor of ten, most Redis runs had no failover.
 pub const TIME_LIMIT: u32 = 30;
 
 /// Minimum and maximum duration of such a run.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
     (crate::config::DEFAULT_TIME_LIMIT, Duration::from_secs(180));
 
-/// Numbers of kinds from a row of [`KINDS`] in one run.
+/// How many kinds a run takes from each chosen row of [`KINDS`].
 pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
 
-/// Liveness checks. Fewer system options pass the leader check, so it is eligible less often and weighted higher. The
-/// check of a removed node is mostly for options that allow no other.
+/// Liveness checks. Fewer system options pass the leader check, so it is eligible less often and weighted higher. The `removed` check is
+/// mostly for system options that rule out the other two.
 pub const INBOUND_CUTS: &[(u32, InboundCut)] =
     &[(12, InboundCut::Leader), (4, InboundCut::Follower), (1, InboundCut::Removed)];
 
@@ -71,10 +71,10 @@ pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 /// Fault families that every system must tolerate. A description can add more.
 pub const UNIVERSAL_FAMILIES: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];
 
-/// Rows of a family, the row's probability in percent of being in a run, and its weighted kinds.
+/// The fault kinds of randomized runs. Each row has a family, the probability in percent that a run includes the row, and weighted kinds.
 ///
-/// The most productive sequences have their own rows, so that most runs include them; they never overlap, so they mask
-/// little. Application commands delay the nemesis and CPU limits find little, so both are rare.
+/// The most productive sequences have their own rows, so that most runs include them; sequences never overlap, so they rarely mask each
+/// other. Application commands delay the nemesis and CPU limits find little, so both are rare.
 ///
 /// A correct system tolerates all these kinds, except as stated by `unless` in its description. Clock jumps of hours
 /// are excluded, because a system may forget a client and execute its request again. So are bit flips, which may

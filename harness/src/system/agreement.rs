@@ -6,8 +6,8 @@ use super::{NodeStatus, Readiness};
 
 /// The cluster is ready for clients when every node responds, the leader has committed an entry, and a majority
 /// recognizes it in its term. Requiring every node catches one that never started.
-pub(super) fn is_ready(answers: &[Result<NodeStatus, String>]) -> Readiness {
-    let statuses = all(answers)?;
+pub(super) fn is_ready(replies: &[Result<NodeStatus, String>]) -> Readiness {
+    let statuses = all(replies)?;
     let leader = newest_leader(&statuses)?;
     let (leading, term) = (node_name(&statuses, leader.member), leader.term);
     let following = statuses.iter().filter(|status| follows(status, leader)).count();
@@ -26,8 +26,8 @@ pub(super) fn is_ready(answers: &[Result<NodeStatus, String>]) -> Readiness {
 /// that the leader has committed.
 ///
 /// Digests are not compared: divergence is for the checker to report.
-pub(super) fn has_recovered(answers: &[Result<NodeStatus, String>]) -> Readiness {
-    let statuses = all(answers)?;
+pub(super) fn has_recovered(replies: &[Result<NodeStatus, String>]) -> Readiness {
+    let statuses = all(replies)?;
     let leader = newest_leader(&statuses)?;
     let leading = node_name(&statuses, leader.member);
     for status in &statuses {
@@ -50,8 +50,8 @@ pub(super) fn has_recovered(answers: &[Result<NodeStatus, String>]) -> Readiness
 }
 
 /// Returns the statuses if every node responded with a distinct member ID.
-fn all(answers: &[Result<NodeStatus, String>]) -> Result<Vec<&NodeStatus>, String> {
-    let statuses: Vec<&NodeStatus> = answers.iter().map(Result::as_ref).collect::<Result<_, _>>()?;
+fn all(replies: &[Result<NodeStatus, String>]) -> Result<Vec<&NodeStatus>, String> {
+    let statuses: Vec<&NodeStatus> = replies.iter().map(Result::as_ref).collect::<Result<_, _>>()?;
     let ids: BTreeSet<u64> = statuses.iter().map(|status| status.member).collect();
     match ids.len() == statuses.len() {
         true => Ok(statuses),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     fn reason(readiness: Readiness) -> String {
-        readiness.expect_err("it is ready")
+        readiness.expect_err("the cluster must not be ready")
     }
 
     #[test]
@@ -113,8 +113,8 @@ mod tests {
 
     #[test]
     fn recovered_needs_every_node_to_have_caught_up() {
-        let whole = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 9)];
-        assert_eq!(has_recovered(&whole), Ok(()));
+        let caught_up = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 9)];
+        assert_eq!(has_recovered(&caught_up), Ok(()));
 
         let lagging = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 8)];
         assert!(reason(has_recovered(&lagging)).contains("n3 has applied 8 of the 9"));

@@ -54,16 +54,16 @@ pub struct Description {
     /// The workloads that the clients support: names, or files relative to the description.
     #[serde(default = "register_only")]
     pub workloads: Vec<String>,
-    /// By workload, the model that states the system's promise, if that is not the workload's own.
+    /// For each workload, the model to check against, if the system promises something other than the workload's default model.
     #[serde(default)]
     pub models: BTreeMap<String, String>,
     /// Files to write to the node's directory before its first start, by name.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
-    /// Commands on each node before its first start.
+    /// Commands to run on each node before its first start.
     #[serde(default)]
     pub prepare: Vec<Vec<String>>,
-    /// Commands on the first node, once all nodes have been started and accept connections.
+    /// Commands to run on the first node, once all nodes have been started and accept connections.
     #[serde(default)]
     pub form_cluster: Vec<Vec<String>>,
     /// Whether each node is prepared and started only after the previous one is up.
@@ -259,11 +259,11 @@ fn comma() -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
-    /// Its own clock can be changed through the file `{clock-file}`.
+    /// The node's own clock can be changed through the file `{clock-file}`.
     ClockFile,
-    /// It runs under libfaketime.
+    /// The node runs under libfaketime.
     Libfaketime,
-    /// It has failpoints.
+    /// The node has failpoints.
     Failpoints,
     /// Known bugs are enabled. The arguments are repeated for each `{defect}`.
     Defect,
@@ -355,7 +355,7 @@ impl Description {
         self.workloads.iter().any(|name| name == labrys_workloads::register::NAME)
     }
 
-    /// Makes the paths of workloads and models, which are relative to the description, start at `directory`.
+    /// Resolves the paths of workloads and models, which are relative to the description, against `directory`.
     pub fn anchor_paths(&mut self, directory: &Path) {
         let names = self.workloads.iter_mut().chain(self.models.values_mut());
         for path in names

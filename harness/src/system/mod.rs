@@ -168,7 +168,8 @@ impl System {
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
     }
 
-    /// Refuses a workload whose operations the clients do not have. Those of a file are not known in advance.
+    /// Refuses a workload whose operations the clients do not support. A workload file is always accepted, because its operations are not
+    /// known in advance.
     pub fn check_workload(&self, workload: &str) -> Result<(), String> {
         let (name, supported) = (&self.name, self.description.supported_workloads());
         match &self.description.client {
@@ -182,7 +183,7 @@ impl System {
     }
 
     /// Refuses an isolation level that the description does not list. The client would run another level in its place, and the verdict
-    /// would be about that one.
+    /// would apply to the wrong level.
     fn check_isolation_level(&self, config: &TestConfig) -> Result<(), String> {
         let requested = config.consistency_level();
         let is_checked = DataModel::named(config.checked_by()).is_some();

@@ -36,7 +36,8 @@ fn program(system: &System, member: &Member, directory: &Path, settings: &Cluste
     }
 }
 
-/// Returns the symbolic links, as (link, target), through which a node with two versions is started; the first is its program.
+/// Returns the symbolic links, as (link, target), through which a node with two versions is started. The first link is the program to
+/// start.
 pub(super) fn version_links(
     system: &System,
     member: &Member,

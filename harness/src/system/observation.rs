@@ -15,7 +15,7 @@ pub enum Observation {
     Primary {
         node: String,
     },
-    // The node has started or stopped to consider itself the leader. `term` is 0 in a system without terms.
+    // The node has started or stopped considering itself the leader. `term` is 0 in a system without terms.
     Role {
         node: String,
         leads: bool,
@@ -154,15 +154,15 @@ mod tests {
         let history = History::new(events).expect("a history");
         let config = CheckConfig::default().with_run_checkers(&history, false);
         let verdict = check(&history, &config).expect("the conventions");
-        let said = |checker: &str| {
+        let result_of = |checker: &str| {
             let check = verdict.checks.iter().find(|check| check.checker == checker).expect("a checker");
             (check.statistics["events"].as_u64(), check.reason.as_str())
         };
-        assert_eq!(said("one-leader-per-term"), (Some(1), ""));
-        assert_eq!(said("replicas-agree"), (Some(1), ""));
+        assert_eq!(result_of("one-leader-per-term"), (Some(1), ""));
+        assert_eq!(result_of("replicas-agree"), (Some(1), ""));
         let crashed = "n3 exited unexpectedly (exit code 101); nodes/n3/db.log says: panicked";
-        assert_eq!(said("no-crashes"), (Some(2), crashed));
-        assert_eq!(said("node-invariants"), (Some(1), "n4 says: two leaders"));
+        assert_eq!(result_of("no-crashes"), (Some(2), crashed));
+        assert_eq!(result_of("node-invariants"), (Some(1), "n4 says: two leaders"));
         let ended_by_environment =
             |check: &CheckVerdict| check.statistics.get(ENDED_BY_ENVIRONMENT)?.as_u64();
         assert_eq!(verdict.checks.iter().find_map(ended_by_environment), Some(1));

@@ -8,7 +8,7 @@ use std::time::Instant;
 /// Smaller changes may be response latency.
 const MIN_CHANGE_US: i64 = 5_000;
 
-/// The offset is reported every this many readings, even if it has not changed.
+/// Number of readings after which the offset is reported again, even if it has not changed.
 const REPORT_EVERY: u32 = 10;
 
 /// Tracks the clock of one node.

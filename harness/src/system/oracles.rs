@@ -10,8 +10,9 @@ use serde::Deserialize;
 
 use super::Observation;
 
-/// The environment variable of the Antithesis SDKs, and the file in a node's directory that it names.
+/// The environment variable that names the output file of the Antithesis SDKs.
 pub(super) const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
+/// The name of that file in a node's directory.
 pub(super) const ASSERTIONS_FILE: &str = "assertions.jsonl";
 
 /// Panics, failed assertions and sanitizer reports, as the runtimes of Rust, Go, C, Java and Python print them.
@@ -28,8 +29,9 @@ const FAILURES: [&str; 6] = [
 const CORRUPTION: &str =
     r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
 
-/// Maximum number of findings from one log, and of characters in each.
+/// Maximum number of findings from one log.
 const MAX_FINDINGS: usize = 5;
+/// Maximum number of characters that a finding quotes.
 const MAX_LINE_CHARS: usize = 300;
 
 /// The `[logs]` table of a description: regular expressions that are matched against each line of a node's log.
@@ -38,7 +40,7 @@ const MAX_LINE_CHARS: usize = 300;
 pub struct LogPatterns {
     /// Lines that make the run invalid, besides the default ones.
     pub failures: Vec<String>,
-    /// Lines that never do.
+    /// Lines that are never failures, even if a failure pattern matches them.
     pub allowed: Vec<String>,
     /// States that a good test reaches, by name. A run reports those that no node logged.
     pub states: BTreeMap<String, String>,
@@ -47,7 +49,7 @@ pub struct LogPatterns {
 /// The circumstances that explain some default failures in a node's log.
 #[derive(Clone, Copy)]
 pub(super) struct Circumstances {
-    /// The node crashed, and that exit is judged by itself.
+    /// The node crashed. The crash is reported separately, so the default patterns would only repeat it.
     pub has_crashed: bool,
     pub has_disk_faults: bool,
 }
@@ -103,7 +105,7 @@ struct Assertion {
     condition: bool,
 }
 
-/// Returns the violated assertions in the SDK's output, and as states those that must be reached. Other lines are skipped.
+/// Returns the violated assertions in the SDK's output, and a state for each assertion that must be reached. Other lines are skipped.
 pub(super) fn assertions(node: &str, output: &str) -> Vec<Observation> {
     #[derive(Deserialize)]
     struct Record {

@@ -122,8 +122,9 @@ impl Processes {
 
     /// Waits for the daemon's parent to reap it and log the exit.
     fn wait_for_exit_record(&self, node: usize, daemon: ProcessIdentity) -> Result<()> {
-        let noted = || anyhow::Ok(self.exits(node)?.iter().any(|exit| exit.process == daemon).then_some(()));
-        match wait_for(SIGNAL_TIMEOUT, noted)? {
+        let is_recorded =
+            || anyhow::Ok(self.exits(node)?.iter().any(|exit| exit.process == daemon).then_some(()));
+        match wait_for(SIGNAL_TIMEOUT, is_recorded)? {
             Some(()) => Ok(()),
             None => Err(self.process_error(node, daemon.pid, "it exited, but the exit was not recorded")),
         }
@@ -155,13 +156,13 @@ impl Processes {
             }
         }
         if exits.iter().any(|exit| self.may_be_disk_exit(exit)) {
-            let met = self.processes_hit_by_disk(node, false)?;
+            let hit_by_disk = self.processes_hit_by_disk(node, false)?;
             let ended = exits.iter().map(|exit| exit.process);
             let daemons: BTreeSet<i32> = ended.chain(host.daemon()?).map(|daemon| daemon.pid).collect();
             // A disk error in one of the daemon's children counts as the daemon's own.
-            let has_child_with_disk_error = met.iter().any(|pid| !daemons.contains(pid));
+            let has_child_with_disk_error = hit_by_disk.iter().any(|pid| !daemons.contains(pid));
             for exit in &mut exits {
-                let has_disk_error = has_child_with_disk_error || met.contains(&exit.process.pid);
+                let has_disk_error = has_child_with_disk_error || hit_by_disk.contains(&exit.process.pid);
                 exit.expected |= self.may_be_disk_exit(exit) && has_disk_error;
             }
         }
@@ -176,9 +177,11 @@ impl Processes {
     }
 
     fn ended_by_failpoint(&self, exit: &DaemonExit) -> bool {
-        let may_be_asked = |code: i32| self.exits.asked.as_ref().is_none_or(|codes| codes.contains(&code));
-        exit.exit_code
-            .is_some_and(|code| self.exits.ordered.contains(&code) || exit.got_sigterm && may_be_asked(code))
+        let is_allowed_after_sigterm =
+            |code: i32| self.exits.asked.as_ref().is_none_or(|codes| codes.contains(&code));
+        exit.exit_code.is_some_and(|code| {
+            self.exits.ordered.contains(&code) || exit.got_sigterm && is_allowed_after_sigterm(code)
+        })
     }
 
     fn may_be_disk_exit(&self, exit: &DaemonExit) -> bool {
@@ -198,7 +201,7 @@ impl Processes {
         String::from_utf8_lossy(&list.unwrap_or_default()).lines().map(str::to_owned).collect()
     }
 
-    /// Returns the processes that the node's disk has killed, or else those that received injected errors or corrupt data from it.
+    /// Returns the processes that a disk fault killed if `is_killed`, and otherwise those that received injected errors or corrupt data.
     fn processes_hit_by_disk(&self, node: usize, is_killed: bool) -> Result<BTreeSet<i32>> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let Some(command_file) = &spec.disk_file else { return Ok(BTreeSet::new()) };
@@ -221,10 +224,10 @@ impl Processes {
     pub fn restart_after_faults(&self) -> Result<()> {
         for node in 0..self.nodes.len() {
             let Some(daemon) = self.nodes[node].host.daemon()? else { continue };
-            let (exits, short) = (self.exits(node)?, self.memory_limited_processes(node)?);
+            let (exits, limited) = (self.exits(node)?, self.memory_limited_processes(node)?);
             let own = |exit: &&DaemonExit| {
                 let is_by_code = self.matches_disk_exit(exit) || self.ended_by_failpoint(exit);
-                exit.process == daemon && (is_by_code || short.iter().any(|line| line.process == daemon))
+                exit.process == daemon && (is_by_code || limited.iter().any(|line| line.process == daemon))
             };
             if exits.iter().find(own).is_some_and(|exit| exit.expected) {
                 self.start(node)?;
@@ -370,7 +373,7 @@ mod tests {
         };
         let begun = r#"{"pid":7,"start_ticks":9}"#;
         let until = |ms: u64| format!(r#"{{"pid":7,"start_ticks":9,"until_unix_ms":{ms}}}"#);
-        assert!(is_expected(&[begun]), "it is short of memory");
+        assert!(is_expected(&[begun]), "the limit is still in force");
         assert!(is_expected(&[begun, &until(50_001)]) && is_expected(&[begun, &until(49_000)]));
         assert!(!is_expected(&[begun, &until(40_000)]), "long after the limit was lifted");
         assert!(is_expected(&[begun, &until(40_000), begun]), "it was limited again");

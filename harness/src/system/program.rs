@@ -50,8 +50,8 @@ pub(super) fn find(system: &System, name: &str, named: Option<PathBuf>) -> Resul
     let description = &system.description;
     let name = &name.replace("{system}", &system.directory.to_string_lossy());
     let path = path_with_system_directories();
-    let places: Vec<PathBuf> = match named {
-        Some(place) => vec![place],
+    let candidates: Vec<PathBuf> = match named {
+        Some(candidate) => vec![candidate],
         None if name.contains('/') => vec![system.directory.join(name)],
         None => {
             let directories =
@@ -61,21 +61,24 @@ pub(super) fn find(system: &System, name: &str, named: Option<PathBuf>) -> Resul
     };
     // The path must be absolute, because daemons have their own working directories. Symlinks are not resolved, because
     // some programs dispatch on their name.
-    let found = places.iter().find(|place| place.is_file()).and_then(|place| std::path::absolute(place).ok());
+    let found = candidates
+        .iter()
+        .find(|candidate| candidate.is_file())
+        .and_then(|candidate| std::path::absolute(candidate).ok());
     found.ok_or_else(|| {
         let fix = description.install.as_ref().map_or_else(
             || "Install it, or add its directory to `program-directories` in the description".to_owned(),
             |install| format!("Install it: {install}"),
         );
-        not_found(name, &places, &fix)
+        not_found(name, &candidates, &fix)
     })
 }
 
-pub(crate) fn not_found(program: &str, places: &[PathBuf], fix: &str) -> anyhow::Error {
+pub(crate) fn not_found(program: &str, candidates: &[PathBuf], fix: &str) -> anyhow::Error {
     // The full `PATH` would be too long to read.
-    let places = places.iter().take(SHOWN_PLACES).map(|place| place.display().to_string());
-    let places = places.collect::<Vec<_>>().join(", ");
-    anyhow!("cannot find the program `{program}` in `PATH` or at {places}. {fix}")
+    let candidates = candidates.iter().take(SHOWN_PLACES).map(|candidate| candidate.display().to_string());
+    let candidates = candidates.collect::<Vec<_>>().join(", ");
+    anyhow!("cannot find the program `{program}` in `PATH` or at {candidates}. {fix}")
 }
 
 /// Returns this executable's directory and two of its ancestors. Cargo puts test executables one or two levels below

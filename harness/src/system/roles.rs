@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::Description;
 
-/// A kind of node. A field that is missing has the value at the top of the description.
+/// A kind of node. A missing field inherits its value from the top level of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Role {
@@ -51,7 +51,7 @@ fn one() -> usize {
 /// Maximum number of nodes in all roles together; the limit of `--nodes` applies too.
 const MAX_NODES: usize = 1_000;
 
-/// A node's place in the cluster.
+/// A node's role and group in the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     /// The name of its role; empty in a system without roles.
@@ -73,7 +73,7 @@ impl Description {
         counts.reduce(usize::saturating_add)
     }
 
-    /// Returns the place of each node. `nodes` is the size of a cluster without roles.
+    /// Returns the role and group of each node. `nodes` is the size of a cluster without roles.
     pub(super) fn members(&self, nodes: usize) -> Vec<Member> {
         let has_frontend = self.roles.values().any(|role| role.clients);
         let mut members = Vec::new();

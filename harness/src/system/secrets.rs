@@ -23,7 +23,7 @@ impl Description {
         for name in options.secret.iter().flatten() {
             // Ignoring a misspelt name would leak the secret.
             if register(name)? == 0 {
-                // Nor may the message repeat a value that was passed by mistake.
+                // If the user passed NAME=VALUE by mistake, keep the value out of the message.
                 let name = name.split('=').next().unwrap_or_default();
                 let problem = format!(
                     "expected the name of an option or environment variable that is set, without a value; got `{name}`"

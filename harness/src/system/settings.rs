@@ -24,7 +24,7 @@ pub enum NodeClock {
 pub struct AttachedCluster {
     /// The client port of each node. `None` means the description's port.
     pub ports: Vec<Option<u16>>,
-    /// Differs in every run, because the data of earlier runs is still there.
+    /// The seed of the key offset. It differs in every run, because the data of earlier runs is still there.
     pub seed: Seed,
 }
 
@@ -57,9 +57,9 @@ pub struct ClusterSettings {
     pub has_uploaded_files: bool,
     /// Set if the cluster is attached.
     pub running: Option<AttachedCluster>,
-    /// An unrecorded operation that a ready node answers. Without one, accepting a connection is enough.
+    /// An unrecorded operation that a ready node replies to. Without one, accepting a connection is enough.
     pub probe: Option<Op>,
-    /// Whether the workload is a file, to whose model a client's missing result is nil.
+    /// Whether the workload is a file. If so, a completion without a value returns nil instead of echoing the argument.
     pub has_own_workload: bool,
 }
 

@@ -51,24 +51,24 @@ pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result
     wait(cluster, "recovered", within, || cluster.recovery()).await
 }
 
-async fn wait<F, Fut>(cluster: &Cluster, what: &'static str, within: Duration, ask: F) -> Result<()>
+async fn wait<F, Fut>(cluster: &Cluster, what: &'static str, within: Duration, check: F) -> Result<()>
 where
     F: Fn() -> Fut,
     Fut: Future<Output = Result<Readiness>>,
 {
     let begin = Instant::now();
     loop {
-        let Err(detail) = ask().await? else { return Ok(()) };
+        let Err(detail) = check().await? else { return Ok(()) };
         if begin.elapsed() >= within {
             let (system, seconds) = (&cluster.system.name, begin.elapsed().as_secs_f64());
             let fix = match cluster.is_attached {
                 true => "Check the addresses in hosts.toml and whether the nodes are running",
                 false => "Read the logs in nodes/ of the run directory",
             };
-            let words = format!(
+            let message = format!(
                 "{system} was not {what} after {seconds:.1} s: {detail}. {fix}, or raise --recovery-timeout"
             );
-            return Err(Unhealthy(words).into());
+            return Err(Unhealthy(message).into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -49,7 +49,7 @@ struct View {
     /// When `applied` last changed.
     advanced_at: Instant,
     /// Whether the latest poll succeeded.
-    answers: bool,
+    is_responsive: bool,
 }
 
 struct Shared {
@@ -147,7 +147,8 @@ impl Watcher {
 /// Computes trigger signals from the nodes that responded to their last poll. A follower whose log ends before the
 /// leader's begins must be receiving a snapshot.
 fn signals_among(views: &[Option<View>], names: &[String], now: Instant) -> ClusterSignals {
-    let is_fresh = |view: &View| view.answers && now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
+    let is_fresh =
+        |view: &View| view.is_responsive && now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
     let known = views.iter().zip(names).filter_map(|(view, name)| Some(((*view)?, name)));
     let fresh: Vec<(View, &String)> = known.filter(|(view, _)| is_fresh(view)).collect();
     let leading = fresh.iter().filter(|(view, _)| view.leads).max_by_key(|(view, _)| view.term);
@@ -192,20 +193,20 @@ impl Watch {
         loop {
             ticks.tick().await;
             let compare_at = self.shared.compare_at.load(Ordering::Relaxed);
-            let asked = (compare_at > self.compared_at).then_some(compare_at);
+            let digest_at = (compare_at > self.compared_at).then_some(compare_at);
             if let Some(source) = &mut source {
-                match source.status(asked, TIMEOUT).await {
-                    Ok(status) => self.note(status, asked),
+                match source.status(digest_at, TIMEOUT).await {
+                    Ok(status) => self.note(status, digest_at),
                     Err(_) => {
                         if let Some(view) = &mut lock(&self.shared.views)[self.node] {
-                            view.answers = false;
+                            view.is_responsive = false;
                         }
                     }
                 }
             }
             let processes = Arc::clone(&self.processes);
             let node = self.node;
-            // The SDKs truncate their output when a process restarts, so it cannot wait until the end.
+            // The SDKs truncate their output when a process restarts, so the output must be read on every poll.
             let poll = move || Ok((exits_with_log(&processes, node)?, processes.assertions(node)?));
             let found = tokio::task::spawn_blocking(poll).await;
             match found {
@@ -223,14 +224,14 @@ impl Watch {
         }
     }
 
-    fn note(&mut self, status: NodeStatus, asked: Option<u64>) {
+    fn note(&mut self, status: NodeStatus, digest_at: Option<u64>) {
         let leads = status.leads();
         let (at, applied) = (Instant::now(), status.applied);
         let last = lock(&self.shared.views)[self.node];
         let advanced_at = last.filter(|last| last.applied == applied).map_or(at, |last| last.advanced_at);
         let (term, log) = (status.term, status.log);
         lock(&self.shared.views)[self.node] =
-            Some(View { at, leads, term, applied, log, advanced_at, answers: true });
+            Some(View { at, leads, term, applied, log, advanced_at, is_responsive: true });
         self.shared.newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);
         let mut seen = Vec::new();
         let clock = self.clock.as_mut().zip(status.uptime_ms);
@@ -249,7 +250,7 @@ impl Watch {
         if last.filter(|last| last.leads).map(|last| last.term) != now {
             seen.push(Observation::Role { node: self.name.clone(), leads, term });
         }
-        if let (Some(index), Some(found)) = (asked, status.digest) {
+        if let (Some(index), Some(found)) = (digest_at, status.digest) {
             seen.push(digest(&self.name, index, found));
             self.compared_at = index;
         }
@@ -297,7 +298,7 @@ mod tests {
 
     /// Returns the status of a follower in term 4.
     fn view(at: Instant) -> View {
-        View { at, leads: false, term: 4, applied: 0, log: (0, 0), advanced_at: at, answers: true }
+        View { at, leads: false, term: 4, applied: 0, log: (0, 0), advanced_at: at, is_responsive: true }
     }
 
     fn names() -> Vec<String> {
@@ -309,7 +310,7 @@ mod tests {
         let now = Instant::now();
         let of = |leads, term, age_ms| {
             let at = now - Duration::from_millis(age_ms);
-            Some(View { leads, term, answers: age_ms != 200, ..view(at) })
+            Some(View { leads, term, is_responsive: age_ms != 200, ..view(at) })
         };
         let views = [of(true, 3, 100), None, of(true, 5, 200), of(true, 9, 60_000), of(false, 5, 0)];
         assert_eq!(primaries_among(&views, &names(), now), ["n3", "n1"]);
@@ -348,7 +349,7 @@ mod tests {
     #[test]
     fn a_missed_poll_clears_the_leader_signal() {
         let now = Instant::now();
-        let views = |answers| [View { leads: true, answers, ..view(now) }, view(now)].map(Some);
+        let views = |is_responsive| [View { leads: true, is_responsive, ..view(now) }, view(now)].map(Some);
         assert_eq!(signals_among(&views(true), &names(), now).leader, Some(("n1".to_owned(), 4)));
         assert_eq!(signals_among(&views(false), &names(), now).leader, None);
         // A fault that targets the leader still hits the most recent one.

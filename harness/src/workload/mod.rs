@@ -27,11 +27,11 @@ pub enum Source {
 
 /// The generators of a run.
 pub struct Generators {
-    /// The set-up, if there is one, which must end before `main` and the faults begin.
+    /// The set-up phase, if there is one. It must end before the main phase and the faults begin.
     pub setup: Option<BoxGenerator>,
     /// The main phase and the final one.
     pub workload: Workload,
-    /// The process behind them, if they come from a file.
+    /// The process that generates the operations, if the workload is a file.
     pub session: Option<Session>,
 }
 
@@ -46,7 +46,7 @@ impl Source {
         Ok(if name == NO_WORKLOAD { Source::None } else { Source::BuiltIn(labrys_workloads::entry(name)?) })
     }
 
-    /// Returns an operation that a ready node answers, and that does not affect the workload's data.
+    /// Returns an operation that a ready node replies to, and that does not affect the workload's data.
     pub fn probe(&self, supports_register: bool) -> Option<Op> {
         match self {
             Source::BuiltIn(_) if supports_register => Some(register_probe()),

@@ -38,8 +38,8 @@ fn run(options: &str, mut system: impl FnMut(usize, &Op) -> Outcome + 'static) -
 }
 
 #[track_caller]
-fn assert_verdict((validity, reason): (Validity, String), expected: Validity, words: &str) {
-    assert!(validity == expected && reason.contains(words), "{validity:?}: {reason}");
+fn assert_verdict((validity, reason): (Validity, String), expected: Validity, expected_text: &str) {
+    assert!(validity == expected && reason.contains(expected_text), "{validity:?}: {reason}");
 }
 
 /// Replicas that apply each other's updates 500 operations late. The last one never gets those for which `is_lost` holds.

@@ -26,10 +26,10 @@ pub fn run(directory: &str, text: &[u8]) {
 ///
 /// Panics if a property is violated.
 pub fn check(format: Option<Format>, text: &[u8]) {
-    let asked = [None, Some(OrderBy::Record), Some(OrderBy::Time)]
+    let combinations = [None, Some(OrderBy::Record), Some(OrderBy::Time)]
         .into_iter()
         .flat_map(|order_by| [None, Some(false), Some(true)].map(|independent| (independent, order_by)));
-    for (independent, order_by) in asked {
+    for (independent, order_by) in combinations {
         match read_bytes(
             text,
             "bytes",
@@ -47,48 +47,48 @@ fn check_refused(error: &ReadError, format: Option<Format>, text: &[u8]) {
         | ReadError::Inconsistent { location, .. }
         | ReadError::Unmapped { location, .. } => {
             let lines = text.iter().filter(|byte| **byte == b'\n').count() as u64 + 1;
-            // A compressed file has the lines of its content.
-            let is_packed = text.starts_with(b"\x1f\x8b") || text.starts_with(b"\x28\xb5\x2f\xfd");
+            // Positions in a compressed file refer to the decompressed text, so its size does not bound them.
+            let is_compressed = text.starts_with(b"\x1f\x8b") || text.starts_with(b"\x28\xb5\x2f\xfd");
             assert!(
-                location.line >= 1 && (location.line <= lines || is_packed),
+                location.line >= 1 && (location.line <= lines || is_compressed),
                 "{location} of {lines} lines"
             );
             // The JSON reader rewrites integers beyond 64 bits, which shifts the columns after them.
             let has_big_integer = text.windows(19).any(|digits| digits.iter().all(u8::is_ascii_digit));
-            let has_column = location.column <= text.len() as u64 + 1 || is_packed || has_big_integer;
+            let has_column = location.column <= text.len() as u64 + 1 || is_compressed || has_big_integer;
             assert!(location.column >= 1 && has_column, "{location}");
         }
         ReadError::UnknownFormat { .. } => assert_eq!(format, None),
         ReadError::Io { .. } | ReadError::TooLarge { .. } => {
-            panic!("there is neither a disk nor a limit: {error}")
+            panic!("impossible when reading from memory without a limit: {error}")
         }
     }
 }
 
 /// Asserts that a history is valid and round-trips through every writable format.
 fn check_accepted(history: &History) {
-    let again = History::new(history.events().to_vec());
-    let again = again.as_ref().map(History::events);
-    assert_eq!(again, Ok(history.events()), "a reader gives nothing but histories");
-    let Some(history) = &as_run(history) else { return };
+    let reread = History::new(history.events().to_vec());
+    let reread = reread.as_ref().map(History::events);
+    assert_eq!(reread, Ok(history.events()), "a reader returned events that violate the invariants");
+    let Some(history) = &with_run_ended(history) else { return };
     for format in Format::WRITABLE.iter().copied() {
         let mut text = Vec::new();
         match write_history(&mut text, history, format) {
             Ok(_) => {}
             // The number does not fit in Go's `int64`.
             Err(WriteError::Unrepresentable { format: Format::Porcupine, .. }) => continue,
-            Err(error) => panic!("{format}: memory takes everything: {error}"),
+            Err(error) => panic!("{format}: writing to memory failed: {error}"),
         }
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-        let again = read_bytes(&text, "again", &options)
+        let reread = read_bytes(&text, "again", &options)
             .unwrap_or_else(|error| panic!("{format}: {error} in\n{}", String::from_utf8_lossy(&text)));
-        assert_eq!(again.history.events(), said_by(format, history).events(), "{format}");
+        assert_eq!(reread.history.events(), preserved_by(format, history).events(), "{format}");
     }
 }
 
-/// Returns `history` with the last event of a run, so that readers take its events as they are; `None` if no index is left for it.
+/// Appends a `run-ended` event, which tells readers not to normalize the history. Returns `None` if its index would overflow.
 #[must_use]
-pub fn as_run(history: &History) -> Option<History> {
+pub fn with_run_ended(history: &History) -> Option<History> {
     let mut events = history.events().to_vec();
     let (index, time_ns) = events.last().map_or((0, 0), |last| (last.index.saturating_add(1), last.time_ns));
     events.push(Event::new(index, time_ns, Process::observer(), EventKind::Info, "run-ended", Value::Nil));
@@ -97,7 +97,7 @@ pub fn as_run(history: &History) -> Option<History> {
 
 /// Returns the events that `format` preserves: Porcupine has only clients, and EDN uses keywords for micro-operations.
 #[must_use]
-pub fn said_by(format: Format, history: &History) -> History {
+pub fn preserved_by(format: Format, history: &History) -> History {
     let mut events = history.events().to_vec();
     if format == Format::Porcupine {
         events.retain(|event| event.process.is_client());
@@ -112,7 +112,7 @@ pub fn said_by(format: Format, history: &History) -> History {
 ///
 /// # Panics
 ///
-/// Panics if it does not.
+/// Panics if the value does not round-trip.
 pub fn check_value(text: &[u8]) {
     let Ok(text) = std::str::from_utf8(text) else { return };
     if let Ok(value) = read_value(text) {

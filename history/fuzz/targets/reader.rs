@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// The corpus directory of the inputs.
+/// The subdirectory of `corpus/` that is being fuzzed. Its name selects the reader, e.g. `edn`.
 static DIRECTORY: LazyLock<String> =
     LazyLock::new(|| std::env::var("CORPUS").expect("CORPUS is the name of a directory in corpus/"));
 

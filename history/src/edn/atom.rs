@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_integers_are_read_as_other_words_are() {
+    fn the_integer_fast_path_agrees_with_the_general_parser() {
         for word in ["0", "7", "10", "999999999999999999"] {
             for end in ["", " 1", "]", ","] {
                 let (number, length) = plain_integer(format!("{word}{end}").as_bytes()).expect(word);

@@ -22,7 +22,7 @@ pub(crate) use parser::Parser;
 pub use write::with_keywords;
 pub(crate) use write::{write_event, write_value};
 
-/// Tags of ours.
+/// Labrys's own tags.
 mod tag {
     pub(super) const PREFIX: &str = "labrys/";
     pub(super) const KEYWORD: &str = "labrys/keyword";
@@ -30,7 +30,7 @@ mod tag {
     pub(super) const TAGGED: &str = "labrys/tagged";
 }
 
-/// Fields of ours in operation maps.
+/// Labrys's own fields in operation maps.
 mod field {
     /// The extra fields whose names are not valid keys of an operation map: `[["name" value] …]`.
     pub(super) const EXTRA: &str = "labrys/extra";

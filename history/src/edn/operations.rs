@@ -98,7 +98,7 @@ impl<'a> Operations<'a> {
 
     /// Parses an operation map, and ignores the tag of its record type.
     fn operation(&mut self) -> Result<ForeignEvent, Diagnostic> {
-        self.parser.take_reached_bottom();
+        self.parser.take_reached_depth_limit();
         self.parser.tag();
         if self.parser.peek(MAX_DEPTH)? != b'{' {
             return Err(self
@@ -112,7 +112,7 @@ impl<'a> Operations<'a> {
             self.field(&mut event, &mut seen)?;
         }
         self.parser.take();
-        event.may_be_too_deep = self.parser.take_reached_bottom();
+        event.may_be_too_deep = self.parser.take_reached_depth_limit();
         Ok(event)
     }
 
@@ -238,14 +238,14 @@ mod tests {
     }
 
     #[test]
-    fn a_text_in_parts_has_the_same_operations_and_errors_as_in_one() {
+    fn parallel_and_sequential_parsing_give_the_same_operations_and_errors() {
         // Some guessed starts of operations are wrong.
         let operations = "{:index 0 :type :invoke}\n{:index 1 :value [{:index 2 :type :ok}]}\n{:index 3 :f :read}\n#_\n{:index 4}\n\
                           ; {:index 5}\n{:index 6 :error \"\n{:index 7}\"}\n{:index 8}";
         for (open, close) in [("", ""), ("[", "]"), ("; a list\n(", ")"), ("#_ 1 [", "] #_ 2"), ("[", "")] {
             let text = format!("{open}{operations}{close}");
             // Deleting one byte makes most of these malformed.
-            let damaged = (0..text.len()).map(|place| [&text[..place], &text[place + 1..]].concat());
+            let damaged = (0..text.len()).map(|position| [&text[..position], &text[position + 1..]].concat());
             for text in damaged.chain([text.clone()]) {
                 let whole = read(&text, text.len());
                 for part_bytes in [1, 10, 30, 60, 100] {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_one_operation_a_line_is_read_in_parts() {
+    fn a_text_with_one_operation_per_line_is_split_into_parts() {
         let text = "{:index 0 :type :ok}\n".repeat(9);
         assert_eq!(probable_starts(text.as_bytes(), 0, 42, b"{:index"), [42, 84, 126, 168]);
         assert_eq!(read_operations(&text, 0, 42).filter(Result::is_ok).count(), 9);

@@ -18,7 +18,7 @@ pub(crate) struct Parser<'a> {
     text: &'a str,
     offset: usize,
     /// Whether a value has reached its depth limit.
-    reached_bottom: bool,
+    reached_depth_limit: bool,
     /// A stack of the elements of all open sequences.
     elements: Vec<Value>,
     /// Recent micro-operations such as `[:append 3 7]`, by their text. About half of all micro-operations repeat a
@@ -31,7 +31,7 @@ impl<'a> Parser<'a> {
         Parser {
             text,
             offset,
-            reached_bottom: false,
+            reached_depth_limit: false,
             elements: Vec::new(),
             recent_steps: FxHashMap::default(),
         }
@@ -43,8 +43,8 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns whether a value has reached its depth limit since the last call.
-    pub(super) fn take_reached_bottom(&mut self) -> bool {
-        std::mem::take(&mut self.reached_bottom)
+    pub(super) fn take_reached_depth_limit(&mut self) -> bool {
+        std::mem::take(&mut self.reached_depth_limit)
     }
 
     /// Parses a value that is nested at most `depth` deep.
@@ -181,7 +181,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the depth limit for the elements of a collection.
     fn inside(&mut self, depth: usize) -> Parsed<usize> {
-        self.reached_bottom |= depth <= 1;
+        self.reached_depth_limit |= depth <= 1;
         depth.checked_sub(1).ok_or_else(|| self.error(too_deep()))
     }
 

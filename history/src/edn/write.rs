@@ -19,9 +19,9 @@ pub(crate) fn write_value<W: Write + ?Sized>(out: &mut W, value: &Value) -> fmt:
         Value::Float(number) => write!(out, "{number:?}"),
         Value::String(text) => write_string(out, text),
         Value::Keyword(name) if atom::is_keyword(name) => write!(out, ":{name}"),
-        Value::Keyword(name) => write_renamed(out, tag::KEYWORD, name),
+        Value::Keyword(name) => write_tagged_name(out, tag::KEYWORD, name),
         Value::Symbol(name) if atom::is_symbol(name) => out.write_str(name),
-        Value::Symbol(name) => write_renamed(out, tag::SYMBOL, name),
+        Value::Symbol(name) => write_tagged_name(out, tag::SYMBOL, name),
         Value::Char(c) => write_char(out, *c),
         Value::List(elements) => write_sequence(out, "(", elements, ")"),
         Value::Vector(elements) => write_sequence(out, "[", elements, "]"),
@@ -77,7 +77,7 @@ pub fn with_keywords(event: &Event) -> Option<Value> {
 }
 
 /// Returns whether an extra field can be written directly in the operation map.
-fn is_free(name: &str) -> bool {
+fn can_write_inline(name: &str) -> bool {
     atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && !super::operations::is_field(name)
 }
 
@@ -85,7 +85,11 @@ fn write_extra<W: Write + ?Sized>(out: &mut W, extra: &[(Text, Value)]) -> fmt::
     let is_unique =
         |position: usize, name: &str| extra[..position].iter().all(|(before, _)| **before != *name);
     // Clojure rejects maps with duplicate keys.
-    if extra.iter().enumerate().all(|(position, (name, _))| is_free(name) && is_unique(position, name)) {
+    if extra
+        .iter()
+        .enumerate()
+        .all(|(position, (name, _))| can_write_inline(name) && is_unique(position, name))
+    {
         for (name, value) in extra {
             write!(out, ", :{name} ")?;
             write_value(out, value)?;
@@ -112,7 +116,7 @@ fn write_name<W: Write + ?Sized>(out: &mut W, name: &str) -> fmt::Result {
     if atom::is_keyword(name) { write!(out, ":{name}") } else { write_string(out, name) }
 }
 
-fn write_renamed<W: Write + ?Sized>(out: &mut W, tag: &str, name: &str) -> fmt::Result {
+fn write_tagged_name<W: Write + ?Sized>(out: &mut W, tag: &str, name: &str) -> fmt::Result {
     write!(out, "#{tag} ")?;
     write_string(out, name)
 }

@@ -2,18 +2,18 @@
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::json::parse_value;
 use crate::read::Reader;
 use crate::record::Interpreter;
 use crate::{Text, Value, is_field_name, read_value};
 
-pub(super) static ROW: Row = Row {
+pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "csv",
-    description: "a table of any program, with a header",
+    description: "a table with a header row, written by any program",
     example: "process,type,f,value",
-    is_in: Some(is_table),
+    detect: Some(is_table),
     read,
 };
 

@@ -1,16 +1,16 @@
 //! Jepsen's operation maps in [`crate::edn`].
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::edn::read_operations;
 use crate::parts::PART_BYTES;
 use crate::read::Reader;
 
-pub(super) static ROW: Row = Row {
+pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "edn",
     description: "operation maps of Jepsen, Knossos, Elle and elle-cli; Porcupine's logs of a key-value store",
     example: "{:process 0, :type :invoke, :f :write, :value 1}",
-    is_in: None,
+    detect: None,
     read,
 };
 

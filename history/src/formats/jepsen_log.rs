@@ -1,14 +1,14 @@
 //! Jepsen's logs, with one event per line: process, type, function, value and an optional error, separated by tabs or spaces.
 //!
-//! - `history.txt` has nothing else: `3<TAB>:invoke<TAB>:read<TAB>nil`.
-//! - `jepsen.log` has them after the logger's name, `jepsen.util` or `jepsen.print`. Other loggers' lines are metadata.
+//! - `history.txt` contains only such lines: `3<TAB>:invoke<TAB>:read<TAB>nil`.
+//! - In `jepsen.log` they follow the logger's name, `jepsen.util` or `jepsen.print`. Other loggers' lines are metadata.
 //!
 //! All columns are EDN, except that errors and the nemesis's values may be plain text. If the value of a client's `:fail` or `:info` is a
 //! keyword, such as `:timed-out`, it is the error. There are no times and no indices.
 
 use memchr::{memchr, memmem};
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::edn::Parser;
 use crate::event::process;
@@ -17,11 +17,11 @@ use crate::names::Names;
 use crate::read::Reader;
 use crate::{EventKind, MAX_DEPTH, Value, read_value};
 
-pub(super) static ROW: Row = Row {
+pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "jepsen-log",
     description: "Jepsen's `history.txt` and `jepsen.log`",
     example: "0 :invoke :write 1",
-    is_in: Some(is_log),
+    detect: Some(is_log),
     read,
 };
 
@@ -34,7 +34,7 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     Ok(())
 }
 
-/// The loggers that print operations: the second in versions since 2026.
+/// The loggers that print operations. Jepsen has used `jepsen.print` since 2026.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
 /// Returns whether `text` names one of the loggers, or its first line is an operation.
@@ -107,7 +107,7 @@ impl<'a> Log<'a> {
         };
         let before_value = parser.offset();
         let (value, error) = match part(&mut parser, "a value") {
-            // Text without quotes reaches to the next tab.
+            // Unquoted text extends to the next tab.
             Ok((start, _))
                 if line[..start].ends_with('\t')
                     && !line[parser.offset()..].split('\t').next().unwrap_or_default().trim().is_empty() =>
@@ -119,11 +119,11 @@ impl<'a> Log<'a> {
             Err(_) if !process.is_client() => (rest_of_line(line, before_value).unwrap_or_default(), None),
             Err(error) => return Err(error),
         };
-        let gave_no_value = process.is_client()
+        let value_is_error = process.is_client()
             && matches!(kind, Some(EventKind::Fail | EventKind::Info))
             && error.is_none()
             && matches!(value, Value::Keyword(_));
-        let (value, error) = if gave_no_value { (Value::Nil, Some(value)) } else { (value, error) };
+        let (value, error) = if value_is_error { (Value::Nil, Some(value)) } else { (value, error) };
         Ok(ForeignEvent { process: Some(process), kind, f, value, error, ..ForeignEvent::default() })
     }
 }
@@ -156,10 +156,10 @@ fn operation_start(line: &str) -> Option<usize> {
         return is_bare_operation(line).then_some(0);
     };
     let mut rest = rest.trim_start();
-    if let Some(behind) = rest.strip_prefix(['-', ':'])
-        && behind.starts_with(char::is_whitespace)
+    if let Some(after) = rest.strip_prefix(['-', ':'])
+        && after.starts_with(char::is_whitespace)
     {
-        rest = behind.trim_start();
+        rest = after.trim_start();
     }
     rest.starts_with(is_start_of_process).then_some(line.len() - rest.len())
 }

@@ -1,17 +1,17 @@
 //! JSON objects from any program, each read as a [`crate::record`].
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::json::FieldsSeed;
 use crate::json::objects::{self, Objects};
 use crate::read::Reader;
 use crate::record::Interpreter;
 
-pub(super) static ROW: Row = Row {
+pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "json",
-    description: "JSON objects of any program, including those for elle-cli",
+    description: "JSON objects written by any program, including elle-cli's input",
     example: r#"{"process":0,"type":"invoke","f":"write","value":1}"#,
-    is_in: None,
+    detect: None,
     read,
 };
 

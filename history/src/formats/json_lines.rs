@@ -1,6 +1,6 @@
 //! Labrys's own format ([`crate::json`]), as lines or as a JSON array.
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::json::EventSeed;
 use crate::json::lines::{self, BadLine};
@@ -8,11 +8,11 @@ use crate::json::objects::{self, Objects};
 use crate::names::Names;
 use crate::read::Reader;
 
-pub(super) static ROW: Row = Row {
+pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "jsonl",
     description: "Labrys's own: one event per line",
     example: r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"write","value":1}"#,
-    is_in: None,
+    detect: None,
     read,
 };
 

@@ -35,14 +35,14 @@ pub enum Format {
     JepsenLog,
     /// Porcupine's operations as JSON.
     Porcupine,
-    /// Transactions on registers, one line per step.
+    /// Transactions on registers, one line per micro-operation.
     Awdit,
     /// Transactions on registers, in the text format of Plume and PolySI.
     Plume,
 }
 
 /// The definition of a format.
-pub(crate) struct Row {
+pub(crate) struct FormatSpec {
     /// The name on the command line and in messages.
     name: &'static str,
     /// One line for `--help`.
@@ -50,7 +50,7 @@ pub(crate) struct Row {
     /// A sample first line, for messages.
     example: &'static str,
     /// Detects the format. `None` for JSON and EDN, which [`crate::detect`] distinguishes.
-    is_in: Option<fn(&[u8]) -> bool>,
+    detect: Option<fn(&[u8]) -> bool>,
     /// Parses the reader's text into events.
     read: fn(&mut Reader<'_>) -> Result<(), Diagnostic>,
 }
@@ -71,14 +71,14 @@ impl Format {
     /// The formats that can be written.
     pub const WRITABLE: &'static [Format] = &[Format::JsonLines, Format::Edn, Format::Porcupine];
 
-    fn row(self) -> &'static Row {
+    fn spec(self) -> &'static FormatSpec {
         match self {
-            Format::JsonLines => &json_lines::ROW,
-            Format::Edn => &edn::ROW,
-            Format::Json => &json::ROW,
-            Format::Csv => &csv::ROW,
-            Format::JepsenLog => &jepsen_log::ROW,
-            Format::Porcupine => &porcupine::ROW,
+            Format::JsonLines => &json_lines::SPEC,
+            Format::Edn => &edn::SPEC,
+            Format::Json => &json::SPEC,
+            Format::Csv => &csv::SPEC,
+            Format::JepsenLog => &jepsen_log::SPEC,
+            Format::Porcupine => &porcupine::SPEC,
             Format::Awdit => &sessions::AWDIT,
             Format::Plume => &sessions::PLUME,
         }
@@ -87,22 +87,22 @@ impl Format {
     /// Returns the name on the command line and in messages.
     #[must_use]
     pub fn name(self) -> &'static str {
-        self.row().name
+        self.spec().name
     }
 
     /// Returns one line for `--help`.
     #[must_use]
     pub fn description(self) -> &'static str {
-        self.row().description
+        self.spec().description
     }
 
     /// Returns a sample first line.
     #[must_use]
     pub fn example(self) -> &'static str {
-        self.row().example
+        self.spec().example
     }
 
-    /// Returns whether this is one of Jepsen's own formats, in which further fields are metadata.
+    /// Returns whether this is one of Jepsen's own formats, in which extra fields are metadata.
     #[must_use]
     pub fn is_jepsen(self) -> bool {
         matches!(self, Format::Edn | Format::JepsenLog)
@@ -110,13 +110,13 @@ impl Format {
 
     /// Detects the format of a text that is neither JSON nor EDN.
     pub(crate) fn of_other_text(text: &[u8]) -> Option<Format> {
-        let is_in = |format: &Format| format.row().is_in.is_some_and(|is_in| is_in(text));
-        Format::ALL.iter().copied().find(is_in)
+        let detect = |format: &Format| format.spec().detect.is_some_and(|detect| detect(text));
+        Format::ALL.iter().copied().find(detect)
     }
 
     /// Parses the reader's text into events.
     pub(crate) fn read(self, reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
-        (self.row().read)(reader)
+        (self.spec().read)(reader)
     }
 
     /// Returns the output format that a file's extension implies. `.json` is Porcupine.

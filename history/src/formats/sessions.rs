@@ -1,28 +1,29 @@
 //! The text formats of isolation checkers that order transactions only within sessions: AWDIT's, and that of Plume and PolySI.
 //!
-//! Transactions of different sessions are concurrent. In both formats, 0 is the initial value of a key to which nothing writes 0.
+//! Transactions of different sessions are concurrent. In both formats, a read of 0 means the initial value, unless some transaction
+//! writes 0 to that key.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::event::MISSING;
 use crate::read::Reader;
 use crate::{Event, EventKind, Process, Step, Value};
 
-pub(super) static AWDIT: Row = Row {
+pub(super) static AWDIT: FormatSpec = FormatSpec {
     name: "awdit",
     description: "transactions on registers, as in AWDIT's tests: lines such as `w 0 1`",
     example: "w 0 1",
-    is_in: Some(|text| first_line(text).and_then(awdit_access).is_some()),
+    detect: Some(|text| first_line(text).and_then(awdit_access).is_some()),
     read: read_awdit,
 };
 
-pub(super) static PLUME: Row = Row {
+pub(super) static PLUME: FormatSpec = FormatSpec {
     name: "plume",
     description: "transactions on registers, for Plume and PolySI: lines such as `w(0,1,0,0)`",
     example: "w(0,1,0,0)",
-    is_in: Some(|text| first_line(text).and_then(plume_access).is_some()),
+    detect: Some(|text| first_line(text).and_then(plume_access).is_some()),
     read: read_plume,
 };
 
@@ -77,9 +78,9 @@ fn unexpected(offset: usize, expected: &str, line: &str) -> Diagnostic {
 fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let (mut transactions, mut session, mut is_open) = (Vec::<Transaction>::new(), 0, false);
     for (offset, line) in lines(reader)? {
-        let is_rule_of = |c: char| line.len() >= 3 && line.chars().all(|other| other == c);
-        if is_rule_of('-') || is_rule_of('=') {
-            session += u64::from(is_rule_of('='));
+        let is_separator = |c: char| line.len() >= 3 && line.chars().all(|other| other == c);
+        if is_separator('-') || is_separator('=') {
+            session += u64::from(is_separator('='));
             is_open = false;
             continue;
         }

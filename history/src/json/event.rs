@@ -64,7 +64,7 @@ impl<'de> Deserialize<'de> for Event {
     }
 }
 
-/// Reads events whose names are shared. An index or time that is missing is [`MISSING`].
+/// Deserializes an event and interns its names. A missing index or time becomes [`MISSING`].
 pub(crate) struct EventSeed<'n> {
     pub(crate) names: &'n Names,
 }
@@ -97,7 +97,7 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
         let wrong = |expected: &str, found: &Value| -> A::Error {
             de::Error::custom(format!("expected {expected}, found {found}"))
         };
-        let (mut index, mut time_ns, mut process_of, mut kind, mut f) = (None, None, None, None, None);
+        let (mut index, mut time_ns, mut event_process, mut kind, mut f) = (None, None, None, None, None);
         let (mut key, mut value, mut error, mut extra) = (None, None, None, Vec::new());
         while let Some(Name(name)) = map.next_key()? {
             match &*name {
@@ -108,7 +108,7 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
                     let process = process(&named, self.names);
                     let process =
                         process.ok_or_else(|| wrong("a process: a number from 0, or a name", &named))?;
-                    fill(&mut process_of, "process", process)?;
+                    fill(&mut event_process, "process", process)?;
                 }
                 "kind" => fill(&mut kind, "kind", map.next_value()?)?,
                 "f" => match map.next_value_seed(shared)? {
@@ -125,7 +125,7 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
         Ok(Event {
             index: index.unwrap_or(MISSING),
             time_ns: time_ns.unwrap_or(MISSING),
-            process: process_of.ok_or_else(|| de::Error::missing_field("process"))?,
+            process: event_process.ok_or_else(|| de::Error::missing_field("process"))?,
             kind: kind.ok_or_else(|| de::Error::missing_field("kind"))?,
             f: f.ok_or_else(|| de::Error::missing_field("f"))?,
             key,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// Fewer digits always fit in an `i64`.
+/// An integer with fewer digits than this always fits in an `i64`.
 const MIN_DIGITS: usize = 19;
 
 /// Rewrites each integer literal that exceeds 64 bits as `{"$integer":"…"}`. Line numbers do not change. O(n).

@@ -11,7 +11,7 @@ pub(super) fn diagnostic(error: &serde_json::Error, text: &str, whole: &str) -> 
     Diagnostic { offset, message: reworded(message, &text[offset..], whole) }
 }
 
-/// serde_json counts lines from 1, columns in bytes from 1, and column 0 is before the first character of a line.
+/// Returns the byte offset of an error. serde_json counts lines and byte columns from 1; column 0 is before the start of a line.
 fn offset(error: &serde_json::Error, text: &str) -> usize {
     if error.is_eof() {
         return text.len();
@@ -50,7 +50,7 @@ fn reworded(message: &str, rest: &str, whole: &str) -> String {
     syntax(message).map_or_else(|| message.to_owned(), |expected| format!("expected {expected}"))
 }
 
-/// Returns the expectation for a syntax error whose message has none.
+/// Returns what was expected, for a syntax error whose serde_json message does not say.
 fn syntax(message: &str) -> Option<&'static str> {
     Some(match message {
         "expected ident" => "null, true or false",

@@ -86,7 +86,7 @@ impl<'n> ValueSeed<'n> {
         ValueSeed { depth: self.depth + objects, ..self }
     }
 
-    /// Returns the seed for a nested value.
+    /// Returns the seed for a value that is one level deeper.
     fn inside<E: de::Error>(self) -> Result<ValueSeed<'n>, E> {
         match self.depth.checked_sub(1) {
             Some(depth) => Ok(ValueSeed { depth, ..self }),

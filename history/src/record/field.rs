@@ -55,7 +55,7 @@ pub(super) const NAMES: [(Role, &[&str]); 22] = [
     (Role::Node, &["node"]),
 ];
 
-/// Suffixes of the names of times, with their length in nanoseconds.
+/// Unit suffixes of time fields, each with the number of nanoseconds in that unit.
 const UNITS: [(&str, u64); 4] = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
 
 impl Role {
@@ -75,7 +75,7 @@ impl Role {
     }
 
     /// Returns whether the role belongs to a particular function, such as `cas` or `transfer`.
-    pub(super) fn is_of_built_in_models(self) -> bool {
+    pub(super) fn is_function_specific(self) -> bool {
         matches!(self, Role::Expected | Role::New | Role::From | Role::To | Role::Amount | Role::Found)
     }
 
@@ -97,7 +97,7 @@ impl Field {
             return Some(Field { role, unit_ns: None });
         }
         let (stem, unit, unit_ns) = split_unit(name)?;
-        // `starts` and `times` are not in seconds.
+        // In `starts` and `times`, the `s` is a plural, not a unit.
         let role =
             Role::named(stem).filter(|role| role.is_time() && (unit != "s" || stem.ends_with(['_', '-'])))?;
         Some(Field { role, unit_ns: Some(unit_ns) })
@@ -112,12 +112,12 @@ pub(super) fn split_unit(name: &str) -> Option<(&str, &'static str, u64)> {
     })
 }
 
-/// Returns the standard fields of JSON and CSV records, each followed by its other names.
+/// Returns the standard fields of JSON and CSV records, each followed by its aliases.
 pub fn field_names() -> impl Iterator<Item = &'static [&'static str]> {
     NAMES.iter().map(|(_, names)| *names)
 }
 
-/// Returns whether `name` is a standard field name. That of a time may end with its unit: `_ns`, `_us`, `_ms` or `_s`.
+/// Returns whether `name` is a standard field name. The name of a time field may end with its unit: `_ns`, `_us`, `_ms` or `_s`.
 #[must_use]
 pub fn is_field_name(name: &str) -> bool {
     Field::named(name).is_some()

@@ -14,7 +14,7 @@ use crate::{EventKind, Outcome, ReadOptions, Text, Value, code, is_read};
 type Timestamp = (Time, bool);
 
 impl Interpreter {
-    /// Returns the content of `record`; `None` if it needs an option, which is then proposed.
+    /// Returns the content of `record`; `None` if reading it needs another option, which is then proposed.
     pub(super) fn content(
         &mut self,
         mut record: Record,
@@ -86,8 +86,8 @@ impl Interpreter {
         Ok(Some(content))
     }
 
-    /// Proposes options for a null that means something, as the other records show: a missing status beside others that say `ok`, or the
-    /// `expected` of a write beside records without that field.
+    /// Proposes options for a null that the other records suggest is meaningful: a missing status when other records say `ok`, or a null
+    /// `expected` in a write when other records omit that field.
     fn find_ambiguous_nulls(&mut self, record: &mut Record, f: &str, options: &ReadOptions) {
         let status = record.get(Role::Status);
         let is_ok = status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok));
@@ -132,10 +132,10 @@ impl Interpreter {
         Some(f.clone())
     }
 
-    /// Returns the outcome and the error; `None` if a text needs to be mapped.
+    /// Returns the outcome and the error; `None` if the user must first map a type, status or error.
     ///
     /// A definite `fail` or `info` in the type or status stands, and the error can only refine it. Otherwise every sign of failure counts,
-    /// and the most specific one must be an exact code or be mapped.
+    /// and the most specific one must be a standard code or be mapped.
     fn outcome(
         &mut self,
         record: &mut Record,
@@ -158,14 +158,14 @@ impl Interpreter {
             self.propose(if is_function { as_function } else { proposal::for_outcome(kind, f) });
             return Ok(None);
         }
-        let [of_kind, of_status, of_error] =
+        let [kind_outcome, status_outcome, error_outcome] =
             [&kind, &status, &error].map(|value| value.as_ref().and_then(|value| options.outcome(value)));
-        let says_ok = ok == Some(true) || [of_kind, of_status].contains(&Some(Outcome::Ok));
-        let is_denied = |error: &&Value| {
-            matches!(of_error, Some(Outcome::Fail | Outcome::Info))
+        let says_ok = ok == Some(true) || [kind_outcome, status_outcome].contains(&Some(Outcome::Ok));
+        let contradicts_success = |error: &&Value| {
+            matches!(error_outcome, Some(Outcome::Fail | Outcome::Info))
                 && !options.outcomes.contains_key(&code(error))
         };
-        if let Some(error) = error.as_ref().filter(|_| says_ok && !is_unknown).filter(is_denied) {
+        if let Some(error) = error.as_ref().filter(|_| says_ok && !is_unknown).filter(contradicts_success) {
             let option = argument("outcome", &format!("{}=info", code(error)));
             return Err(format!(
                 "expected no error in a record that reports success, found {}. If the error is right, add {option}",
@@ -173,18 +173,19 @@ impl Interpreter {
             ));
         }
         let is_failure = |outcome: &Outcome| !matches!(outcome, Outcome::Ok | Outcome::Return);
-        let failed_status = status.as_ref().filter(|_| of_status.is_none_or(|outcome| is_failure(&outcome)));
-        let outcome = match of_kind.filter(is_failure).or(of_status.filter(is_failure)) {
+        let failed_status =
+            status.as_ref().filter(|_| status_outcome.is_none_or(|outcome| is_failure(&outcome)));
+        let outcome = match kind_outcome.filter(is_failure).or(status_outcome.filter(is_failure)) {
             _ if is_unknown => Outcome::Info,
             Some(Outcome::Fail) => {
-                of_status.filter(|status| status.is_observation()).unwrap_or(Outcome::Fail)
+                status_outcome.filter(|status| status.is_observation()).unwrap_or(Outcome::Fail)
             }
             Some(outcome) => outcome,
             None => match error.as_ref().or(failed_status).or(not_ok.as_ref()) {
                 None => Outcome::Ok,
                 Some(reason) => {
-                    let of_flag = || not_ok.as_ref().and_then(|flag| options.outcome(flag));
-                    let Some(outcome) = of_error.or_else(of_flag) else {
+                    let flag_outcome = || not_ok.as_ref().and_then(|flag| options.outcome(flag));
+                    let Some(outcome) = error_outcome.or_else(flag_outcome) else {
                         self.propose(proposal::for_outcome(reason, f));
                         return Ok(None);
                     };
@@ -219,12 +220,13 @@ impl Interpreter {
             (None, Some(duration)) => (Role::Duration, duration),
             (None, None) => return Ok(Some((start, None))),
         };
-        // Two times without a unit have the same one, unless they are epochs of different magnitudes. A duration often has another.
-        let is_alike = role == Role::End
+        // A start and an end without units share a unit, unless they are Unix times of different magnitudes. The unit of a duration
+        // often differs from that of the start.
+        let share_unit = role == Role::End
             && !start_has_unit
             && !has_unit
             && (start.number() < 1e9 || time.number() < 100.0 * start.number() || time.number() > 9e18);
-        if !(is_alike || start_has_unit && has_unit) {
+        if !(share_unit || start_has_unit && has_unit) {
             for (role, _) in [(Role::Start, start_has_unit), (role, has_unit)]
                 .into_iter()
                 .filter(|(_, has_unit)| !has_unit)
@@ -240,7 +242,7 @@ impl Interpreter {
     }
 }
 
-/// Negative indices are Jepsen's way to omit one.
+/// Parses an index. Jepsen writes a negative index for an event that has none.
 fn index_of(value: &Value) -> Result<Option<u64>, String> {
     let index = unsigned(value).map(Some).or(value.as_int().map(|_| None));
     index.ok_or_else(|| format!("expected an index: an integer, found {}", visible(value)))
@@ -292,7 +294,7 @@ impl Record {
         }))
     }
 
-    /// Returns the argument, which some functions have in several fields.
+    /// Returns the argument, which for some functions is spread over several fields.
     fn take_argument(&mut self, f: &str) -> Option<Value> {
         let has_value = self.get(Role::Value).is_some_and(|value| !value.is_nil());
         match f {
@@ -331,7 +333,7 @@ impl Record {
             || f == "remove" && argument.is_some_and(|member| !member.is_nil());
         match &result {
             _ if !is_ok => {}
-            // A count could equal the argument, and would then pass as its echo.
+            // A returned count that happens to equal the argument would be mistaken for an echo of the argument.
             Some(count) if is_counted && count.as_int().is_some() && !is_used() => {
                 return Err(unused_result(f, count, options));
             }

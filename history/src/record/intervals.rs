@@ -34,23 +34,25 @@ pub(crate) fn to_events(
     overlap: Overlap,
 ) -> Result<RawEvents, Diagnostic> {
     if let Some((offset, _)) =
-        operations.first().filter(|_| operations.iter().all(|(_, one)| one.end.is_none()))
+        operations.first().filter(|_| operations.iter().all(|(_, interval)| interval.end.is_none()))
     {
         return Err(Diagnostic::new(
             *offset,
             "expected the time at which the operation ended, in `end` or `duration`",
         ));
     }
-    let times = operations.iter().flat_map(|(_, one)| [Some(one.start), one.end]).flatten();
+    let times = operations.iter().flat_map(|(_, interval)| [Some(interval.start), interval.end]).flatten();
     check_comparable(times.clone())
         .map_err(|message| Diagnostic::new(operations.first().map_or(0, |(offset, _)| *offset), message))?;
     let scale = Scale::of(times);
     let mut timed: Vec<_> = operations
         .into_iter()
-        .map(|(offset, one)| (scale.ns(one.start), one.end.map(|end| scale.ns(end)), offset, one))
+        .map(|(offset, interval)| {
+            (scale.ns(interval.start), interval.end.map(|end| scale.ns(end)), offset, interval)
+        })
         .collect();
     timed.sort_by_key(|(start_ns, end_ns, offset, _)| (*start_ns, end_ns.unwrap_or(u64::MAX), *offset));
-    let numbers = timed.iter().filter_map(|(.., one)| one.completion.process.as_ref()?.number());
+    let numbers = timed.iter().filter_map(|(.., interval)| interval.completion.process.as_ref()?.number());
     let mut clients =
         Clients { next: numbers.max().map_or(1, |max| max.saturating_add(1)), current: FxHashMap::default() };
     let mut raw = RawEvents::default();
@@ -63,8 +65,9 @@ pub(crate) fn to_events(
         // A definite failure has ended, even if the file does not say when.
         let end_ns = end_ns.or((completion.kind == EventKind::Fail).then_some(start_ns));
         // After an unknown outcome, the recorded end is often artificial: the end of the test.
-        let is_final = may_overlap || completion.kind != EventKind::Info;
-        let Some(process) = clients.assign(&completion.process, start_ns, end_ns, is_final, may_overlap)
+        let is_end_reliable = may_overlap || completion.kind != EventKind::Info;
+        let Some(process) =
+            clients.assign(&completion.process, start_ns, end_ns, is_end_reliable, may_overlap)
         else {
             let message = "this operation starts before the previous one of its client has ended. Check the units of the times. If clients \
                            do have several operations in flight, ignore the client's field with --ignore-field";
@@ -97,26 +100,26 @@ struct Clients {
 }
 
 impl Clients {
-    /// Returns the process for the next operation of `client`; `None` if it overlaps the previous one and must not.
+    /// Returns the process for the next operation of `client`; `None` if it overlaps the previous one and overlap is not allowed.
     fn assign(
         &mut self,
         client: &Process,
         start_ns: u64,
         end_ns: Option<u64>,
-        is_final: bool,
+        is_end_reliable: bool,
         may_overlap: bool,
     ) -> Option<Process> {
-        let (process, last_end_ns, was_final) =
+        let (process, last_end_ns, was_end_reliable) =
             self.current.entry(client.clone()).or_insert_with(|| (client.clone(), Some(0), true));
         if last_end_ns.is_none_or(|last_end_ns| last_end_ns > start_ns) {
             let new = Process::Client(self.next);
             self.next = self.next.saturating_add(1);
-            if last_end_ns.is_some() && *was_final {
+            if last_end_ns.is_some() && *was_end_reliable {
                 return may_overlap.then_some(new);
             }
             *process = new;
         }
-        (*last_end_ns, *was_final) = (end_ns, is_final);
+        (*last_end_ns, *was_end_reliable) = (end_ns, is_end_reliable);
         Some(process.clone())
     }
 }

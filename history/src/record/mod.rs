@@ -1,7 +1,7 @@
-//! Records of any program: JSON objects, or the rows of a table.
+//! Records written by any program: JSON objects, or the rows of a table.
 //!
 //! A record is an event with a `type`, or a whole operation with a `start` and an `end`. Each field must have a standard name
-//! ([`field`]), be mapped to one, or be ignored by the user; each outcome must be an exact code or be mapped. Otherwise the file is
+//! ([`field`]), be mapped to one, or be ignored by the user; each outcome must be a standard code or be mapped. Otherwise the file is
 //! refused, with the options that [`proposal`] suggests.
 
 mod field;
@@ -92,7 +92,7 @@ impl Interpreter {
         options: &ReadOptions,
     ) -> Result<Interpreted, String> {
         let mut record = Record::default();
-        // In Jepsen's own format, which elle-cli reads as JSON, further fields are metadata.
+        // In Jepsen's own format, which elle-cli reads as JSON, extra fields are metadata.
         let is_jepsen = ["index", "time", "type", "process", "f"]
             .iter()
             .all(|known| fields.iter().any(|(name, _)| name == known));
@@ -151,7 +151,7 @@ impl Interpreter {
         let binding = match Field::named(mapped.map_or(default, String::as_str)) {
             _ if is_ignored => Binding::Ignored,
             _ if options.fields.keys().chain(&options.ignore_fields).any(is_inside) => Binding::Nested,
-            Some(field) if options.literal && mapped.is_none() && field.role.is_of_built_in_models() => {
+            Some(field) if options.literal && mapped.is_none() && field.role.is_function_specific() => {
                 Binding::Unknown
             }
             Some(field) => Binding::Standard(field),

@@ -6,7 +6,7 @@ use super::field::{Field, Role, split_unit};
 use crate::options::{argument, code, is_same_name};
 use crate::{Outcome, Value, is_read};
 
-/// Names that often have a role.
+/// Non-standard field names that programs commonly use for each role.
 const HINTS: [(Role, &str); 13] = [
     (Role::Process, "pid tid session conn connection actor process_id worker_id thread_id"),
     (Role::Type, "kind event phase"),

@@ -20,7 +20,7 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    /// Encodes the step with the value that it wrote or read.
+    /// Encodes the micro-operation with the value that it wrote or read.
     pub fn with(self, value: Value) -> Value {
         Value::vector([Value::keyword(self.f), Value::Int(self.key as i64), value])
     }
@@ -101,34 +101,34 @@ pub(crate) fn text_of(number: i64) -> String {
 pub(crate) struct Call {
     pub function: Function,
     pub key: usize,
-    pub fate: Fate,
+    pub outcome: PlannedOutcome,
     /// Its 1-based position in invocation order, which identifies it.
     pub number: usize,
 }
 
-/// How an operation ends.
+/// How an operation will end. It is chosen at the invocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It takes effect and completes.
+pub(crate) enum PlannedOutcome {
+    /// The operation takes effect and completes.
     Completes,
-    /// It takes effect, and then the client times out.
+    /// The operation takes effect, and then the client times out.
     CrashesAfterEffect,
-    /// The client times out, and it takes effect later.
+    /// The client times out, and the operation takes effect later.
     CrashesBeforeEffect,
-    /// It never takes effect.
+    /// The client times out, and the operation never takes effect.
     CrashesWithoutEffect,
 }
 
-impl Fate {
-    /// Returns a random fate, which is a crash with probability `crashed_per_mille` / 1000.
-    pub fn random(crashed_per_mille: u32, rng: &mut Rng) -> Fate {
+impl PlannedOutcome {
+    /// Returns a random outcome, which is a crash with probability `crashed_per_mille` / 1000.
+    pub fn random(crashed_per_mille: u32, rng: &mut Rng) -> PlannedOutcome {
         if rng.random_range(0..1_000) >= crashed_per_mille {
-            return Fate::Completes;
+            return PlannedOutcome::Completes;
         }
         match rng.random_range(0..4) {
-            0 => Fate::CrashesAfterEffect,
-            1 => Fate::CrashesBeforeEffect,
-            _ => Fate::CrashesWithoutEffect,
+            0 => PlannedOutcome::CrashesAfterEffect,
+            1 => PlannedOutcome::CrashesBeforeEffect,
+            _ => PlannedOutcome::CrashesWithoutEffect,
         }
     }
 }
@@ -153,7 +153,7 @@ pub(crate) trait SimulatedObject {
     /// Returns the calls, with their keys, that run sequentially before all others.
     fn setup_calls(&self) -> Vec<(Function, usize)>;
 
-    /// Chooses the key, function and fate of operation `number`.
+    /// Chooses the key, function and outcome of operation `number`.
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call;
 
     /// Applies the call at its linearization point.
@@ -186,14 +186,16 @@ impl EventWriter {
 
     /// Records a completion. `None` means a timeout.
     pub fn complete(&mut self, now_ns: u64, process: u64, call: &Call, response: Option<Response>) {
-        let same = call.function.argument();
+        let argument_value = call.function.argument();
         let (kind, value, error) = match response {
-            Some(Response::Done) => (EventKind::Ok, same, None),
+            Some(Response::Done) => (EventKind::Ok, argument_value, None),
             Some(Response::Value(value)) => (EventKind::Ok, Value::Int(value), None),
             Some(Response::Observed(value)) => (EventKind::Ok, value, None),
-            Some(Response::PreconditionFailed) => (EventKind::Fail, same, Some("precondition-failed")),
-            Some(Response::Empty) => (EventKind::Fail, same, Some("empty")),
-            None => (EventKind::Info, same, Some("timeout")),
+            Some(Response::PreconditionFailed) => {
+                (EventKind::Fail, argument_value, Some("precondition-failed"))
+            }
+            Some(Response::Empty) => (EventKind::Fail, argument_value, Some("empty")),
+            None => (EventKind::Info, argument_value, Some("timeout")),
         };
         self.push(now_ns, process, call, kind, value, error);
     }

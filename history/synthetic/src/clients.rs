@@ -6,7 +6,7 @@ use labrys_history::Event;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, EventWriter, Fate, Response, SimulatedObject};
+use crate::call::{Call, EventWriter, PlannedOutcome, Response, SimulatedObject};
 use crate::recipe::Recipe;
 
 /// Maximum think time between a completion and the client's next invocation.
@@ -87,7 +87,7 @@ impl Clients {
                 return;
             }
             self.invoked += 1;
-            let call = Call { function, key, fate: Fate::Completes, number: self.invoked };
+            let call = Call { function, key, outcome: PlannedOutcome::Completes, number: self.invoked };
             let (invoked_ns, completed_ns) = (self.tick(0), self.tick(0));
             self.writer.invoke(invoked_ns, 0, &call);
             let response = object.take_effect(&call);
@@ -102,11 +102,11 @@ impl Clients {
         let now_ns = self.tick(now_ns);
         self.writer.invoke(now_ns, self.clients[client].process, &call);
         let effect_ns = now_ns + self.rng.random_range(1..=MAX_ONE_WAY_NS);
-        match call.fate {
-            Fate::Completes | Fate::CrashesAfterEffect => {
+        match call.outcome {
+            PlannedOutcome::Completes | PlannedOutcome::CrashesAfterEffect => {
                 self.schedule(effect_ns, 0, client, Action::Effect(call));
             }
-            Fate::CrashesBeforeEffect => {
+            PlannedOutcome::CrashesBeforeEffect => {
                 self.schedule(
                     effect_ns + MAX_ONE_WAY_NS,
                     LATE_FACTOR * MAX_ONE_WAY_NS,
@@ -114,7 +114,7 @@ impl Clients {
                     Action::LateEffect(call),
                 );
             }
-            Fate::CrashesWithoutEffect => {}
+            PlannedOutcome::CrashesWithoutEffect => {}
         }
         self.schedule(effect_ns, MAX_ONE_WAY_NS, client, Action::Complete(call));
     }
@@ -122,9 +122,9 @@ impl Clients {
     fn complete(&mut self, now_ns: u64, client: usize, call: &Call, object: &mut impl SimulatedObject) {
         let now_ns = self.tick(now_ns);
         let Client { process, response } = &mut self.clients[client];
-        let returned = response.take().filter(|_| call.fate == Fate::Completes);
+        let returned = response.take().filter(|_| call.outcome == PlannedOutcome::Completes);
         self.writer.complete(now_ns, *process, call, returned);
-        if call.fate != Fate::Completes {
+        if call.outcome != PlannedOutcome::Completes {
             *process = self.next_process;
             self.next_process += 1;
         }

@@ -5,7 +5,7 @@
 //!
 //! One read on key 0 returns a result that no linearization explains:
 //!
-//! - *String, list*: the value w that update X left. X completes, then another update Y is invoked and
+//! - *String, list*: the value w that an update X produced. X completes, then another update Y is invoked and
 //!   completes, and then the read is invoked. Appended values are unique, so the object equals w only while X
 //!   is the last update, but Y is between X and the read in every order.
 //! - *Log*: record a is missing, although a later record b is present. The `send` of a completed before that
@@ -15,8 +15,8 @@
 //! - *Set*: 0 is missing. All operations on 0 complete, then an `add 0` is invoked and completes, and then
 //!   the read is invoked. No other operation on 0 is invoked until the read completes, and none crashes.
 //! - *Queue with repeated values*: 0 is dequeued once more than it was enqueued. A `dequeue` returns 0 while
-//!   0 is not in the queue and no enqueue of it is pending. None is invoked until the dequeue completes, and
-//!   none crashes.
+//!   0 is not in the queue and no enqueue of 0 is pending. No enqueue of 0 is invoked until the dequeue
+//!   completes, and none crashes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -24,14 +24,14 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, Fate, Function, Response, SimulatedObject, text_of};
+use crate::call::{Call, Function, PlannedOutcome, Response, SimulatedObject, text_of};
 use crate::recipe::{Object, Recipe};
 
-/// The key of the violation.
+/// The key on which the violation occurs.
 const KEY: usize = 0;
-/// The value involved in the violation, if values repeat.
-const WITHHELD: i64 = 0;
-/// Maximum distance of a poll from the end of the log.
+/// The element that the violation gets wrong, in a set or in a queue with repeated values.
+const TARGET_VALUE: i64 = 0;
+/// Maximum number of records by which a poll starts before the end of the log.
 const MAX_POLL_LAG: i64 = 30;
 
 #[derive(Clone, Debug)]
@@ -63,13 +63,13 @@ impl State {
 enum ViolationStage {
     /// No violation was requested.
     Never,
-    /// It starts after this many invocations.
+    /// The violation starts after this many invocations.
     From(usize),
     /// Waiting for an update numbered above `after` to complete. The wrong result will be `seen`.
     Overwriting { seen: Value, after: usize },
-    /// No operation on [`WITHHELD`] is invoked, except that operation `added_by` adds it to a set.
-    Withheld { added_by: Option<usize> },
-    /// The next read returns a wrong result: this one, if it is already known.
+    /// No operation on [`TARGET_VALUE`] is invoked, except that operation `added_by` adds it to a set.
+    Reserved { added_by: Option<usize> },
+    /// The next read returns a wrong result, which is given here if it is already known.
     Ready(Option<Value>),
     /// Read number `by` returns the wrong result.
     Observing { by: usize, seen: Option<Value> },
@@ -82,15 +82,15 @@ pub(crate) struct Plain {
     crashed_per_mille: u32,
     /// The state of each key.
     states: Vec<State>,
-    /// The last unique value.
-    fresh: i64,
+    /// The last value generated for an update, for objects whose values are unique.
+    last_unique_value: i64,
     invoked: usize,
     /// The last operation that updated [`KEY`].
-    last_change: usize,
+    last_update: usize,
     /// The sum of the completed additions to [`KEY`].
-    added: i64,
-    /// The number of pending operations on [`KEY`] that involve [`WITHHELD`].
-    open_on_withheld: usize,
+    completed_sum: i64,
+    /// The number of pending operations on [`KEY`] that involve [`TARGET_VALUE`].
+    pending_on_target: usize,
     /// For each record, the invocation count when its `send` was invoked and when it completed.
     sent: Vec<(usize, usize)>,
     stage: ViolationStage,
@@ -109,17 +109,17 @@ impl Plain {
             object: recipe.object,
             crashed_per_mille: recipe.crashed_per_mille,
             states: vec![state; recipe.keys],
-            fresh: if recipe.object == Object::Texts { recipe.keys as i64 } else { 0 },
+            last_unique_value: if recipe.object == Object::Texts { recipe.keys as i64 } else { 0 },
             invoked: 0,
-            last_change: 0,
-            added: 0,
-            open_on_withheld: 0,
+            last_update: 0,
+            completed_sum: 0,
+            pending_on_target: 0,
             sent: vec![(0, usize::MAX)],
             stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
     }
 
-    fn observation(&self, key: usize, rng: &mut Rng) -> Function {
+    fn random_read(&self, key: usize, rng: &mut Rng) -> Function {
         match (self.object, &self.states[key]) {
             (Object::Texts, _) => Function::Get,
             (Object::Log, State::Elements(records)) => {
@@ -130,13 +130,13 @@ impl Plain {
         }
     }
 
-    fn change(&mut self, is_withheld: bool, rng: &mut Rng) -> Function {
-        self.fresh += 1;
-        let mut one_of = |number: u32| rng.random_range(i64::from(is_withheld)..i64::from(number));
+    fn random_update(&mut self, avoid_target: bool, rng: &mut Rng) -> Function {
+        self.last_unique_value += 1;
+        let mut one_of = |number: u32| rng.random_range(i64::from(avoid_target)..i64::from(number));
         match self.object {
             Object::Log => {
                 self.sent.push((self.invoked, usize::MAX));
-                Function::Send(self.fresh)
+                Function::Send(self.last_unique_value)
             }
             Object::Counter(most) => Function::Add(1 + rng.random_range(0..i64::from(most))),
             Object::QueueOfFew(number) => Function::Enqueue(one_of(number)),
@@ -144,41 +144,41 @@ impl Plain {
                 let element = one_of(number);
                 if rng.random_bool(0.5) { Function::Add(element) } else { Function::Remove(element) }
             }
-            Object::Texts if rng.random_bool(0.5) => Function::Put(self.fresh),
-            Object::Texts => Function::AppendText(self.fresh),
-            _ => Function::Append(self.fresh),
+            Object::Texts if rng.random_bool(0.5) => Function::Put(self.last_unique_value),
+            Object::Texts => Function::AppendText(self.last_unique_value),
+            _ => Function::Append(self.last_unique_value),
         }
     }
 
-    /// Returns whether `call` inserts or removes [`WITHHELD`] on [`KEY`].
-    fn is_on_withheld(&self, call: &Call) -> bool {
+    /// Returns whether `call` inserts or removes [`TARGET_VALUE`] on [`KEY`].
+    fn updates_target(&self, call: &Call) -> bool {
         let has_repeats = matches!(self.object, Object::Set(_) | Object::QueueOfFew(_));
-        let is_withheld_value = matches!(
+        let is_target_value = matches!(
             call.function,
-            Function::Add(WITHHELD) | Function::Remove(WITHHELD) | Function::Enqueue(WITHHELD)
+            Function::Add(TARGET_VALUE) | Function::Remove(TARGET_VALUE) | Function::Enqueue(TARGET_VALUE)
         );
-        has_repeats && is_withheld_value && call.key == KEY
+        has_repeats && is_target_value && call.key == KEY
     }
 
     /// Advances the violation before an invocation.
     fn advance(&mut self) {
         let is_queued = match &self.states[KEY] {
-            State::Queue(queue) => queue.contains(&WITHHELD),
+            State::Queue(queue) => queue.contains(&TARGET_VALUE),
             _ => false,
         };
         match (&self.stage, self.object) {
             (&ViolationStage::From(from), _) if self.invoked < from => {}
             (ViolationStage::From(_), Object::Set(_) | Object::QueueOfFew(_)) => {
-                self.stage = ViolationStage::Withheld { added_by: None };
+                self.stage = ViolationStage::Reserved { added_by: None };
             }
-            (ViolationStage::From(_), Object::Counter(_)) if self.added > 0 => {
-                self.stage = ViolationStage::Ready(Some(Value::Int(self.added - 1)));
+            (ViolationStage::From(_), Object::Counter(_)) if self.completed_sum > 0 => {
+                self.stage = ViolationStage::Ready(Some(Value::Int(self.completed_sum - 1)));
             }
             (ViolationStage::From(_), Object::Log) => self.stage = ViolationStage::Ready(None),
-            (ViolationStage::Withheld { .. }, Object::QueueOfFew(_))
-                if self.open_on_withheld == 0 && !is_queued =>
+            (ViolationStage::Reserved { .. }, Object::QueueOfFew(_))
+                if self.pending_on_target == 0 && !is_queued =>
             {
-                self.stage = ViolationStage::Ready(Some(Value::Int(WITHHELD)));
+                self.stage = ViolationStage::Ready(Some(Value::Int(TARGET_VALUE)));
             }
             _ => {}
         }
@@ -206,9 +206,9 @@ impl Plain {
     }
 
     /// Advances the violation after an update completes.
-    fn after_change(&mut self, call: &Call) {
+    fn after_update(&mut self, call: &Call) {
         match &self.stage {
-            &ViolationStage::From(from) if self.invoked >= from && self.last_change == call.number => {
+            &ViolationStage::From(from) if self.invoked >= from && self.last_update == call.number => {
                 self.stage =
                     ViolationStage::Overwriting { seen: self.states[KEY].seen(), after: self.invoked };
             }
@@ -232,34 +232,43 @@ impl SimulatedObject for Plain {
         self.advance();
         self.invoked = number;
         let key = rng.random_range(0..self.states.len());
-        let share = if self.object == Object::Texts { 1.0 / 3.0 } else { 0.5 };
-        let is_observation = rng.random_bool(share);
-        let fate = if is_observation { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
-        let is_withheld = fate != Fate::Completes
+        let read_share = if self.object == Object::Texts { 1.0 / 3.0 } else { 0.5 };
+        let is_read = rng.random_bool(read_share);
+        let outcome = if is_read {
+            PlannedOutcome::Completes
+        } else {
+            PlannedOutcome::random(self.crashed_per_mille, rng)
+        };
+        let avoid_target = outcome != PlannedOutcome::Completes
             || key == KEY
                 && matches!(
                     self.stage,
-                    ViolationStage::Withheld { .. }
+                    ViolationStage::Reserved { .. }
                         | ViolationStage::Ready(_)
                         | ViolationStage::Observing { .. }
                 );
-        let mut call = Call { function: Function::Read, key, fate, number };
-        if let (ViolationStage::Withheld { added_by: None }, Object::Set(_), 0) =
-            (&self.stage, self.object, self.open_on_withheld)
+        let mut call = Call { function: Function::Read, key, outcome, number };
+        if let (ViolationStage::Reserved { added_by: None }, Object::Set(_), 0) =
+            (&self.stage, self.object, self.pending_on_target)
         {
-            self.stage = ViolationStage::Withheld { added_by: Some(number) };
-            call = Call { function: Function::Add(WITHHELD), key: KEY, fate: Fate::Completes, number };
-        } else if is_observation {
-            call.function = self.observation(key, rng);
+            self.stage = ViolationStage::Reserved { added_by: Some(number) };
+            call = Call {
+                function: Function::Add(TARGET_VALUE),
+                key: KEY,
+                outcome: PlannedOutcome::Completes,
+                number,
+            };
+        } else if is_read {
+            call.function = self.random_read(key, rng);
             if let (ViolationStage::Ready(seen), KEY) = (&self.stage, key) {
                 self.stage = ViolationStage::Observing { by: number, seen: seen.clone() };
             } else if let (Object::Set(elements), true) = (self.object, rng.random_bool(0.5)) {
                 call.function = Function::Contains(rng.random_range(0..i64::from(elements)));
             }
         } else {
-            call.function = self.change(is_withheld, rng);
+            call.function = self.random_update(avoid_target, rng);
         }
-        self.open_on_withheld += usize::from(self.is_on_withheld(&call));
+        self.pending_on_target += usize::from(self.updates_target(&call));
         call
     }
 
@@ -273,9 +282,9 @@ impl SimulatedObject for Plain {
             return Response::Observed(self.polled(from, call.number));
         }
         let is_wrong = matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number);
-        let is_change = !matches!(call.function, Function::Read | Function::Get | Function::Contains(_));
-        if is_change && call.key == KEY {
-            self.last_change = call.number;
+        let is_update = !matches!(call.function, Function::Read | Function::Get | Function::Contains(_));
+        if is_update && call.key == KEY {
+            self.last_update = call.number;
         }
         match (&mut self.states[call.key], call.function) {
             (State::Text(text), Function::Put(number)) => *text = text_of(number),
@@ -295,7 +304,7 @@ impl SimulatedObject for Plain {
             }
             (State::Members(members), _) if is_wrong => {
                 let others: BTreeSet<i64> =
-                    members.iter().copied().filter(|&member| member != WITHHELD).collect();
+                    members.iter().copied().filter(|&member| member != TARGET_VALUE).collect();
                 return Response::Observed(State::Members(others).seen());
             }
             (State::Queue(queue), Function::Enqueue(value)) => queue.push_back(value),
@@ -308,21 +317,23 @@ impl SimulatedObject for Plain {
     }
 
     fn complete(&mut self, call: &Call) {
-        self.open_on_withheld -= usize::from(self.is_on_withheld(call));
+        self.pending_on_target -= usize::from(self.updates_target(call));
         if matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number) {
             self.stage = ViolationStage::Done;
         }
-        if matches!(self.stage, ViolationStage::Withheld { added_by: Some(number) } if number == call.number)
+        if matches!(self.stage, ViolationStage::Reserved { added_by: Some(number) } if number == call.number)
         {
             self.stage = ViolationStage::Ready(None);
         }
-        if call.fate != Fate::Completes || call.key != KEY {
+        if call.outcome != PlannedOutcome::Completes || call.key != KEY {
             return;
         }
         match call.function {
-            Function::Add(number) if matches!(self.object, Object::Counter(_)) => self.added += number,
+            Function::Add(number) if matches!(self.object, Object::Counter(_)) => {
+                self.completed_sum += number
+            }
             Function::Send(record) => self.sent[record as usize].1 = self.invoked,
-            Function::Put(_) | Function::AppendText(_) | Function::Append(_) => self.after_change(call),
+            Function::Put(_) | Function::AppendText(_) | Function::Append(_) => self.after_update(call),
             _ => {}
         }
     }

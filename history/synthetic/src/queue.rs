@@ -3,8 +3,8 @@
 //! # The violation
 //!
 //! One element overtakes another. The front element a, whose enqueue has completed, is held back. The
-//! violation is the first dequeue of an element b whose enqueue was *invoked after that of a completed*. a
-//! must not be dequeued concurrently, so it goes to a dequeue that is invoked after that of b completes, or
+//! violation is the first dequeue of an element b whose enqueue was *invoked after that of a completed*.
+//! Element a must not be dequeued concurrently, so it goes to a dequeue that is invoked after that of b completes, or
 //! to none if the history ends first.
 //!
 //! Proof: in every order, a is enqueued before b, and b is dequeued before a, which contradicts FIFO.
@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, Fate, Function, Response, SimulatedObject};
+use crate::call::{Call, Function, PlannedOutcome, Response, SimulatedObject};
 use crate::recipe::Recipe;
 
 /// A queued element. Times are logical: see `Queue::now`.
@@ -24,7 +24,7 @@ use crate::recipe::Recipe;
 struct Element {
     value: i64,
     invoked: u64,
-    /// The completion of its enqueue; `None` if that is pending or crashed.
+    /// The time at which its enqueue completed; `None` if the enqueue is pending or crashed.
     inserted: Option<u64>,
 }
 
@@ -33,15 +33,15 @@ struct Element {
 enum ViolationStage {
     /// No violation was requested.
     Never,
-    /// It starts after this many invocations.
+    /// The violation starts after this many invocations.
     From(usize),
-    /// a is held back.
+    /// Element a is held back.
     Holding { value: i64, inserted: u64 },
-    /// Dequeue number `by` has removed b.
+    /// Dequeue number `by` has removed element b.
     Overtaken { value: i64, by: usize },
-    /// a goes to the next dequeue that is invoked.
+    /// Element a goes to the next dequeue that is invoked.
     Releasing { value: i64 },
-    /// a goes to dequeue number `to`.
+    /// Element a goes to dequeue number `to`.
     Released { value: i64, to: usize },
     /// The queue behaves correctly again.
     Done,
@@ -50,7 +50,7 @@ enum ViolationStage {
 pub(crate) struct Queue {
     elements: VecDeque<Element>,
     /// The value of the most recent enqueue.
-    fresh: i64,
+    last_unique_value: i64,
     /// The value and invocation time of each pending enqueue.
     open: Vec<(i64, u64)>,
     /// The logical time: the number of invocations, effects and completions so far.
@@ -63,7 +63,7 @@ impl Queue {
     pub fn new(recipe: &Recipe) -> Queue {
         Queue {
             elements: VecDeque::new(),
-            fresh: 0,
+            last_unique_value: 0,
             open: Vec::new(),
             now: 0,
             crashed_per_mille: recipe.crashed_per_mille,
@@ -112,17 +112,17 @@ impl SimulatedObject for Queue {
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
         self.now += 1;
         self.hold(number);
-        let (function, fate) = if rng.random_bool(0.5) {
-            self.fresh += 1;
-            self.open.push((self.fresh, self.now));
-            (Function::Enqueue(self.fresh), Fate::random(self.crashed_per_mille, rng))
+        let (function, outcome) = if rng.random_bool(0.5) {
+            self.last_unique_value += 1;
+            self.open.push((self.last_unique_value, self.now));
+            (Function::Enqueue(self.last_unique_value), PlannedOutcome::random(self.crashed_per_mille, rng))
         } else {
             if let ViolationStage::Releasing { value } = self.stage {
                 self.stage = ViolationStage::Released { value, to: number };
             }
-            (Function::Dequeue, Fate::Completes)
+            (Function::Dequeue, PlannedOutcome::Completes)
         };
-        Call { function, key: 0, fate, number }
+        Call { function, key: 0, outcome, number }
     }
 
     fn take_effect(&mut self, call: &Call) -> Response {
@@ -141,7 +141,7 @@ impl SimulatedObject for Queue {
         if let Function::Enqueue(value) = call.function {
             self.open.retain(|(open, _)| *open != value);
             let mut elements = self.elements.iter_mut().rev();
-            if call.fate == Fate::Completes
+            if call.outcome == PlannedOutcome::Completes
                 && let Some(element) = elements.find(|element| element.value == value)
             {
                 element.inserted = Some(self.now);

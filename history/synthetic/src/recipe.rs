@@ -40,7 +40,7 @@ pub enum Object {
     /// Transactions of four micro-operations, for the model `list-append`: equally frequent appends and
     /// reads, with unique values.
     ListAppend,
-    /// The same on registers, for the model `rw-register`.
+    /// Like `ListAppend`, but with writes to registers, for the model `rw-register`.
     RwRegister,
 }
 
@@ -123,20 +123,20 @@ impl Recipe {
             Object::Register { values: Values::Below(number), .. } | Object::QueueOfFew(number) | Object::Set(number)
                 if number < 2
         );
-        for (holds, what) in [
+        for (is_met, what) in [
             (self.clients > 0, "a client"),
             (self.keys > 0, "a key"),
             (has_two_values, "two values"),
             (self.keys == 1 || self.object != Object::Queue, "no more than one key for a queue"),
             (self.object != Object::Counter(0), "something to add"),
         ] {
-            if !holds {
+            if !is_met {
                 return Err(RecipeError(format!("a history needs {what}")));
             }
         }
         for (what, found, max) in [
             ("the share of crashed operations", self.crashed_per_mille, 1_000),
-            ("the place of the violation", self.violation_at_percent.unwrap_or(0), 100),
+            ("the position of the violation", self.violation_at_percent.unwrap_or(0), 100),
         ] {
             if found > max {
                 return Err(RecipeError(format!("{what} is {found}, but it can be at most {max}")));

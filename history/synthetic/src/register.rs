@@ -18,12 +18,12 @@
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, Fate, Function, Response, SimulatedObject};
+use crate::call::{Call, Function, PlannedOutcome, Response, SimulatedObject};
 use crate::recipe::{Recipe, Values};
 
-/// w, if values repeat.
-const WITHHELD: i64 = 0;
-/// The key of the violation.
+/// The stale value w when written values are not unique.
+const STALE_VALUE: i64 = 0;
+/// The key on which the violation occurs.
 const KEY: usize = 0;
 
 /// The progress of the violation.
@@ -31,7 +31,7 @@ const KEY: usize = 0;
 enum ViolationStage {
     /// No violation was requested.
     Never,
-    /// It starts after this many invocations.
+    /// The violation starts after this many invocations.
     From(usize),
     /// Step 2: writes of w are still pending.
     Clearing { value: i64 },
@@ -49,15 +49,15 @@ pub(crate) struct Register {
     values: Values,
     has_cas: bool,
     crashed_per_mille: u32,
-    /// The value of each key.
-    holds: Vec<i64>,
-    /// The last unique value.
-    fresh: i64,
+    /// The current value of each key.
+    current_values: Vec<i64>,
+    /// The last value generated for a write, when written values are unique.
+    last_unique_value: i64,
     /// The value of the last completed write on [`KEY`].
-    written: i64,
+    last_written: i64,
     invoked: usize,
-    /// The number of pending operations that write [`WITHHELD`] to [`KEY`].
-    open_writers: usize,
+    /// The number of pending operations that write [`STALE_VALUE`] to [`KEY`].
+    pending_stale_writes: usize,
     stage: ViolationStage,
 }
 
@@ -67,43 +67,46 @@ impl Register {
             values,
             has_cas,
             crashed_per_mille: recipe.crashed_per_mille,
-            holds: vec![0; recipe.keys],
-            fresh: recipe.keys as i64,
-            written: 0,
+            current_values: vec![0; recipe.keys],
+            last_unique_value: recipe.keys as i64,
+            last_written: 0,
             invoked: 0,
-            open_writers: 0,
+            pending_stale_writes: 0,
             stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
     }
 
-    /// Returns a value to write. With `must_differ`, it is not [`WITHHELD`].
+    /// Returns a value to write. With `must_differ`, it is not [`STALE_VALUE`].
     fn value(&mut self, must_differ: bool, rng: &mut Rng) -> i64 {
         match self.values {
             Values::Unique => {
-                self.fresh += 1;
-                self.fresh
+                self.last_unique_value += 1;
+                self.last_unique_value
             }
-            Values::Below(number) => rng.random_range(WITHHELD + i64::from(must_differ)..i64::from(number)),
+            Values::Below(number) => {
+                rng.random_range(STALE_VALUE + i64::from(must_differ)..i64::from(number))
+            }
         }
     }
 
-    fn writes_withheld(&self, call: &Call) -> bool {
-        let writes = |value| matches!(self.values, Values::Below(_)) && value == WITHHELD && call.key == KEY;
+    fn writes_stale_value(&self, call: &Call) -> bool {
+        let writes =
+            |value| matches!(self.values, Values::Below(_)) && value == STALE_VALUE && call.key == KEY;
         matches!(call.function, Function::Write(value) | Function::Cas(_, value) if writes(value))
     }
 
-    fn is_withheld(&self) -> bool {
+    fn is_violation_in_progress(&self) -> bool {
         !matches!(self.stage, ViolationStage::Never | ViolationStage::From(_) | ViolationStage::Done)
     }
 
     fn advance(&mut self) {
         match self.stage {
             ViolationStage::From(from) if self.invoked >= from => {
-                let value = if self.values == Values::Unique { self.written } else { WITHHELD };
+                let value = if self.values == Values::Unique { self.last_written } else { STALE_VALUE };
                 self.stage = ViolationStage::Clearing { value };
                 self.advance();
             }
-            ViolationStage::Clearing { value } if self.open_writers == 0 => {
+            ViolationStage::Clearing { value } if self.pending_stale_writes == 0 => {
                 self.stage = ViolationStage::Overwriting { value, after: self.invoked };
             }
             _ => {}
@@ -111,14 +114,14 @@ impl Register {
     }
 
     fn function(&mut self, key: usize, crashes: bool, rng: &mut Rng) -> Function {
-        let must_differ = crashes || key == KEY && self.is_withheld();
+        let must_differ = crashes || key == KEY && self.is_violation_in_progress();
         if !self.has_cas || rng.random_bool(0.5) {
             return Function::Write(self.value(must_differ, rng));
         }
-        let holds = self.holds[key];
+        let current = self.current_values[key];
         let expected = match self.values {
-            _ if rng.random_bool(0.5) => holds,
-            Values::Unique => holds - rng.random_range(0..10),
+            _ if rng.random_bool(0.5) => current,
+            Values::Unique => current - rng.random_range(0..10),
             Values::Below(number) => rng.random_range(0..i64::from(number)),
         };
         Function::Cas(expected, self.value(must_differ, rng))
@@ -128,20 +131,27 @@ impl Register {
 impl SimulatedObject for Register {
     fn setup_calls(&self) -> Vec<(Function, usize)> {
         let value = |key: usize| if self.values == Values::Unique { key as i64 + 1 } else { 1 };
-        (0..self.holds.len()).map(|key| (Function::Write(value(key)), key)).collect()
+        (0..self.current_values.len()).map(|key| (Function::Write(value(key)), key)).collect()
     }
 
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
         self.invoked = number - 1;
         self.advance();
         self.invoked = number;
-        let key = rng.random_range(0..self.holds.len());
+        let key = rng.random_range(0..self.current_values.len());
         let is_read = rng.random_range(0..if self.has_cas { 3 } else { 2 }) == 0;
-        let fate = if is_read { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
-        let function =
-            if is_read { Function::Read } else { self.function(key, fate != Fate::Completes, rng) };
-        let call = Call { function, key, fate, number };
-        self.open_writers += usize::from(self.writes_withheld(&call));
+        let outcome = if is_read {
+            PlannedOutcome::Completes
+        } else {
+            PlannedOutcome::random(self.crashed_per_mille, rng)
+        };
+        let function = if is_read {
+            Function::Read
+        } else {
+            self.function(key, outcome != PlannedOutcome::Completes, rng)
+        };
+        let call = Call { function, key, outcome, number };
+        self.pending_stale_writes += usize::from(self.writes_stale_value(&call));
         if let (ViolationStage::Overwritten { value }, true) = (self.stage, is_read && key == KEY) {
             self.stage = ViolationStage::Reading { value, reader: number };
         }
@@ -149,26 +159,28 @@ impl SimulatedObject for Register {
     }
 
     fn take_effect(&mut self, call: &Call) -> Response {
-        let holds = &mut self.holds[call.key];
+        let current = &mut self.current_values[call.key];
         match (call.function, self.stage) {
             (_, ViolationStage::Reading { value, reader }) if reader == call.number => Response::Value(value),
             (Function::Write(value), _) => {
-                *holds = value;
+                *current = value;
                 Response::Done
             }
-            (Function::Cas(expected, new), _) if expected == *holds => {
-                *holds = new;
+            (Function::Cas(expected, new), _) if expected == *current => {
+                *current = new;
                 Response::Done
             }
             (Function::Cas(..), _) => Response::PreconditionFailed,
-            _ => Response::Value(*holds),
+            _ => Response::Value(*current),
         }
     }
 
     fn complete(&mut self, call: &Call) {
-        self.open_writers -= usize::from(self.writes_withheld(call));
-        if let (Function::Write(value), Fate::Completes, KEY) = (call.function, call.fate, call.key) {
-            self.written = value;
+        self.pending_stale_writes -= usize::from(self.writes_stale_value(call));
+        if let (Function::Write(value), PlannedOutcome::Completes, KEY) =
+            (call.function, call.outcome, call.key)
+        {
+            self.last_written = value;
             if let ViolationStage::Overwriting { value, after } = self.stage
                 && call.number > after
             {

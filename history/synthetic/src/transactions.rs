@@ -20,10 +20,10 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, Fate, Function, Response, STEPS, SimulatedObject, Step};
+use crate::call::{Call, Function, PlannedOutcome, Response, STEPS, SimulatedObject, Step};
 use crate::recipe::{Object, Recipe};
 
-/// The key of the violation.
+/// The key on which the violation occurs.
 const KEY: usize = 0;
 /// The position of the write in each transaction of the violation. The last one only reads.
 const VIOLATION: [Option<usize>; 3] = [Some(0), Some(1), None];
@@ -36,9 +36,9 @@ pub(crate) struct Transactions {
     /// The values written to each key, in order.
     written: Vec<Vec<i64>>,
     /// The active keys, each with its number of invoked writes.
-    in_use: Vec<(usize, usize)>,
-    /// The last unique value.
-    fresh: i64,
+    active_keys: Vec<(usize, usize)>,
+    /// The last value generated for a write.
+    last_unique_value: i64,
     /// The invocation count at which the violation starts, if one was requested.
     violation_from: Option<usize>,
     /// The number of the violation's transactions that have completed.
@@ -53,8 +53,8 @@ impl Transactions {
             has_lists: recipe.object == Object::ListAppend,
             crashed_per_mille: recipe.crashed_per_mille,
             written: vec![Vec::new(); recipe.keys + 1],
-            in_use: (1..=recipe.keys).map(|key| (key, 0)).collect(),
-            fresh: 0,
+            active_keys: (1..=recipe.keys).map(|key| (key, 0)).collect(),
+            last_unique_value: 0,
             violation_from: recipe.prepared_from(),
             completed: 0,
             open: None,
@@ -62,7 +62,7 @@ impl Transactions {
     }
 
     /// Returns whether operation `number` is the violation's next transaction.
-    fn is_of_violation(&self, number: usize) -> bool {
+    fn is_next_in_violation(&self, number: usize) -> bool {
         let has_begun = self.violation_from.is_some_and(|from| number > from);
         has_begun && self.open.is_none() && self.completed < VIOLATION.len()
     }
@@ -71,15 +71,15 @@ impl Transactions {
         if !is_write {
             return Step { f: "r", key, written: None };
         }
-        self.fresh += 1;
-        Step { f: if self.has_lists { "append" } else { "w" }, key, written: Some(self.fresh) }
+        self.last_unique_value += 1;
+        Step { f: if self.has_lists { "append" } else { "w" }, key, written: Some(self.last_unique_value) }
     }
 
     /// Returns a read or write of a random active key.
     fn random_step(&mut self, rng: &mut Rng) -> Step {
         let is_write = rng.random_bool(0.5);
-        let place = rng.random_range(0..self.in_use.len());
-        let (key, writes) = &mut self.in_use[place];
+        let slot = rng.random_range(0..self.active_keys.len());
+        let (key, writes) = &mut self.active_keys[slot];
         if is_write && *writes == WRITES_PER_KEY {
             (*key, *writes) = (self.written.len(), 0);
             self.written.push(Vec::new());
@@ -104,16 +104,25 @@ impl SimulatedObject for Transactions {
     }
 
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
-        if self.is_of_violation(number) {
+        if self.is_next_in_violation(number) {
             self.open = Some(number);
             let write = VIOLATION[self.completed];
             let steps = array::from_fn(|position| self.step(KEY, Some(position) == write));
-            return Call { function: Function::Transaction(steps), key: 0, fate: Fate::Completes, number };
+            return Call {
+                function: Function::Transaction(steps),
+                key: 0,
+                outcome: PlannedOutcome::Completes,
+                number,
+            };
         }
         let steps: [Step; STEPS] = array::from_fn(|_| self.random_step(rng));
         let only_reads = steps.iter().all(|step| step.written.is_none());
-        let fate = if only_reads { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
-        Call { function: Function::Transaction(steps), key: 0, fate, number }
+        let outcome = if only_reads {
+            PlannedOutcome::Completes
+        } else {
+            PlannedOutcome::random(self.crashed_per_mille, rng)
+        };
+        Call { function: Function::Transaction(steps), key: 0, outcome, number }
     }
 
     fn take_effect(&mut self, call: &Call) -> Response {

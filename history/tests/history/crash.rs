@@ -11,7 +11,7 @@ const FILE_VARIABLE: &str = "LABRYS_HISTORY_CRASH_TEST_FILE";
 
 #[test]
 #[ignore = "the child of the test below, which starts it"]
-#[expect(clippy::disallowed_methods, reason = "the parent says in the environment where to record")]
+#[expect(clippy::disallowed_methods, reason = "the parent passes the file's path in the environment")]
 fn child_that_records_until_it_is_killed() {
     let Ok(path) = std::env::var(FILE_VARIABLE) else { return };
     let recorder = Recorder::create(path, MonotonicClock::start()).unwrap();
@@ -29,7 +29,7 @@ fn child_that_records_until_it_is_killed() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a crash needs a process of its own")]
-fn what_is_recorded_comes_to_the_file_by_itself_and_after_sigkill_the_prefix_loads() {
+fn events_are_flushed_in_the_background_and_the_file_loads_after_sigkill() {
     let directory = tempfile::tempdir().unwrap();
     // Irregular counts vary the moment of the kill.
     for reports in [0, 2, 16, 58, 149, 410, 699, 1_299, 2_899] {
@@ -44,11 +44,11 @@ fn what_is_recorded_comes_to_the_file_by_itself_and_after_sigkill_the_prefix_loa
         let mut output = BufReader::new(child.stdout.take().unwrap());
         let lines = BufRead::lines(&mut output).map_while(Result::ok);
         let mut indices = lines.filter_map(|line| line.split_once("recorded ")?.1.parse::<u64>().ok());
-        let recorded = indices.nth(reports).expect("the child died by itself");
+        let recorded = indices.nth(reports).expect("the child exited before it was killed");
         let wanted = format!("{{\"index\":{recorded},");
         let clock = MonotonicClock::start();
         while !std::fs::read_to_string(&path).is_ok_and(|text| text.contains(&wanted)) {
-            assert!(clock.now_ns() < 60_000_000_000, "event {recorded} never came to the file");
+            assert!(clock.now_ns() < 60_000_000_000, "event {recorded} was never written to the file");
             std::thread::yield_now();
         }
         child.kill().unwrap();
@@ -60,10 +60,7 @@ fn what_is_recorded_comes_to_the_file_by_itself_and_after_sigkill_the_prefix_loa
             report.warnings
         );
         let events = report.history.events();
-        assert!(
-            events.iter().map(|event| event.index).eq(0..events.len() as u64),
-            "an event is missing inside"
-        );
+        assert!(events.iter().map(|event| event.index).eq(0..events.len() as u64), "the indices have a gap");
         assert!(events.len() as u64 > recorded);
     }
 }

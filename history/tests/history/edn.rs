@@ -108,7 +108,7 @@ fn invalid_edn_is_refused_with_what_was_expected() {
 }
 
 #[test]
-fn nesting_without_end_is_an_error_and_no_stack_overflow() {
+fn unbounded_nesting_is_an_error_not_a_stack_overflow() {
     for open in
         ["[", "(", "{", "{1 ", "#{", "#a ", "#a[", "#_", "#_#_ ", "[#_", "#:a{:b ", "#labrys/tagged [\"a\" "]
     {
@@ -136,7 +136,7 @@ fn values_that_edn_does_not_have_are_written_with_our_tags() {
 }
 
 #[test]
-fn micro_operations_that_repeat_are_read_as_the_first_time() {
+fn cached_micro_operations_parse_like_uncached_ones() {
     let step = |key: i64, last: Value| vector([Value::keyword("r"), Value::Int(key), last]);
     // More distinct micro-operations than the cache holds, with repeats and shared prefixes.
     let keys = || (0..10_000).map(|number| number / 2 % 3_000);
@@ -148,5 +148,5 @@ fn micro_operations_that_repeat_are_read_as_the_first_time() {
     let below =
         |depth: usize| read_value(&format!("[[:r 1] {}[:r 1]{}]", "[".repeat(depth), "]".repeat(depth)));
     assert!(below(MAX_DEPTH - 2).is_ok());
-    assert!(below(MAX_DEPTH - 1).is_err(), "a known one counts as a level, too");
+    assert!(below(MAX_DEPTH - 1).is_err(), "a cached micro-operation also counts towards the depth limit");
 }

@@ -5,7 +5,7 @@ use labrys_history::{EventKind, Process, Value, read_value};
 use crate::support::read;
 
 #[test]
-fn fields_become_those_of_our_events() {
+fn fields_map_to_event_fields() {
     let report = read(
         "[{\"index\":3,\"time\":12,\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill\",\"value\":{\"n1\":\"killed\"},
            \"error\":[\"x\",1],\"node\":\"n1\"},
@@ -23,7 +23,7 @@ fn fields_become_those_of_our_events() {
 }
 
 #[test]
-fn names_of_fields_and_of_micro_operations_are_keywords_as_elle_cli_has_it() {
+fn field_and_micro_operation_names_become_keywords_as_in_elle_cli() {
     for (json, edn) in [
         ("{\"from\":3,\"to\":{\"a b\":0}}", "{:from 3, :to {\"a b\" 0}}"),
         ("[[\"append\",253,1],[\"r\",\"x\",[1,2]]]", "[[:append 253 1] [:r \"x\" [1 2]]]"),

@@ -29,7 +29,7 @@ fn a_vector_a_list_and_a_stream_are_the_same_history() {
 }
 
 #[test]
-fn fields_become_those_of_our_events() {
+fn fields_map_to_event_fields() {
     let report = read(
         "{:type :info, :f :kill, :process :nemesis, :time 12, :index 4, :value {\"n1\" :killed}, :error [:x 1], :node \"n1\"}
          {:type :invoke, :f append, :process 3, :key \"0\", :value \"x\", :time 12, :index 9, :jepsen.x/y nil}",
@@ -68,7 +68,7 @@ fn both_orders_are_kept_if_the_times_contradict_the_lines() {
 }
 
 #[test]
-fn operations_without_a_function_are_transactions_if_they_look_like_it_and_else_are_refused() {
+fn an_operation_without_a_function_is_refused_unless_it_looks_like_a_transaction() {
     let report = read(
         "{:type :invoke, :process 0, :value [[:r :x nil]]}{:type :ok, :process 0, :value [[:r :x 1]]}
          {:type :invoke, :process 0, :f :read}{:type :ok, :process 0, :value 1}",
@@ -116,7 +116,7 @@ fn a_crashed_drain_may_have_taken_elements_that_were_not_seen_again() {
 }
 
 #[test]
-fn independent_values_are_split_where_the_reader_is_told_so() {
+fn the_independent_option_splits_values_into_key_and_value() {
     let edn = "{:type :info, :process :nemesis, :f :start, :value [:a :b]}
                {:type :invoke, :process 0, :f :add, :value [7 1]}
                {:type :info, :process 0, :f :add, :value nil, :error :timeout}";
@@ -135,7 +135,7 @@ fn independent_values_are_split_where_the_reader_is_told_so() {
 }
 
 #[test]
-fn the_format_is_found_out_from_the_content() {
+fn the_format_is_detected_from_the_content() {
     for (text, file, format) in [
         ("", "x", Format::JsonLines),
         (" \n", "x.edn", Format::Edn),
@@ -164,7 +164,7 @@ fn the_format_is_found_out_from_the_content() {
 }
 
 #[test]
-fn a_file_that_is_not_there_is_an_error_with_its_name() {
+fn the_error_for_a_missing_file_names_it() {
     let error =
         labrys_history::read_history("/no/such/file", &ReadOptions::default()).unwrap_err().to_string();
     assert!(error.starts_with("cannot read /no/such/file: "), "{error}");

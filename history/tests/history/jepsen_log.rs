@@ -5,7 +5,7 @@ use labrys_history::{Event, Format, Value, read_value};
 use crate::support::{formatted_events, read};
 
 #[test]
-fn a_keyword_in_place_of_the_value_of_a_client_is_an_error_and_no_value() {
+fn a_keyword_value_of_a_failed_client_operation_is_read_as_its_error() {
     let report = read(
         "INFO  jepsen.core - Worker 0 starting\n\
          INFO  jepsen.util - 0\t:invoke\t:read\tnil\n\

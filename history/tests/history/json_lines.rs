@@ -49,7 +49,7 @@ fn every_kind_of_value_has_its_documented_form() {
 }
 
 #[test]
-fn an_index_is_a_line_only_if_each_line_is_an_event() {
+fn indices_map_to_lines_only_if_each_line_is_an_event() {
     let lines = |first: u64| invoke(first, 5, 0) + &ok(first + 1, 6, 0);
     let unnumbered = lines(0).replace("\"index\":0,", "").replace("\"index\":1,", "");
     for (text, expected) in
@@ -60,7 +60,7 @@ fn an_index_is_a_line_only_if_each_line_is_an_event() {
 }
 
 #[test]
-fn foreign_json_is_read_as_it_is_meant() {
+fn big_integers_and_dollar_fields_in_foreign_json_are_preserved() {
     let read = |json: &str| serde_json::from_str::<Value>(json).unwrap();
     assert_eq!(read("9223372036854775808"), Value::integer("9223372036854775808").unwrap());
     assert_eq!(read("{\"$oid\":\"5f\"}"), Value::map(vec![(Value::string("$oid"), Value::string("5f"))]));
@@ -105,18 +105,18 @@ fn the_names_of_functions_are_shared_between_events() {
 }
 
 #[test]
-fn a_process_goes_on_after_info_as_if_it_were_another() {
+fn a_process_may_invoke_again_after_info() {
     let info = ok(1, 0, 3).replace("ok", "info");
     let report = read(&(invoke(0, 0, 3) + &info + &invoke(2, 0, 3) + &ok(3, 0, 3))).unwrap();
     assert_eq!(formatted_operations(&report), ["3 read - nil -> info", "3 read - nil -> nil"]);
 }
 
 #[test]
-fn only_a_last_line_that_is_no_json_is_torn() {
+fn only_a_last_line_that_is_not_valid_json_counts_as_torn() {
     let (first, torn) = (invoke(0, 0, 0), &invoke(1, 0, 1)[..40]);
     // A power failure can leave blocks of zeros.
     for (last, column) in [(torn.to_owned(), 41), (format!("{torn}\n\n"), 41), ("\0".repeat(4096), 1)] {
-        let report = read(&(first.clone() + &last)).expect("a torn last line is no error");
+        let report = read(&(first.clone() + &last)).expect("a torn last line is only a warning");
         let warning = format!("h:2:{column}: the last line is torn and was dropped");
         assert!(matches!(&warnings(&report)[..], [only] if only.starts_with(&warning)), "{report:?}");
         assert_eq!(report.history.events().len(), 1);

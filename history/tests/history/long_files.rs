@@ -57,13 +57,14 @@ fn an_object_inside_of_another_is_not_taken_for_an_operation() {
 
 #[test]
 fn the_first_of_several_errors_is_reported_at_its_line() {
-    let ours =
+    let native_line =
         r#"{"index":I,"time_ns":I,"process":"nemesis","kind":"info","f":"start-partition","value":null}"#;
-    let mut lines: Vec<String> = (0..OPERATIONS).map(|index| ours.replace('I', &index.to_string())).collect();
+    let mut lines: Vec<String> =
+        (0..OPERATIONS).map(|index| native_line.replace('I', &index.to_string())).collect();
     let mut operations: Vec<String> = (0..OPERATIONS).map(|number| operation(number, "")).collect();
-    let of_jepsen = "{:index I, :time I, :process :nemesis, :type :info, :f :start-partition, :value nil}";
+    let jepsen_line = "{:index I, :time I, :process :nemesis, :type :info, :f :start-partition, :value nil}";
     let mut maps: Vec<String> =
-        (0..OPERATIONS).map(|index| of_jepsen.replace('I', &index.to_string())).collect();
+        (0..OPERATIONS).map(|index| jepsen_line.replace('I', &index.to_string())).collect();
     for wrong in [19_000, 17_000, 12_345, 6_789, 1] {
         lines[wrong] = r#"{"index":"#.to_owned();
         operations[wrong] = operations[wrong].replace(r#""Call":"#, r#""Call":-"#);

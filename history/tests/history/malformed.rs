@@ -8,7 +8,7 @@ fn read(text: &[u8], format: Format) -> Result<ReadReport, ReadError> {
 
 /// For each format: a valid record, and rows `TEXT => LINE:COLUMN MESSAGE`. In a text, `VALID` is that record and `⏎` a
 /// line break. `*` matches any column, and `warning:` marks a repair.
-const MISTAKES: &[(Format, &str, &str)] = &[
+const MALFORMED_INPUTS: &[(Format, &str, &str)] = &[
     (
         Format::JsonLines,
         r#"{"index":0,"time_ns":5,"process":0,"kind":"invoke","f":"read","value":null}"#,
@@ -137,12 +137,12 @@ process,type,f⏎0,maybe,read => 2:* --outcome maybe=info
 ];
 
 #[test]
-fn a_mistake_is_refused_with_its_place_and_what_was_expected_or_repaired_with_a_warning() {
+fn malformed_input_gets_an_error_or_a_warning_with_its_position() {
     let mut wrong = Vec::new();
-    for (format, valid, rows) in MISTAKES {
+    for (format, valid, rows) in MALFORMED_INPUTS {
         for (text, expected) in rows.lines().filter_map(|row| row.split_once(" => ")) {
             let text = text.replace("VALID", valid).replace('⏎', "\n");
-            let said = match read(text.as_bytes(), *format) {
+            let actual = match read(text.as_bytes(), *format) {
                 Ok(report) => report.warnings.first().map_or("accepted".to_owned(), |warning| {
                     format!(
                         "{}:{} warning: {}",
@@ -152,24 +152,24 @@ fn a_mistake_is_refused_with_its_place_and_what_was_expected_or_repaired_with_a_
                 Err(error) => error.to_string().trim_start_matches("h:").replacen(": ", " ", 1),
             };
             let is_right = match expected.split_once('*') {
-                Some((line, message)) => said.starts_with(line) && said.contains(message),
-                None => said.starts_with(expected),
+                Some((line, message)) => actual.starts_with(line) && actual.contains(message),
+                None => actual.starts_with(expected),
             };
             if !is_right {
-                wrong.push(format!("{format}, {text}\n  expected {expected}\n  found    {said}"));
+                wrong.push(format!("{format}, {text}\n  expected {expected}\n  found    {actual}"));
             }
-            assert!(!said.contains(" at line "), "{said}");
+            assert!(!actual.contains(" at line "), "{actual}");
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn text_that_is_no_utf8_and_endless_nesting_are_refused_in_every_format() {
+fn invalid_utf8_and_unbounded_nesting_are_refused_in_every_format() {
     for format in Format::ALL {
         let valid = format.example().as_bytes();
         let wrong = [valid, b"\n{\"\xff\"}\n", valid].concat();
-        let error = read(&wrong, *format).expect_err("no UTF-8").to_string();
+        let error = read(&wrong, *format).expect_err("invalid UTF-8").to_string();
         assert!(error.starts_with("h:2:3: expected UTF-8"), "{format}: {error}");
     }
     for (format, before) in [

@@ -100,7 +100,7 @@ fn mutate(text: &mut Vec<u8>, mutation: &Mutation) {
 }
 
 /// Returns the number of cases per test, which `LABRYS_READER_CASES` overrides.
-#[expect(clippy::disallowed_methods, reason = "what is tested does not depend on it")]
+#[expect(clippy::disallowed_methods, reason = "affects only how long the test runs")]
 fn cases() -> u32 {
     std::env::var("LABRYS_READER_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(700)
 }
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn random_text_of_the_formats_signs_is_read_or_refused(
+    fn random_text_of_syntax_characters_is_read_or_refused(
         text in "[\\[\\](){}#_\"\\\\:;,'^@ \\n\\t0-9a-zA-Z$./+-]{0,60}"
     ) {
         read_in_every_way(text.as_bytes());

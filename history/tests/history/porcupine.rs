@@ -17,7 +17,7 @@ fn event(index: u64, time_ns: u64, process: u64, kind: EventKind, f: &str, value
 }
 
 #[test]
-fn an_operation_is_a_line_that_go_reads_and_the_rest_is_in_the_metadata() {
+fn each_operation_is_one_line_with_its_other_details_in_the_metadata() {
     let mut nemesis = event(3, 40, 0, EventKind::Info, "kill", "nil");
     nemesis.process = Process::nemesis();
     let mut gave_up = event(5, 60, 1, EventKind::Info, "cas", "nil");
@@ -57,7 +57,7 @@ fn an_empty_history_is_an_empty_array() {
 }
 
 #[test]
-fn numbers_beyond_those_of_go_are_refused_and_nothing_is_written_wrong() {
+fn numbers_beyond_int64_are_refused() {
     for (process, time_ns, expected) in [
         (u64::MAX, 0, "the process 18446744073709551615 exceeds 2^63 - 1"),
         (0, 1 << 63, "the time 9223372036854775808 exceeds 2^63 - 1"),
@@ -81,7 +81,7 @@ fn formats_that_are_only_read_are_refused() {
 }
 
 #[test]
-fn our_own_indices_decide_against_the_times() {
+fn indices_in_the_metadata_take_precedence_over_times() {
     let operation = |call: u64, index: u64| {
         format!(
             r#"{{"ClientId":{call},"Input":{{"f":"read"}},"Output":{{"kind":"ok"}},"Call":{call},"Return":{},"Metadata":{{"labrys":{{"index":{index},"completed_index":{}}}}}}}"#,

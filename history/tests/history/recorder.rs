@@ -21,7 +21,7 @@ fn write_of(process: u64, number: i64) -> Draft {
 }
 
 /// The deadline that turns a hang into a failure.
-const HANGS_AFTER: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fake disk that can stall or fill up.
 #[derive(Clone, Default)]
@@ -29,9 +29,9 @@ struct Disk(Arc<(Mutex<State>, Condvar)>);
 
 #[derive(Default)]
 struct State {
-    has_begun: bool,
+    has_write_started: bool,
     /// Whether writes block.
-    is_stuck: bool,
+    is_stalled: bool,
     /// The number of bytes after which one write fails.
     room_bytes: Option<usize>,
     bytes: usize,
@@ -46,16 +46,16 @@ impl Disk {
 
     /// Waits until `condition` holds.
     fn wait_for(&self, condition: impl Fn(&State) -> bool) {
-        let waited = self.0.1.wait_timeout_while(self.state(), HANGS_AFTER, |state| !condition(state));
+        let waited = self.0.1.wait_timeout_while(self.state(), HANG_TIMEOUT, |state| !condition(state));
         if waited.unwrap().1.timed_out() {
             // Dropping the recorder flushes, which must not block.
             self.release();
-            panic!("the disk never came to what the test waits for");
+            panic!("timed out waiting for the state of the fake disk");
         }
     }
 
     fn release(&self) {
-        self.state().is_stuck = false;
+        self.state().is_stalled = false;
         self.0.1.notify_all();
     }
 }
@@ -64,9 +64,9 @@ impl Write for Disk {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let changed = &self.0.1;
         let mut state = self.state();
-        state.has_begun = true;
+        state.has_write_started = true;
         changed.notify_all();
-        let mut state = changed.wait_while(state, |state| state.is_stuck).unwrap();
+        let mut state = changed.wait_while(state, |state| state.is_stalled).unwrap();
         let room = state.room_bytes.map_or(usize::MAX, |room| room - state.bytes);
         if room == 0 {
             // The error must stay sticky even after space is freed.
@@ -132,7 +132,7 @@ fn time_never_decreases_even_if_the_clock_does() {
 }
 
 #[test]
-fn the_order_of_lines_is_that_of_indices_and_times_whoever_records() {
+fn lines_indices_and_times_agree_under_concurrent_recording() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("history.jsonl");
     let recorder = Recorder::create(&path, MonotonicClock::start()).unwrap();
@@ -175,18 +175,18 @@ fn dropping_a_recorder_writes_everything_and_finishing_it_syncs() {
 }
 
 #[test]
-fn a_full_disk_is_an_error_of_every_later_call() {
+fn a_full_disk_fails_every_later_call() {
     let disk = Disk::default();
     disk.state().room_bytes = Some(30);
     let recorder = recorder_to(&disk);
-    recorder.record(write_of(0, 1)).expect("nobody knows yet that there is no room");
+    recorder.record(write_of(0, 1)).expect("the event is only buffered, so the full disk is not noticed yet");
     let error = recorder.finish().unwrap_err();
     assert!(error.to_string().starts_with("cannot write the-file: "), "{error}");
     for _ in 0..2 {
         assert!(matches!(recorder.record(write_of(1, 1)), Err(RecordError::Io { what: "write", .. })));
         assert!(matches!(recorder.finish(), Err(RecordError::Io { what: "write", .. })));
     }
-    assert_eq!(disk.state().bytes, 30, "nothing is written behind a torn line");
+    assert_eq!(disk.state().bytes, 30, "nothing is written after a torn line");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_full_disk_is_noticed_without_any_flush_by_the_caller() {
     let clock = MonotonicClock::start();
     let mut processes = 0..;
     let error = loop {
-        assert!(clock.now_ns() < HANGS_AFTER.as_nanos() as u64, "the error of the background never came");
+        assert!(clock.now_ns() < HANG_TIMEOUT.as_nanos() as u64, "the flusher's error was never reported");
         match recorder.record(write_of(processes.next().unwrap(), 1)) {
             Ok(_) => std::thread::yield_now(),
             Err(error) => break error,
@@ -242,11 +242,11 @@ fn a_history_that_exists_is_never_overwritten() {
 
 #[test]
 fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
-    // While the disk is stalled, only an unbounded buffer could record 200 MiB. A longer watch detects that more
+    // While the disk is stalled, only an unbounded buffer could record 200 MiB. A longer wait detects that more
     // reliably; a correct recorder passes for any duration.
-    const WATCHED: Duration = Duration::from_millis(500);
+    const OBSERVATION_TIME: Duration = Duration::from_millis(500);
     let disk = Disk::default();
-    disk.state().is_stuck = true;
+    disk.state().is_stalled = true;
     let recorder = Arc::new(recorder_to(&disk));
     let (all_recorded, seen) = std::sync::mpsc::channel();
     // Not a scoped thread, so that a hang cannot hide the test's failure.
@@ -260,24 +260,24 @@ fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
             all_recorded.send(()).unwrap();
         }
     });
-    disk.wait_for(|state| state.has_begun);
-    assert!(seen.recv_timeout(WATCHED).is_err(), "200 MiB were taken while nothing could be written");
+    disk.wait_for(|state| state.has_write_started);
+    assert!(seen.recv_timeout(OBSERVATION_TIME).is_err(), "200 MiB were buffered while the disk was stalled");
     disk.release();
-    seen.recv_timeout(HANGS_AFTER).expect("everything is recorded");
+    seen.recv_timeout(HANG_TIMEOUT).expect("everything is recorded");
     recording.join().unwrap();
     recorder.finish().unwrap();
     assert_eq!(disk.state().lines, 200);
 }
 
 #[test]
-fn what_was_recorded_during_a_write_that_failed_is_not_written_behind_its_torn_line() {
+fn events_recorded_during_a_failed_write_are_never_written() {
     let disk = Disk::default();
-    disk.state().is_stuck = true;
+    disk.state().is_stalled = true;
     disk.state().room_bytes = Some(0);
     let recorder = recorder_to(&disk);
     recorder.record(write_of(0, 1)).unwrap();
-    disk.wait_for(|state| state.has_begun);
-    recorder.record(write_of(1, 2)).expect("nobody knows yet how the write will end");
+    disk.wait_for(|state| state.has_write_started);
+    recorder.record(write_of(1, 2)).expect("the stalled write has not failed yet");
     disk.release();
     assert!(matches!(recorder.finish(), Err(RecordError::Io { what: "write", .. })));
     assert_eq!(disk.state().bytes, 0);

@@ -1,4 +1,4 @@
-//! Records of any program, as JSON and as tables. `tests/corpus/verdicts.txt` at the root has more cases, with their verdicts.
+//! Records written by any program, as JSON and as tables. `tests/corpus/verdicts.txt` at the root has more cases, with their verdicts.
 
 use labrys_history::{Outcome, ReadError, ReadOptions, read_bytes};
 
@@ -139,21 +139,21 @@ fn compressed_files_are_read_to_their_end_or_refused() {
     let zstd = |text: &str| {
         ruzstd::encoding::compress_to_vec(text.as_bytes(), ruzstd::encoding::CompressionLevel::Fastest)
     };
-    for packed in [[gzip(first), gzip(second)], [zstd(first), zstd(second)]] {
-        let whole = packed.concat();
-        let read = |packed: &[u8]| read_bytes(packed, "h.gz", &ReadOptions::default());
+    for compressed in [[gzip(first), gzip(second)], [zstd(first), zstd(second)]] {
+        let whole = compressed.concat();
+        let read = |compressed: &[u8]| read_bytes(compressed, "h.gz", &ReadOptions::default());
         assert_eq!(read(&whole).unwrap().history, expected);
         for end in 4..whole.len() {
             // The complete first frame is a valid file by itself.
-            if end != packed[0].len() {
+            if end != compressed[0].len() {
                 let error = read(&whole[..end]).expect_err("torn").to_string();
                 assert!(error.starts_with("h.gz:1:1: expected a whole "), "{error}");
             }
         }
     }
-    let of_windows = format!("\u{feff}{first}{second}").replace('\n', "\r\n");
-    let of_windows: Vec<u8> = of_windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(read_bytes(&of_windows, "h", &ReadOptions::default()).unwrap().history, expected);
+    let windows_text = format!("\u{feff}{first}{second}").replace('\n', "\r\n");
+    let windows_text: Vec<u8> = windows_text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(read_bytes(&windows_text, "h", &ReadOptions::default()).unwrap().history, expected);
     let error = read_bytes(b"PK\x03\x04", "h", &ReadOptions::default()).unwrap_err().to_string();
     assert!(error.ends_with("found a zip archive or a spreadsheet. Unpack it first"), "{error}");
 }

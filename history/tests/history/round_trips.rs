@@ -6,24 +6,24 @@ use labrys_history::{
 };
 use proptest::prelude::*;
 
-use crate::fuzzed::checks::{as_run, said_by};
+use crate::fuzzed::checks::{preserved_by, with_run_ended};
 use crate::strategies;
 
 pub fn json_lines<'a>(events: impl IntoIterator<Item = &'a Event>) -> Vec<u8> {
     let mut text = Vec::new();
-    write_json_lines(&mut text, events).expect("memory takes everything");
+    write_json_lines(&mut text, events).expect("writing to memory cannot fail");
     text
 }
 
 pub fn edn<'a>(events: impl IntoIterator<Item = &'a Event>) -> Vec<u8> {
     let mut text = Vec::new();
-    write_edn(&mut text, events).expect("memory takes everything");
+    write_edn(&mut text, events).expect("writing to memory cannot fail");
     text
 }
 
 pub fn written(history: &History, format: Format) -> Vec<u8> {
     let mut text = Vec::new();
-    write_history(&mut text, history, format).expect("memory takes everything");
+    write_history(&mut text, history, format).expect("writing to memory cannot fail");
     text
 }
 
@@ -72,21 +72,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn any_history_is_the_same_after_each_format_but_for_what_the_format_cannot_say(
+    fn any_history_round_trips_except_for_what_the_format_cannot_express(
         history in strategies::history(60),
     ) {
-        let history = as_run(&history).unwrap();
+        let history = with_run_ended(&history).unwrap();
         for format in Format::WRITABLE.iter().copied() {
-            let again = read(&written(&history, format), format);
-            prop_assert_eq!(again, said_by(format, &history).into_events(), "{}", format);
+            let reread = read(&written(&history, format), format);
+            prop_assert_eq!(reread, preserved_by(format, &history).into_events(), "{}", format);
         }
     }
 
     #[test]
-    fn the_written_formats_are_found_out_from_their_content(history in strategies::history(6)) {
-        let history = as_run(&history).unwrap();
+    fn the_written_formats_are_detected_from_their_content(history in strategies::history(6)) {
+        let history = with_run_ended(&history).unwrap();
         for format in Format::WRITABLE.iter().copied() {
-            let history = said_by(format, &history);
+            let history = preserved_by(format, &history);
             if history.events().is_empty() {
                 continue;
             }
@@ -98,7 +98,7 @@ proptest! {
 }
 
 #[test]
-fn keys_are_the_same_after_a_tree_of_json() {
+fn keys_round_trip_through_serde_json_values() {
     // Verdicts carry keys as `serde_json::Value`, which sorts object fields, so maps are left out.
     for text in [
         "nil",
@@ -129,7 +129,7 @@ fn nested(depth: usize) -> Value {
 #[test]
 fn the_deepest_value_allowed_is_kept_everywhere_in_an_event() {
     let deepest = nested(MAX_DEPTH);
-    let mut event = strategies_event();
+    let mut event = nemesis_event();
     event.key = Some(deepest.clone());
     event.value = deepest.clone();
     event.details = Details::new(Some(deepest.clone()), vec![("no keyword".into(), deepest.clone())]);
@@ -139,8 +139,8 @@ fn the_deepest_value_allowed_is_kept_everywhere_in_an_event() {
 }
 
 #[test]
-fn a_value_one_deeper_is_refused_in_every_format_with_its_place() {
-    let mut event = strategies_event();
+fn a_value_beyond_the_depth_limit_is_refused_with_its_position() {
+    let mut event = nemesis_event();
     event.value = nested(MAX_DEPTH + 1);
     for (text, format) in [(json_lines([&event]), Format::JsonLines), (edn([&event]), Format::Edn)] {
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
@@ -152,7 +152,7 @@ fn a_value_one_deeper_is_refused_in_every_format_with_its_place() {
     }
 }
 
-fn strategies_event() -> Event {
+fn nemesis_event() -> Event {
     use labrys_history::{EventKind, Process};
     Event::new(0, 0, Process::nemesis(), EventKind::Info, "f", Value::Nil)
 }

@@ -29,8 +29,8 @@ fn counted_by_words(text: &str, mark: &str) -> [usize; 4] {
     let uncommented = text.lines().filter(|line| !line.trim_start().starts_with(';'));
     let mut counts = [0; 4];
     for line in uncommented {
-        for behind in line.split(mark).skip(1) {
-            let word = behind.split(|c: char| !c.is_ascii_alphabetic()).find(|word| !word.is_empty());
+        for after in line.split(mark).skip(1) {
+            let word = after.split(|c: char| !c.is_ascii_alphabetic()).find(|word| !word.is_empty());
             let kind = ["invoke", "ok", "fail", "info"].iter().position(|kind| Some(*kind) == word);
             // Errors may contain `:type` inside a string.
             if let Some(kind) = kind {
@@ -49,7 +49,7 @@ fn counted_by_reader(history: &History) -> [usize; 4] {
 #[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
 fn external_corpus_is_read_completely_and_round_trips() {
-    let mut read_in_all = [0; 3];
+    let mut files_per_format = [0; 3];
     for (path, format) in files() {
         let file = path.display();
         let (number, mark) = match &*format {
@@ -71,9 +71,9 @@ fn external_corpus_is_read_completely_and_round_trips() {
             let again = read_bytes(&written, &path, &options).unwrap();
             assert_eq!(again.history.events(), events, "{file}");
         }
-        read_in_all[number] += 1;
+        files_per_format[number] += 1;
     }
-    assert!(read_in_all == [52, 116, 5], "{read_in_all:?}");
+    assert!(files_per_format == [52, 116, 5], "{files_per_format:?}");
 }
 
 #[labrys_prerequisites::requires("../../shared/histories")]

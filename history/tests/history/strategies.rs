@@ -125,8 +125,8 @@ pub fn event() -> impl Strategy<Value = Event> {
 /// One step of a generated history: the process, the time delta, the index gap, the outcome and the payload.
 type Step = (u8, u32, u8, EventKind, Event);
 
-/// Generates valid histories of up to `most` events. A client that ends with `info` continues under a new number.
-pub fn history(most: usize) -> impl Strategy<Value = History> {
+/// Generates valid histories of up to `max_events` events. A client that ends with `info` continues under a new number.
+pub fn history(max_events: usize) -> impl Strategy<Value = History> {
     let step = (
         0_u8..6,
         prop_oneof![Just(0), any::<u32>()],
@@ -134,8 +134,8 @@ pub fn history(most: usize) -> impl Strategy<Value = History> {
         kind(),
         event(),
     );
-    prop::collection::vec(step, 0..most)
-        .prop_map(|steps| History::new(events(steps)).expect("made by the rules"))
+    prop::collection::vec(step, 0..max_events)
+        .prop_map(|steps| History::new(events(steps)).expect("the generated events are a valid history"))
 }
 
 fn events(steps: Vec<Step>) -> Vec<Event> {

@@ -23,7 +23,7 @@ pub fn warnings(report: &ReadReport) -> Vec<String> {
 
 /// Formats each operation as `process f key value -> completion`.
 pub fn formatted_operations(report: &ReadReport) -> Vec<String> {
-    let word = |operation: &labrys_history::Operation| {
+    let format_operation = |operation: &labrys_history::Operation| {
         let key = operation.key().map_or("-".to_owned(), ToString::to_string);
         let completion = match operation.completion() {
             Completion::Ok { value, .. } => value.to_string(),
@@ -31,7 +31,7 @@ pub fn formatted_operations(report: &ReadReport) -> Vec<String> {
         };
         format!("{} {} {key} {} -> {completion}", operation.process(), operation.f(), operation.value())
     };
-    report.history.operations().iter().map(word).collect()
+    report.history.operations().iter().map(format_operation).collect()
 }
 
 /// Formats each event as `process kind f value`.

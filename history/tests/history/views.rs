@@ -67,7 +67,7 @@ fn keys_are_in_order_of_their_first_invocation_and_keep_a_completion_without_key
 }
 
 #[test]
-fn events_that_break_an_invariant_make_no_history() {
+fn events_that_break_an_invariant_are_rejected() {
     let events = vec![event(0, 0, EventKind::Invoke, None, 1), event(1, 3, EventKind::Ok, None, 1)];
     let (position, problem) = History::new(events).unwrap_err();
     assert_eq!(position, 1);
@@ -86,8 +86,8 @@ proptest! {
             .flatten()
             .collect();
         named.sort_unstable();
-        let of_clients = history.events().iter().filter(|event| event.process.is_client());
-        prop_assert!(of_clients.map(|event| event.index).eq(named));
+        let client_events = history.events().iter().filter(|event| event.process.is_client());
+        prop_assert!(client_events.map(|event| event.index).eq(named));
         for operation in &operations {
             if let Some(index) = operation.completion().index() {
                 let completion = history.event(index).unwrap();

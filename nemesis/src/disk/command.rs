@@ -76,14 +76,15 @@ pub(crate) enum DiskAction {
         loss: PowerLoss,
         /// Determines which unsynced data survives.
         seed: u64,
-        /// The daemon. With ext4, the disk process kills it.
+        /// The node's daemon. For an ext4 disk, the disk process kills the daemon itself.
         process: Option<ProcessIdentity>,
-        /// Time of the cut on CLOCK_MONOTONIC, so that several ext4 disks lose power together. A past time means now.
+        /// Time of the cut on CLOCK_MONOTONIC, so that several ext4 disks lose power together. If that time has passed, the cut is
+        /// immediate.
         at_us: Option<u64>,
     },
     /// Active while it remains in the command. The seed determines the location of corruption.
     Fault { fault: DiskFault, seed: u64 },
-    /// Fires once, when the daemon or a descendant reaches the point.
+    /// Fires once, when the daemon or one of its descendants reaches the I/O point.
     AtPoint { point: String, action: PointAction, process: ProcessIdentity, seed: u64 },
 }
 
@@ -101,9 +102,9 @@ pub(crate) struct DiskCommand {
 /// The result of starting an action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskOutcome {
-    /// Operations fail or are slow from now on.
+    /// The fault is active: it affects operations until it is removed from the command.
     Holds,
-    /// The power is off and the daemon has been sent SIGKILL. The next command reports the loss.
+    /// The power is off and the daemon has been sent SIGKILL. The response to the next command reports the lost data.
     PowerOff,
     PowerLost(Lost),
     /// A range of a file was corrupted. The path is relative to the mount point.
@@ -122,7 +123,7 @@ pub(crate) enum DiskOutcome {
 pub struct DiskError {
     pub pid: i32,
     pub fault_id: u64,
-    /// Whether the disk has killed it instead.
+    /// Whether the disk killed the process at an I/O point instead of returning an error.
     #[serde(default)]
     pub is_killed: bool,
 }

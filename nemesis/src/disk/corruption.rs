@@ -1,6 +1,6 @@
 //! Injects silent data corruption, and reverts it.
 //!
-//! The location is uniform over the settled bytes of all files ([`super::unsynced`]). Data that is unsynced, or that a file's
+//! The location is chosen uniformly among the settled bytes of all files ([`super::unsynced`]). Data that is unsynced, or that a file's
 //! last sync made durable, is never corrupted: a log without redundancy cannot distinguish damage there from a torn write
 //! (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so the system could not be blamed for
 //! the result. A truncation starts in the settled range and removes everything after it.
@@ -20,7 +20,7 @@ use super::unsynced::{SECTOR_BYTES, SyncedWrite};
 use super::volume::Volume;
 use crate::faults::DiskFault;
 
-/// Number of attempts to find a corruption that changes something.
+/// Maximum number of attempts to find a corruption that changes the data and overlaps no other.
 const MAX_ATTEMPTS: usize = 32;
 
 /// A corrupted range of a file.
@@ -65,10 +65,10 @@ pub(super) fn corrupt(
     for _ in 0..MAX_ATTEMPTS {
         let Ok(&(ino, length)) = settled_files.choose_weighted(rng, |(_, length)| *length) else { break };
         pieces = match fault {
-            DiskFault::FlipBit => flip(volume, ino, length, rng)?,
+            DiskFault::FlipBit => flip_bit(volume, ino, length, rng)?,
             DiskFault::Truncate => truncate(volume, ino, length, rng)?,
-            DiskFault::StaleChunk => stale(volume, &settled_files, rng)?,
-            DiskFault::SwapChunks => swap(volume, ino, length, rng)?,
+            DiskFault::StaleChunk => revert_sector(volume, &settled_files, rng)?,
+            DiskFault::SwapChunks => swap_sectors(volume, ino, length, rng)?,
             _ => Vec::new(),
         };
         if !pieces.iter().any(|piece| corrupted.iter().any(|other| piece.overlaps(other))) {
@@ -95,14 +95,14 @@ pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Res
             continue;
         }
         let (file, _) = volume.file(piece.ino)?;
-        let is_intact = match piece.replacement.is_empty() {
+        let is_still_corrupted = match piece.replacement.is_empty() {
             true => file.metadata()?.len() == piece.offset,
             false => {
                 let mut found = vec![0; piece.replacement.len()];
                 file.read_exact_at(&mut found, piece.offset).is_ok() && found == piece.replacement
             }
         };
-        if is_intact {
+        if is_still_corrupted {
             file.write_all_at(&piece.original, piece.offset)?;
             restored += piece.original.len() as u64;
         }
@@ -110,7 +110,7 @@ pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Res
     Ok(restored)
 }
 
-fn flip(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
+fn flip_bit(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
     let (offset, bit) = (rng.random_range(0..length), rng.random_range(0..8));
     let original = volume.read(ino, offset, 1)?;
     let replacement = original.iter().map(|byte| byte ^ (1 << bit)).collect();
@@ -129,7 +129,7 @@ fn truncate(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Re
 }
 
 /// Reverts one sector of a synced write, in any file, to its previous content (a lost write).
-fn stale(
+fn revert_sector(
     volume: &mut Volume,
     settled_files: &[(Ino, u64)],
     rng: &mut Rng,
@@ -157,7 +157,12 @@ fn stale(
     Ok(Vec::new())
 }
 
-fn swap(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
+fn swap_sectors(
+    volume: &mut Volume,
+    ino: Ino,
+    length: u64,
+    rng: &mut Rng,
+) -> io::Result<Vec<CorruptedRange>> {
     let sectors = length / SECTOR_BYTES;
     if sectors < 2 {
         return Ok(Vec::new());
@@ -243,9 +248,9 @@ mod tests {
         (0..30).for_each(|number| bench.write(number * 100, 100));
         assert_eq!(bench.corrupted_range(), None, "no sync yet");
         bench.sync();
-        assert_eq!(bench.corrupted_range(), None, "all of it was made durable by one sync");
+        assert_eq!(bench.corrupted_range(), None, "the last sync made the whole file durable");
         (30..40).for_each(|number| bench.write(number * 100, 100));
-        assert_eq!(bench.corrupted_range(), None, "the sync before is still the last one");
+        assert_eq!(bench.corrupted_range(), None, "there has been no further sync");
         bench.sync();
         bench.expect_corruption_before(3_000);
         bench.sync();
@@ -276,7 +281,7 @@ mod tests {
         bench.sync();
         // Exceeds the in-memory limit and forces a write-back.
         bench.write(1_000, 65 << 20);
-        assert!(bench.volume.unsynced(bench.ino).unwrap().is_empty(), "it was written back");
+        assert!(bench.volume.unsynced(bench.ino).unwrap().is_empty(), "the data was written back");
         assert_eq!(bench.corrupted_range(), None);
         bench.sync();
         bench.expect_corruption_before(1_000);

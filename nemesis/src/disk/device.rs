@@ -28,7 +28,7 @@ pub(super) struct Disk {
     pub syncs: u64,
     /// Ids of the active power cuts. All I/O fails while there is one.
     pub without_power: BTreeSet<u64>,
-    pub losses: u64,
+    pub power_cuts: u64,
     /// Snapshots of open directories, by handle.
     pub listings: BTreeMap<u64, Vec<(OsString, Ino, bool)>>,
     pub next_listing: u64,
@@ -43,32 +43,32 @@ impl Disk {
             corrupted: BTreeMap::new(),
             syncs: 0,
             without_power: BTreeSet::new(),
-            losses: 0,
+            power_cuts: 0,
             listings: BTreeMap::new(),
             next_listing: 0,
         }
     }
 
-    pub fn refuse(&mut self, operation: Operation, request: &Request) -> io::Result<()> {
+    pub fn check_faults(&mut self, operation: Operation, request: &Request) -> io::Result<()> {
         self.check_power()?;
         let failure = self.faults.failure(operation, request.pid());
         failure.map_or(Ok(()), |failure| Err(failure.errno().into()))
     }
 
-    /// Kills the daemon at an I/O point, and cuts the power if the fault asks for it.
+    /// Kills the daemon at an I/O point, and cuts the power if that is the fault's action.
     pub fn crash(&mut self, fault_id: u64, armed: &Armed) {
         self.faults.record_kill(fault_id, armed.process.pid);
         points::kill_tree(armed.process);
         if armed.action == PointAction::PowerCut {
             self.without_power.insert(fault_id);
-            self.losses += 1;
+            self.power_cuts += 1;
             if let Err(error) = self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng()) {
                 eprintln!("cannot cut the power for fault {fault_id}: {error}");
             }
         }
     }
 
-    /// Fails without power: requests of the dying process must not take effect after the cut.
+    /// Returns an error while the power is off: requests of the dying process must not take effect after the cut.
     fn check_power(&self) -> io::Result<()> {
         if self.without_power.is_empty() { Ok(()) } else { Err(Errno::EIO.into()) }
     }
@@ -78,13 +78,13 @@ impl Disk {
     }
 
     pub fn read(&mut self, request: &Request, ino: Ino, offset: u64, length: u32) -> io::Result<Vec<u8>> {
-        self.refuse(Operation::Read, request)?;
+        self.check_faults(Operation::Read, request)?;
         let intersects = |pieces: &Vec<CorruptedRange>| {
             pieces.iter().any(|piece| piece.intersects(ino, offset, u64::from(length)))
         };
-        let met: Vec<u64> =
+        let hit_faults: Vec<u64> =
             self.corrupted.iter().filter(|(_, pieces)| intersects(pieces)).map(|(id, _)| *id).collect();
-        met.into_iter().for_each(|id| self.faults.record_hit(id, request.pid()));
+        hit_faults.into_iter().for_each(|id| self.faults.record_hit(id, request.pid()));
         self.volume.read(ino, offset, length as usize)
     }
 
@@ -95,7 +95,7 @@ impl Disk {
             if end > self.volume.metadata(ino)?.len() { Operation::Grow } else { Operation::Write };
         let data = match self.faults.failure(operation, request.pid()) {
             None => data,
-            Some(Failure::Half) if data.len() > 1 => &data[..data.len() / 2],
+            Some(Failure::ShortWrite) if data.len() > 1 => &data[..data.len() / 2],
             Some(failure) => return Err(failure.errno().into()),
         };
         let (file, unsynced) = self.volume.file(ino)?;
@@ -105,7 +105,7 @@ impl Disk {
 
     pub fn resize(&mut self, request: &Request, ino: Ino, length: u64) -> io::Result<()> {
         let is_longer = length > self.volume.metadata(ino)?.len();
-        self.refuse(if is_longer { Operation::Grow } else { Operation::Write }, request)?;
+        self.check_faults(if is_longer { Operation::Grow } else { Operation::Write }, request)?;
         let (file, unsynced) = self.volume.file(ino)?;
         unsynced.resize(file, length)
     }
@@ -120,18 +120,18 @@ impl Disk {
             return Err(failure.errno().into());
         }
         let mark = Some(unsynced.mark());
-        Ok((Sync { ino, mark, losses: self.losses }, self.faults.sync_delay_ms()))
+        Ok((Sync { ino, mark, power_cuts: self.power_cuts }, self.faults.sync_delay_ms()))
     }
 
-    /// Starts a directory sync, which covers the entries present when it ends. Returns the sync and its injected delay in
+    /// Starts a directory sync, which covers the entries that exist when it completes. Returns the sync and its injected delay in
     /// milliseconds.
     pub fn begin_directory_sync(&mut self, request: &Request, ino: Ino) -> io::Result<(Sync, u64)> {
-        self.refuse(Operation::SyncDirectory, request)?;
-        Ok((Sync { ino, mark: None, losses: self.losses }, self.faults.sync_delay_ms()))
+        self.check_faults(Operation::SyncDirectory, request)?;
+        Ok((Sync { ino, mark: None, power_cuts: self.power_cuts }, self.faults.sync_delay_ms()))
     }
 
     pub fn end_sync(&mut self, sync: Sync) -> io::Result<()> {
-        if sync.losses != self.losses {
+        if sync.power_cuts != self.power_cuts {
             return Err(Errno::EIO.into());
         }
         let Some(mark) = sync.mark else { return self.volume.sync_directory(sync.ino) };
@@ -169,8 +169,8 @@ pub(super) struct Sync {
     ino: Ino,
     /// Position in the file's change log up to which the sync applies; `None` for a directory.
     mark: Option<u64>,
-    /// Number of power cuts so far. Another cut voids the sync.
-    pub losses: u64,
+    /// Number of power cuts before the sync started. If there is another one before it completes, the sync fails.
+    pub power_cuts: u64,
 }
 
 #[allow(clippy::disallowed_methods, reason = "file timestamps come from the machine's clock")]

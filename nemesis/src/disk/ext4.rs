@@ -1,19 +1,22 @@
 //! Power cuts on a real ext4, in an image on a loop device. Requires root outside a user namespace.
 //!
 //! The cut is `FS_IOC_GOINGDOWN` with `NOLOGFLUSH` (see the kernel's `fs/ext4/ioctl.c`): the file system shuts down without
-//! flushing its journal, unwritten data is lost, syncs in progress are void, and all further I/O fails. A sync in progress may
-//! nevertheless report success (seen on Linux 6.18, which does not report failed extent conversions), and the daemon must not see
-//! that. The disk process therefore sends SIGKILL itself, after which no system call returns to the daemon, and shuts the file
-//! system down microseconds later, before those syncs complete. Once no file is open, it remounts the file system to replay the
-//! journal, and shuts it down again until power is restored.
+//! flushing its journal, unwritten data is lost, syncs in progress make nothing durable, and all further I/O fails.
 //!
-//! The loss is what ext4 actually loses, which is less than POSIX allows: it may have written back data by itself, and syncing
+//! Such a sync may nevertheless report success (seen on Linux 6.18, which does not report failed extent conversions). The daemon
+//! must never see that result, because it would acknowledge a lost write. The disk process therefore first kills the daemon with
+//! SIGKILL, after which no system call returns to it, and shuts the file system down microseconds later, before those syncs
+//! complete. Once no file is open, the disk process remounts the file system to replay the journal, and then shuts it down again
+//! until power is restored.
+//!
+//! A real ext4 loses less data than POSIX allows: it may have written back data by itself, and syncing
 //! one file makes all earlier directory changes durable. Two features that hide missing syncs are disabled: `auto_da_alloc` and
 //! the five-second commit. Data that has reached the loop device is durable. Torn or reordered sectors, corruption, I/O errors,
 //! latency and a full disk are not supported.
 //!
-//! The loss is measured by comparing names and file lengths, which is fast enough that no sync can complete meanwhile. Lost
-//! in-place overwrites are not detected.
+//! Lost data is measured by comparing the names and lengths of the files at the cut with those after the journal replay. File
+//! contents are not compared, because reading them would give syncs in progress the time to complete. Lost in-place overwrites are
+//! not detected.
 //!
 //! The mount is in this process's mount namespace and the loop device is auto-clearing, so both disappear with the namespace. The
 //! mount keeps working if this process dies. [`super::stop_disk`] removes the image.
@@ -49,11 +52,12 @@ const OPTIONS: &str = "loop,nodev,nosuid,noatime,noinit_itable,noauto_da_alloc,c
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Timeouts for the killed daemon to release its files. They are shorter than the injector's.
+/// Timeouts for the killed daemon to release its files. They are shorter than the injector's, so that the injector gets this
+/// process's error.
 const TIMEOUTS: Timeouts =
     Timeouts { settle_ms: 3_000, poll_ms: 2, undo_attempts: 1, retry_ms: 0, undo_ms: 0 };
 
-/// Maximum wait for a synchronized power cut.
+/// Maximum wait for the agreed time of a simultaneous power cut on several nodes.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct Ext4 {
@@ -102,20 +106,20 @@ impl Ext4 {
         let (image, directory) = (self.image.to_string_lossy(), self.directory.to_string_lossy());
         run("mkfs.ext4", &[&MKFS_ARGUMENTS[..], &[&directory, &image]].concat())?;
         self.remount()?;
-        // Some programs refuse a data directory that contains it.
+        // Some programs refuse a data directory that contains `lost+found`.
         std::fs::remove_dir(self.directory.join("lost+found"))
     }
 
     fn act(&mut self, fault_id: u64, act: &DiskAction) -> io::Result<DiskOutcome> {
         let DiskAction::PowerCut { loss: PowerLoss::Everything, process, at_us, .. } = act else {
-            return Err(io::Error::other("ext4 supports only plain power cuts"));
+            return Err(io::Error::other("an ext4 disk supports only the fault `power-cut-plain`"));
         };
         if !matches!(self.power, Power::On) {
             return Ok(DiskOutcome::PowerLost(Lost::default()));
         }
         let directory = File::open(&self.directory)?;
         // This fills the kernel's caches, so that names and lengths remain readable after the shutdown.
-        let seen = list_tree(&self.directory)?;
+        let early_listing = list_tree(&self.directory)?;
         if let Some(at_us) = *at_us {
             wait_until_us(at_us, MAX_WAIT);
         }
@@ -124,7 +128,7 @@ impl Ext4 {
             Err(errno) => return Err(errno.into()),
         }
         shut_down(&directory)?;
-        let before = list_tree(&self.directory).unwrap_or(seen);
+        let before = list_tree(&self.directory).unwrap_or(early_listing);
         self.power = Power::Off { fault_id, before };
         Ok(DiskOutcome::PowerOff)
     }
@@ -165,7 +169,7 @@ impl Ext4 {
             Ok::<_, io::Error>(last_error.is_none().then_some(()))
         })?;
         if mounted.is_none() {
-            return Err(last_error.unwrap_or_else(|| io::Error::other("it cannot be mounted")));
+            return Err(last_error.unwrap_or_else(|| io::Error::other("the ext4 image cannot be mounted")));
         }
         self.is_mounted = true;
         self.enable_direct_io();
@@ -178,8 +182,9 @@ impl Ext4 {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let device = |line: &str| {
             let (mount, source) = line.split_once(" - ")?;
-            let is_it = mount.split(' ').nth(4).is_some_and(|place| Path::new(place) == self.directory);
-            is_it.then(|| source.split(' ').nth(1).map(str::to_owned))?
+            let is_our_mount =
+                mount.split(' ').nth(4).is_some_and(|mount_point| Path::new(mount_point) == self.directory);
+            is_our_mount.then(|| source.split(' ').nth(1).map(str::to_owned))?
         };
         if let Some(device) = mounts.lines().rev().find_map(device) {
             let _ = run("losetup", &["--direct-io=on", "--", &device]);
@@ -188,7 +193,7 @@ impl Ext4 {
 }
 
 impl Backend for Ext4 {
-    /// A command without new actions measures the loss of the last power cut.
+    /// Starts the command's new actions. If it has none, measures the data that the last power cut lost.
     fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
         let mut has_new_action = false;
         for (fault_id, act) in &command.acts {
@@ -212,15 +217,16 @@ fn failed(error: io::Error) -> DiskOutcome {
     DiskOutcome::Failed(error.to_string())
 }
 
-/// Computes the loss between two listings. A file that is longer afterwards grew just after the first listing.
+/// Computes the lost data from the listings before and after a cut. A file that is longer afterwards lost nothing: it grew just after
+/// the first listing.
 fn lost(before: &Listing, after: &Listing) -> Lost {
     let mut lost = Lost::default();
-    for (path, was) in before {
-        let Some(is) = after.get(path).filter(|is| is.inode == was.inode) else {
+    for (path, old) in before {
+        let Some(new) = after.get(path).filter(|new| new.inode == old.inode) else {
             lost.names += 1;
             continue;
         };
-        let bytes = was.bytes.unwrap_or(0).saturating_sub(is.bytes.unwrap_or(0));
+        let bytes = old.bytes.unwrap_or(0).saturating_sub(new.bytes.unwrap_or(0));
         lost.files += u64::from(bytes > 0);
         lost.bytes += bytes;
     }
@@ -262,7 +268,8 @@ fn run(program: &str, arguments: &[&str]) -> io::Result<()> {
     let output =
         Command::new(program).args(arguments).env("PATH", format!("{path}:/usr/sbin:/sbin")).output();
     let output = output.map_err(|error| {
-        let hint = "is the package e2fsprogs installed?";
+        let package = if program == "mkfs.ext4" { "e2fsprogs" } else { "mount (util-linux)" };
+        let hint = format!("is the package {package} installed?");
         io::Error::new(error.kind(), format!("`{program}` cannot be run: {error}; {hint}"))
     })?;
     if output.status.success() {
@@ -287,13 +294,13 @@ mod tests {
 
     #[test]
     fn files_seen_before_and_missing_afterwards_count_as_lost() {
-        let of = |files: &[(&str, u64, Option<u64>)]| -> Listing {
+        let listing = |files: &[(&str, u64, Option<u64>)]| -> Listing {
             files
                 .iter()
                 .map(|(path, inode, bytes)| (PathBuf::from(path), FileInfo { inode: *inode, bytes: *bytes }))
                 .collect()
         };
-        let before = of(&[
+        let before = listing(&[
             ("directory", 2, None),
             ("durable", 3, Some(100)),
             ("shorter", 4, Some(20)),
@@ -301,7 +308,7 @@ mod tests {
             ("new", 6, Some(9)),
             ("synced-meanwhile", 7, Some(1)),
         ]);
-        let after = of(&[
+        let after = listing(&[
             ("directory", 2, None),
             ("durable", 3, Some(100)),
             ("shorter", 4, Some(8)),

@@ -24,24 +24,24 @@ pub(super) enum Failure {
     /// The operation fails without effect. After a failed sync, the dirty data never becomes durable.
     Error(Errno),
     /// A short write: only half of the data fits.
-    Half,
+    ShortWrite,
 }
 
 impl Failure {
-    /// Returns the error for an operation that cannot be short.
+    /// Returns the errno for an operation that cannot succeed partially.
     pub fn errno(self) -> Errno {
         match self {
             Failure::Error(errno) => errno,
-            Failure::Half => Errno::ENOSPC,
+            Failure::ShortWrite => Errno::ENOSPC,
         }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct ActiveFaults {
-    pub holding: BTreeMap<u64, DiskFault>,
+    pub active: BTreeMap<u64, DiskFault>,
     /// Faults that have fired at least once. One-shot faults do not fire again.
-    spent: BTreeSet<u64>,
+    fired: BTreeSet<u64>,
     /// Number of affected operations, by fault id.
     pub operations: BTreeMap<u64, u64>,
     affected: BTreeSet<DiskError>,
@@ -52,8 +52,8 @@ impl ActiveFaults {
     /// Creates an empty set. Affected processes are appended to `errors`.
     pub fn new(errors: File) -> ActiveFaults {
         ActiveFaults {
-            holding: BTreeMap::new(),
-            spent: BTreeSet::new(),
+            active: BTreeMap::new(),
+            fired: BTreeSet::new(),
             operations: BTreeMap::new(),
             affected: BTreeSet::new(),
             errors,
@@ -61,12 +61,12 @@ impl ActiveFaults {
     }
 
     pub fn end(&mut self, fault_id: u64) {
-        self.holding.remove(&fault_id);
-        self.spent.remove(&fault_id);
+        self.active.remove(&fault_id);
+        self.fired.remove(&fault_id);
     }
 
     pub fn is_full(&self) -> bool {
-        self.holding.values().any(|fault| *fault == DiskFault::Full)
+        self.active.values().any(|fault| *fault == DiskFault::Full)
     }
 
     /// Returns the delay of a sync: the maximum over the active faults.
@@ -75,7 +75,7 @@ impl ActiveFaults {
             DiskFault::SlowSyncMs(ms) => Some((*id, *ms)),
             _ => None,
         };
-        let slow: Vec<(u64, u64)> = self.holding.iter().filter_map(slow).collect();
+        let slow: Vec<(u64, u64)> = self.active.iter().filter_map(slow).collect();
         slow.iter().for_each(|(id, _)| self.count(*id));
         slow.iter().map(|(_, ms)| *ms).max().unwrap_or(0)
     }
@@ -83,10 +83,10 @@ impl ActiveFaults {
     /// Returns the injected failure of an operation by `thread`, if any.
     pub fn failure(&mut self, operation: Operation, thread: u32) -> Option<Failure> {
         let fails = |(id, fault): (&u64, &DiskFault)| {
-            Some((*id, failure(*fault, operation, self.spent.contains(id))?))
+            Some((*id, failure(*fault, operation, self.fired.contains(id))?))
         };
-        let (id, failure) = self.holding.iter().find_map(fails)?;
-        self.spent.insert(id);
+        let (id, failure) = self.active.iter().find_map(fails)?;
+        self.fired.insert(id);
         self.record_hit(id, thread);
         Some(failure)
     }
@@ -105,7 +105,7 @@ impl ActiveFaults {
         *self.operations.entry(fault_id).or_default() += 1;
     }
 
-    /// Logs the process before it sees the error, and thus before it can exit because of it.
+    /// Logs an affected process. This happens before the process sees the error, so the entry exists if the error makes it exit.
     fn log_process(&mut self, error: DiskError) {
         if self.affected.insert(error) {
             let line = serde_json::to_string(&error).unwrap_or_default() + "\n";
@@ -116,15 +116,17 @@ impl ActiveFaults {
     }
 }
 
-fn failure(fault: DiskFault, operation: Operation, is_spent: bool) -> Option<Failure> {
+fn failure(fault: DiskFault, operation: Operation, has_fired: bool) -> Option<Failure> {
     use DiskFault::{Full, NextReadFails, NextWriteFails, ReadsFail, SyncFails, SyncsFail, WritesFail};
     use Operation::{Grow, Read, SyncDirectory, SyncFile, Write};
     let failed = Some(Failure::Error(Errno::EIO));
     match (fault, operation) {
-        (Full, Grow) if !is_spent => Some(Failure::Half),
+        (Full, Grow) if !has_fired => Some(Failure::ShortWrite),
         (Full, Grow) => Some(Failure::Error(Errno::ENOSPC)),
         (ReadsFail, Read) | (WritesFail, Write | Grow) | (SyncsFail, SyncFile | SyncDirectory) => failed,
-        (NextReadFails, Read) | (NextWriteFails, Write | Grow) | (SyncFails, SyncFile) if !is_spent => failed,
+        (NextReadFails, Read) | (NextWriteFails, Write | Grow) | (SyncFails, SyncFile) if !has_fired => {
+            failed
+        }
         _ => None,
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Fuse {
     disk: Arc<Shared>,
     session: BackgroundSession,
     directory: PathBuf,
-    /// Keeps the underlying directory accessible below the mount.
+    /// A handle that keeps the underlying directory accessible while the mount hides it.
     _opened: File,
 }
 
@@ -35,7 +35,7 @@ impl Fuse {
         let mut options = OpenOptions::new();
         let flags = nix::fcntl::OFlag::O_PATH | nix::fcntl::OFlag::O_DIRECTORY;
         let opened = options.read(true).custom_flags(flags.bits()).open(directory)?;
-        // This path bypasses the mount. Without the trailing dot it would name the symbolic link.
+        // This path bypasses the mount. Without the trailing dot it would name the symbolic link in `/proc` rather than the directory.
         let underneath = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
         let mut volume = Volume::open(&underneath)?;
         volume.is_journaled = is_journaled;
@@ -87,7 +87,7 @@ impl Backend for Fuse {
     }
 
     /// Unmounts lazily. I/O on files that are still open fails, as if the disk had been unplugged.
-    fn leave(&self) -> io::Result<()> {
+    fn on_exit(&self) -> io::Result<()> {
         Ok(umount2(&self.directory, MntFlags::MNT_DETACH)?)
     }
 }
@@ -99,7 +99,7 @@ impl Disk {
             DiskAction::PowerCut { loss, seed, .. } => {
                 changed.extend(self.volume.files().into_iter().map(|(ino, _)| ino));
                 self.without_power.insert(fault_id);
-                self.losses += 1;
+                self.power_cuts += 1;
                 self.volume.lose_power(*loss, &mut Seed(*seed).rng()).map(DiskOutcome::PowerLost)
             }
             DiskAction::Fault { fault, seed } if fault.is_corruption() => {
@@ -121,7 +121,7 @@ impl Disk {
                 Ok(DiskOutcome::Holds)
             }
             DiskAction::Fault { fault, .. } => {
-                self.faults.holding.insert(fault_id, *fault);
+                self.faults.active.insert(fault_id, *fault);
                 Ok(DiskOutcome::Holds)
             }
         };

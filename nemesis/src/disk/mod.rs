@@ -3,13 +3,14 @@
 //!
 //! The durability model is the weakest that POSIX allows (Pillai et al., *All File Systems Are Not Created Equal*, OSDI 2014).
 //! File data is durable once the file has been synced, and a created, renamed or removed name once its directory has been synced;
-//! neither implies the other. The visible state lives in the underlying directory, and memory holds only an undo log. A sync
+//! neither sync implies the other. The visible state lives in the underlying directory, and memory holds only an undo log. A sync
 //! therefore discards log entries and performs no I/O.
 //!
 //! `volume` implements the model, `mount` exposes it through FUSE, `process` executes commands, and `remote` sends them.
 //!
-//! If the disk process dies, the visible state remains, as after a process crash. Hard links, symbolic links and special files
-//! are rejected, so that every file has one name. Changes of mode and timestamps are durable immediately.
+//! If the disk process dies, the underlying directory keeps all data, synced or not, as after a crash of the daemon alone. Hard
+//! links, symbolic links and special files are rejected, so that every file has one name. Changes of mode and timestamps are durable
+//! immediately.
 
 mod command;
 mod corruption;

@@ -41,17 +41,18 @@ pub(super) fn lock(shared: &Shared) -> MutexGuard<'_, Disk> {
 }
 
 /// Replies with the result of an operation, or with its error.
-macro_rules! answer {
-    ($reply:ident, $result:expr, $value:pat => $answer:expr) => {
+macro_rules! reply_with {
+    ($reply:ident, $result:expr, $value:pat => $success:expr) => {
         match $result {
-            Ok($value) => $answer,
+            Ok($value) => $success,
             Err(error) => $reply.error(error.into()),
         }
     };
 }
 
 impl Mounted {
-    /// Performs a durable operation on an inode, or on a name in it, and fires the fault that waits at this I/O point.
+    /// Performs an operation that changes persistent state, on an inode or on a name in a directory. If a fault is armed at this I/O
+    /// point, fires it.
     #[allow(clippy::disallowed_methods, reason = "the delay is the fault")]
     fn at_point<T>(
         &self,
@@ -80,27 +81,27 @@ impl Mounted {
             PointAction::Kill | PointAction::PowerCut => {
                 let done = perform(&mut disk);
                 disk.crash(fault_id, &armed);
-                // Ends the delayed syncs, which keep the process from dying.
+                // Wake the delayed syncs: the killed process cannot exit until they have returned.
                 self.0.lost.notify_all();
                 done
             }
         }
     }
 
-    /// Completes a sync after its delay, or at a power cut.
-    fn answer_sync(&self, started: io::Result<(Sync, u64)>, reply: ReplyEmpty) {
-        answer!(reply, started, (sync, sync_delay_ms) => {
+    /// Completes a sync after its injected delay. A power cut during the delay makes it fail at once.
+    fn reply_to_sync(&self, started: io::Result<(Sync, u64)>, reply: ReplyEmpty) {
+        reply_with!(reply, started, (sync, sync_delay_ms) => {
             if sync_delay_ms == 0 {
                 let ended = lock(&self.0).end_sync(sync);
-                return answer!(reply, ended, () => reply.ok());
+                return reply_with!(reply, ended, () => reply.ok());
             }
             let shared = Arc::clone(&self.0);
             std::thread::spawn(move || {
-                let slower = Duration::from_millis(sync_delay_ms);
-                let has_power = |disk: &mut Disk| disk.losses == sync.losses;
-                let waited = shared.lost.wait_timeout_while(lock(&shared), slower, has_power);
+                let delay = Duration::from_millis(sync_delay_ms);
+                let has_power = |disk: &mut Disk| disk.power_cuts == sync.power_cuts;
+                let waited = shared.lost.wait_timeout_while(lock(&shared), delay, has_power);
                 let ended = waited.unwrap_or_else(PoisonError::into_inner).0.end_sync(sync);
-                answer!(reply, ended, () => reply.ok());
+                reply_with!(reply, ended, () => reply.ok());
             });
         });
     }
@@ -116,12 +117,12 @@ impl Filesystem for Mounted {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let disk = lock(&self.0);
         let found = disk.volume.lookup(parent.0, name).and_then(|ino| disk.attributes(ino));
-        answer!(reply, found, found => reply.entry(&NO_CACHE, &found, Generation(0)));
+        reply_with!(reply, found, found => reply.entry(&NO_CACHE, &found, Generation(0)));
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         let found = lock(&self.0).attributes(ino.0);
-        answer!(reply, found, found => reply.attr(&NO_CACHE, &found));
+        reply_with!(reply, found, found => reply.attr(&NO_CACHE, &found));
     }
 
     fn setattr(
@@ -148,32 +149,32 @@ impl Filesystem for Mounted {
         let mut disk = lock(&self.0);
         let done = resized.and_then(|()| disk.set_attributes(ino.0, mode, (uid, gid), (atime, mtime)));
         let done = done.and_then(|()| disk.attributes(ino.0));
-        answer!(reply, done, found => reply.attr(&NO_CACHE, &found));
+        reply_with!(reply, done, found => reply.attr(&NO_CACHE, &found));
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, _: u32, _: u32, reply: ReplyEntry) {
         let created = self.at_point(request, ("mkdir", parent, Some(name)), |disk| {
-            disk.refuse(Operation::Grow, request)?;
+            disk.check_faults(Operation::Grow, request)?;
             let ino = disk.volume.make_directory(parent.0, name)?;
             disk.attributes(ino)
         });
-        answer!(reply, created, created => reply.entry(&NO_CACHE, &created, Generation(0)));
+        reply_with!(reply, created, created => reply.entry(&NO_CACHE, &created, Generation(0)));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let done = self.at_point(request, ("unlink", parent, Some(name)), |disk| {
-            disk.refuse(Operation::Write, request)?;
+            disk.check_faults(Operation::Write, request)?;
             disk.volume.remove_file(parent.0, name)
         });
-        answer!(reply, done, () => reply.ok());
+        reply_with!(reply, done, () => reply.ok());
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let done = self.at_point(request, ("unlink", parent, Some(name)), |disk| {
-            disk.refuse(Operation::Write, request)?;
+            disk.check_faults(Operation::Write, request)?;
             disk.volume.remove_directory(parent.0, name)
         });
-        answer!(reply, done, () => reply.ok());
+        reply_with!(reply, done, () => reply.ok());
     }
 
     fn rename(
@@ -194,15 +195,15 @@ impl Filesystem for Mounted {
                 RenameFlags::RENAME_NOREPLACE => {}
                 _ => return Err(Errno::EINVAL.into()),
             }
-            disk.refuse(Operation::Write, request)?;
+            disk.check_faults(Operation::Write, request)?;
             disk.volume.rename((parent.0, name), (new_parent.0, new_name))
         });
-        answer!(reply, done, () => reply.ok());
+        reply_with!(reply, done, () => reply.ok());
     }
 
     fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         let opened = lock(&self.0).volume.open_file(ino.0);
-        answer!(reply, opened, () => reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO));
+        reply_with!(reply, opened, () => reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO));
     }
 
     fn create(
@@ -216,12 +217,12 @@ impl Filesystem for Mounted {
         reply: ReplyCreate,
     ) {
         let created = self.at_point(request, ("create", parent, Some(name)), |disk| {
-            disk.refuse(Operation::Grow, request)?;
+            disk.check_faults(Operation::Grow, request)?;
             let ino = disk.volume.create(parent.0, name, mode & !umask & 0o7777)?;
             disk.volume.open_file(ino)?;
             disk.attributes(ino)
         });
-        answer!(reply, created, created => {
+        reply_with!(reply, created, created => {
             reply.created(&NO_CACHE, &created, Generation(0), FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
         });
     }
@@ -238,7 +239,7 @@ impl Filesystem for Mounted {
         reply: ReplyData,
     ) {
         let read = lock(&self.0).read(request, ino.0, offset, size);
-        answer!(reply, read, bytes => reply.data(&bytes));
+        reply_with!(reply, read, bytes => reply.data(&bytes));
     }
 
     fn write(
@@ -255,7 +256,7 @@ impl Filesystem for Mounted {
     ) {
         let written =
             self.at_point(request, ("write", ino, None), |disk| disk.write(request, ino.0, offset, data));
-        answer!(reply, written, bytes => reply.written(bytes));
+        reply_with!(reply, written, bytes => reply.written(bytes));
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
@@ -278,19 +279,19 @@ impl Filesystem for Mounted {
 
     fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let started = self.at_point(request, ("sync", ino, None), |disk| disk.begin_sync(request, ino.0));
-        self.answer_sync(started, reply);
+        self.reply_to_sync(started, reply);
     }
 
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let started =
             self.at_point(request, ("sync", ino, None), |disk| disk.begin_directory_sync(request, ino.0));
-        self.answer_sync(started, reply);
+        self.reply_to_sync(started, reply);
     }
 
     fn opendir(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         let mut disk = lock(&self.0);
         let listed = disk.volume.list(ino.0);
-        answer!(reply, listed, entries => {
+        reply_with!(reply, listed, entries => {
             let parent = disk.volume.parent(ino.0);
             let mut listing = vec![(".".into(), ino.0, false), ("..".into(), parent, false)];
             listing.extend(entries);
@@ -323,7 +324,7 @@ impl Filesystem for Mounted {
         let disk = lock(&self.0);
         let found = nix::sys::statvfs::statvfs(disk.volume.root()).map_err(io::Error::from);
         let free = |blocks: u64| if disk.faults.is_full() { 0 } else { blocks };
-        answer!(reply, found, found => reply.statfs(
+        reply_with!(reply, found, found => reply.statfs(
             found.blocks(),
             free(found.blocks_free()),
             free(found.blocks_available()),
@@ -352,6 +353,6 @@ impl Filesystem for Mounted {
             (0, found) => found.map(drop),
             _ => Err(Errno::EOPNOTSUPP.into()),
         };
-        answer!(reply, done, () => reply.ok());
+        reply_with!(reply, done, () => reply.ok());
     }
 }

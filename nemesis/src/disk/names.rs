@@ -1,9 +1,9 @@
 //! The visible and the durable directory entries.
 //!
 //! A change updates one or two entries atomically (two for a rename). It becomes durable when one of its directories is synced,
-//! together with all earlier changes in those directories, so that a rename never survives without its source. A power cut keeps
-//! the durable changes. A torn or reordered cut also keeps a prefix of the others, because file system journals are written
-//! sequentially.
+//! together with all earlier changes in those directories, so that a rename never survives without the change that created its
+//! source. A power cut keeps the durable changes. A torn or reordered cut also keeps a prefix of the unsynced changes, because file system
+//! journals are written sequentially.
 //!
 //! This module does no I/O.
 

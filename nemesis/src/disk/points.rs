@@ -1,6 +1,7 @@
-//! I/O points: the distinct durable operations of a program, such as `rename snap/#.snap`, and the faults that wait at them.
+//! I/O points: the distinct operations with which a program changes persistent state, such as `rename snap/#.snap`, and the faults
+//! that are armed at them.
 //!
-//! Visiting each point once finds bugs that faults at random times miss (Sieve, ATC 2025; PACE, OSDI 2016).
+//! Injecting a fault at each point in turn finds bugs that faults at random times miss (Sieve, ATC 2025; PACE, OSDI 2016).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,10 +14,10 @@ use crate::cpu_limiter::send;
 use crate::faults::PointAction;
 use crate::host::ProcessIdentity;
 
-/// Bounds the memory for a program that makes up file names which [`name`] cannot generalize.
+/// Bounds the memory for a program that generates file names which [`name`] cannot generalize.
 const MAX_POINTS: usize = 10_000;
 
-/// A fault that waits at a point.
+/// A fault that fires when an I/O point is reached.
 #[derive(Clone, Debug)]
 pub(super) struct Armed {
     pub point: String,
@@ -30,9 +31,10 @@ pub(super) struct Armed {
 #[derive(Debug)]
 pub(super) struct Points {
     visits: BTreeMap<String, u64>,
-    /// Lists each point at its second visit. A point that is visited once belongs to the first start, and would not come again.
+    /// The list of I/O points. A point is added when it is reached for the second time: one that is reached only once belongs to the
+    /// daemon's initial start-up, so a fault there would never fire.
     file: File,
-    /// By fault id. A fault is removed when it fires.
+    /// The armed faults, by fault id. A fault is removed when it fires.
     pub armed: BTreeMap<u64, Armed>,
 }
 
@@ -52,7 +54,9 @@ impl Points {
                 eprintln!("cannot record the I/O point `{point}`: {error}");
             }
         }
-        let fires = |armed: &Armed| armed.point == point && is_below(thread.cast_signed(), armed.process.pid);
+        let fires = |armed: &Armed| {
+            armed.point == point && is_in_process_tree(thread.cast_signed(), armed.process.pid)
+        };
         let fault_id = *self.armed.iter().find(|(_, armed)| fires(armed))?.0;
         self.armed.remove_entry(&fault_id)
     }
@@ -82,8 +86,9 @@ pub(super) fn name(operation: &str, path: &str) -> String {
 pub(super) fn kill_tree(daemon: ProcessIdentity) {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    // Before the first signal, after which the children get another parent.
-    let descendants: Vec<i32> = pids.filter(|pid| *pid != daemon.pid && is_below(*pid, daemon.pid)).collect();
+    // Collect the descendants before killing anything: orphans are reparented, and could then no longer be found.
+    let descendants: Vec<i32> =
+        pids.filter(|pid| *pid != daemon.pid && is_in_process_tree(*pid, daemon.pid)).collect();
     // These fail only if the process has already exited.
     let _ = send(daemon, Signal::SIGKILL);
     for pid in descendants {
@@ -92,11 +97,11 @@ pub(super) fn kill_tree(daemon: ProcessIdentity) {
 }
 
 /// Returns whether `thread` belongs to the process `ancestor` or to one of its descendants.
-fn is_below(thread: i32, ancestor: i32) -> bool {
+fn is_in_process_tree(thread: i32, ancestor: i32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<i32>().ok());
     field("Tgid:") == Some(ancestor)
-        || field("PPid:").is_some_and(|parent| parent > 1 && is_below(parent, ancestor))
+        || field("PPid:").is_some_and(|parent| parent > 1 && is_in_process_tree(parent, ancestor))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::lines::FileError;
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 pub(super) trait Backend {
-    /// Starts the command's new actions, ends those that it no longer has, and records the results in `answer`.
+    /// Starts the command's new actions, ends the actions that it no longer lists, and records the results in `answer`.
     fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer);
 
     fn is_gone(&self) -> bool {
@@ -23,7 +23,7 @@ pub(super) trait Backend {
     }
 
     /// Called before the process exits. An ext4 mount outlives the process; [`super::stop_disk`] unmounts it.
-    fn leave(&self) -> io::Result<()> {
+    fn on_exit(&self) -> io::Result<()> {
         Ok(())
     }
 }
@@ -50,7 +50,7 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
         std::thread::sleep(POLL_INTERVAL);
         next = read_command(command_file)?;
     }
-    disk.leave().map_err(|error| FileError::new(command_file, error))
+    disk.on_exit().map_err(|error| FileError::new(command_file, error))
 }
 
 fn mount(

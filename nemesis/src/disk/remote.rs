@@ -26,7 +26,7 @@ tries=0
 until mount -t ext4 -o loop,nodev,nosuid -- "$image" "$aside"; do
     tries=$((tries + 1))
     [ "$tries" -lt 20 ] || { rmdir -- "$aside"; exit 1; }
-    # A loop device may be about to be free.
+    # The loop device may not have been released yet.
     sleep 0.1
 done
 if [ "$(stat -c %d -- "$directory")" = "$(stat -c %d -- "$aside")" ]; then
@@ -41,7 +41,7 @@ rmdir -- "$aside"
 rm -f -- "$image"
 "#;
 
-/// Timeout of that script, which may copy the whole image.
+/// Timeout of `UNPACK_IMAGE`, which may copy the whole image.
 const UNPACK_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(crate) struct DiskClient<'a> {
@@ -116,7 +116,7 @@ impl DiskClient<'_> {
     }
 
     /// Returns the pids of the processes that the fault has hit.
-    pub fn met(&self, fault_id: u64) -> Result<BTreeSet<i32>, HostError> {
+    pub fn hit_pids(&self, fault_id: u64) -> Result<BTreeSet<i32>, HostError> {
         let content = read(self.host, &errors_file(&self.command_file))?.unwrap_or_default();
         let lines = content.split(|byte| *byte == b'\n');
         let errors = lines.filter_map(|line| serde_json::from_slice::<DiskError>(line).ok());

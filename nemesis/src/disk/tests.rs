@@ -32,7 +32,7 @@ enum FileOp {
     Resize(u64),
 }
 
-/// The operations on a file, and whether each is synced; `None` after a failed sync.
+/// The operations on a file, each with a flag that says whether it is synced. The flag is `None` if its sync failed.
 type Writes = Vec<(FileOp, Option<bool>)>;
 type Tree = BTreeMap<FilePath, usize>;
 /// Updates of directory entries; `None` removes the name.
@@ -61,10 +61,10 @@ fn content(writes: &Writes, is_included: impl Fn(Option<bool>) -> bool) -> Vec<u
 
 fn tree<'a>(changes: impl Iterator<Item = &'a Change>) -> Tree {
     let mut tree = Tree::new();
-    for (place, target) in changes.flatten() {
+    for (file_path, target) in changes.flatten() {
         match target {
-            Some(file) => tree.insert(*place, *file),
-            None => tree.remove(place),
+            Some(file) => tree.insert(*file_path, *file),
+            None => tree.remove(file_path),
         };
     }
     tree
@@ -87,7 +87,7 @@ impl Oracle {
 
     fn sync_directory(&mut self, directory: usize) {
         let touches =
-            |change: &Change, directory: usize| change.iter().any(|(place, _)| place.0 == directory);
+            |change: &Change, directory: usize| change.iter().any(|(file_path, _)| file_path.0 == directory);
         for (change, durable) in &mut self.changes {
             *durable |= touches(change, directory);
         }
@@ -117,8 +117,8 @@ struct Fixture {
     written: u8,
 }
 
-fn name(place: FilePath) -> String {
-    format!("file-{}", place.1)
+fn name(file_path: FilePath) -> String {
+    format!("file-{}", file_path.1)
 }
 
 impl Fixture {
@@ -130,45 +130,45 @@ impl Fixture {
         Fixture { directory, volume, directories: [ROOT, deeper], oracle: Oracle::default(), written: 0 }
     }
 
-    fn find(&self, place: FilePath) -> Option<(Ino, usize)> {
-        let ino = self.volume.lookup(self.directories[place.0], OsStr::new(&name(place))).ok();
-        let file = self.oracle.seen().get(&place).copied();
-        assert_eq!(ino.is_some(), file.is_some(), "{place:?}");
+    fn find(&self, file_path: FilePath) -> Option<(Ino, usize)> {
+        let ino = self.volume.lookup(self.directories[file_path.0], OsStr::new(&name(file_path))).ok();
+        let file = self.oracle.seen().get(&file_path).copied();
+        assert_eq!(ino.is_some(), file.is_some(), "{file_path:?}");
         ino.zip(file)
     }
 
     fn take(&mut self, step: &Step) {
         match step {
-            Step::Create(place) => {
-                let directory = self.directories[place.0];
-                if self.find(*place).is_none() {
-                    self.volume.create(directory, OsStr::new(&name(*place)), 0o644).unwrap();
-                    self.oracle.changes.push((vec![(*place, Some(self.oracle.files.len()))], false));
+            Step::Create(file_path) => {
+                let directory = self.directories[file_path.0];
+                if self.find(*file_path).is_none() {
+                    self.volume.create(directory, OsStr::new(&name(*file_path)), 0o644).unwrap();
+                    self.oracle.changes.push((vec![(*file_path, Some(self.oracle.files.len()))], false));
                     self.oracle.files.push(Vec::new());
                 }
             }
-            Step::Write(place, offset, length) => {
-                let Some((ino, file)) = self.find(*place) else { return };
+            Step::Write(file_path, offset, length) => {
+                let Some((ino, file)) = self.find(*file_path) else { return };
                 self.written = self.written % 250 + 1;
                 let data = vec![self.written; usize::from(*length)];
                 let (handle, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.write(handle, u64::from(*offset), &data).unwrap();
                 self.oracle.files[file].push((FileOp::Write(u64::from(*offset), data), Some(false)));
             }
-            Step::Resize(place, length) => {
-                let Some((ino, file)) = self.find(*place) else { return };
+            Step::Resize(file_path, length) => {
+                let Some((ino, file)) = self.find(*file_path) else { return };
                 let (handle, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.resize(handle, u64::from(*length)).unwrap();
                 self.oracle.files[file].push((FileOp::Resize(u64::from(*length)), Some(false)));
             }
-            Step::Sync(place) => {
-                let Some((ino, file)) = self.find(*place) else { return };
+            Step::Sync(file_path) => {
+                let Some((ino, file)) = self.find(*file_path) else { return };
                 let (_, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.sync(unsynced.mark());
                 self.oracle.files[file].iter_mut().for_each(|(_, synced)| *synced = synced.map(|_| true));
             }
-            Step::FailSync(place) => {
-                let Some((ino, file)) = self.find(*place) else { return };
+            Step::FailSync(file_path) => {
+                let Some((ino, file)) = self.find(*file_path) else { return };
                 self.volume.file(ino).unwrap().1.fail_sync();
                 let writes = self.oracle.files[file].iter_mut();
                 writes.filter(|(_, synced)| *synced == Some(false)).for_each(|(_, synced)| *synced = None);
@@ -176,14 +176,16 @@ impl Fixture {
             Step::Rename(from, to) => {
                 let Some((_, file)) = self.find(*from).filter(|_| from != to) else { return };
                 let (old, new) = (name(*from), name(*to));
-                let from_place = (self.directories[from.0], OsStr::new(&old));
-                self.volume.rename(from_place, (self.directories[to.0], OsStr::new(&new))).unwrap();
+                let source = (self.directories[from.0], OsStr::new(&old));
+                self.volume.rename(source, (self.directories[to.0], OsStr::new(&new))).unwrap();
                 self.oracle.changes.push((vec![(*from, None), (*to, Some(file))], false));
             }
-            Step::Remove(place) => {
-                if self.find(*place).is_some() {
-                    self.volume.remove_file(self.directories[place.0], OsStr::new(&name(*place))).unwrap();
-                    self.oracle.changes.push((vec![(*place, None)], false));
+            Step::Remove(file_path) => {
+                if self.find(*file_path).is_some() {
+                    self.volume
+                        .remove_file(self.directories[file_path.0], OsStr::new(&name(*file_path)))
+                        .unwrap();
+                    self.oracle.changes.push((vec![(*file_path, None)], false));
                 }
             }
             Step::SyncDirectory(directory) => {
@@ -211,7 +213,9 @@ impl Fixture {
         tree: &Tree,
         is_included: impl Fn(Option<bool>) -> bool + Copy,
     ) -> BTreeMap<FilePath, Vec<u8>> {
-        tree.iter().map(|(place, file)| (*place, content(&self.oracle.files[*file], is_included))).collect()
+        tree.iter()
+            .map(|(file_path, file)| (*file_path, content(&self.oracle.files[*file], is_included)))
+            .collect()
     }
 }
 
@@ -221,19 +225,19 @@ fn files_in(path: &Path) -> Vec<String> {
     names.filter(|name| name != "deeper").collect()
 }
 
-fn any_place() -> impl Strategy<Value = FilePath> {
+fn any_file_path() -> impl Strategy<Value = FilePath> {
     (0..2_usize, 0..3_u8)
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        3 => any_place().prop_map(Step::Create),
-        6 => (any_place(), 0..1500_u16, 1..1500_u16).prop_map(|(place, at, length)| Step::Write(place, at, length)),
-        1 => (any_place(), 0..2500_u16).prop_map(|(place, length)| Step::Resize(place, length)),
-        3 => any_place().prop_map(Step::Sync),
-        1 => any_place().prop_map(Step::FailSync),
-        2 => (any_place(), any_place()).prop_map(|(from, to)| Step::Rename(from, to)),
-        1 => any_place().prop_map(Step::Remove),
+        3 => any_file_path().prop_map(Step::Create),
+        6 => (any_file_path(), 0..1500_u16, 1..1500_u16).prop_map(|(file_path, at, length)| Step::Write(file_path, at, length)),
+        1 => (any_file_path(), 0..2500_u16).prop_map(|(file_path, length)| Step::Resize(file_path, length)),
+        3 => any_file_path().prop_map(Step::Sync),
+        1 => any_file_path().prop_map(Step::FailSync),
+        2 => (any_file_path(), any_file_path()).prop_map(|(from, to)| Step::Rename(from, to)),
+        1 => any_file_path().prop_map(Step::Remove),
         2 => (0..2_usize).prop_map(Step::SyncDirectory),
     ]
 }
@@ -241,8 +245,8 @@ fn any_step() -> impl Strategy<Value = Step> {
 /// Set `LABRYS_DISK_CASES` to run more cases.
 fn cases() -> ProptestConfig {
     #[allow(clippy::disallowed_methods, reason = "configures only the test")]
-    let asked = std::env::var("LABRYS_DISK_CASES").ok().and_then(|cases| cases.parse().ok());
-    ProptestConfig::with_cases(asked.unwrap_or(200))
+    let requested = std::env::var("LABRYS_DISK_CASES").ok().and_then(|cases| cases.parse().ok());
+    ProptestConfig::with_cases(requested.unwrap_or(200))
 }
 
 proptest! {
@@ -278,8 +282,8 @@ proptest! {
         let left = fixture.oracle.left(usize::try_from(lost.kept_names).unwrap());
         let found = fixture.found();
         prop_assert_eq!(found.keys().collect::<Vec<_>>(), left.keys().collect::<Vec<_>>());
-        for (place, bytes) in found {
-            let writes = &fixture.oracle.files[left[&place]];
+        for (file_path, bytes) in found {
+            let writes = &fixture.oracle.files[left[&file_path]];
             if writes.iter().all(|(_, synced)| *synced == Some(true)) {
                 prop_assert_eq!(&bytes, &content(writes, |_| true));
             }
@@ -287,7 +291,7 @@ proptest! {
                 let wrote = |op: &FileOp| matches!(op, FileOp::Write(offset, data)
                     if (*offset as usize..*offset as usize + data.len()).contains(&at) && data[0] == *byte);
                 let is_known = *byte == 0 || writes.iter().any(|(op, synced)| synced.is_some() && wrote(op));
-                prop_assert!(is_known, "{place:?} has {byte} at {at}");
+                prop_assert!(is_known, "{file_path:?} has {byte} at {at}");
             }
         }
     }

@@ -1,10 +1,11 @@
 //! The undo log of a file's unsynced changes, and the effect of a power cut on them.
 //!
-//! The underlying file has the visible content; the log has the data that each change replaced. A sync discards entries, in O(1)
-//! each. A power cut rolls all entries back and then redoes those that survive.
+//! The underlying file holds the visible content; the log records the data that each change replaced. A sync discards log entries, in
+//! O(1) per entry. A power cut rolls all entries back and then redoes those that survive.
 //!
 //! After a *failed* sync, the changes remain readable but no later sync writes them (Rebello et al., *Can Applications Recover
-//! from fsync Failures?*, ATC 2020). They stay in the log as `Lost`, and later synced changes stay behind them as `Kept`.
+//! from fsync Failures?*, ATC 2020). They stay in the log as `Lost`, and changes that are synced afterwards follow them in the log as
+//! `Kept`.
 //!
 //! Invariant: rolling back the whole log, newest first, and redoing the `Kept` entries yields the durable content.
 //!
@@ -204,7 +205,7 @@ impl Unsynced {
                 from = Some(from.map_or(begins, |from| from.min(begins)));
             }
         }
-        // A sync without pending changes does not move the boundary.
+        // A sync without pending changes does not extend the settled prefix.
         self.last_sync_from = from.or(self.last_sync_from);
         while self.entries.front().is_some_and(|entry| entry.state == State::Kept) {
             self.drop_first();

@@ -1,7 +1,7 @@
 //! The durability model over a directory tree.
 //!
-//! The underlying directory has the visible state under the same names. An unlinked file that could reappear in a power cut is
-//! held open, and is copied back if it does. Errors carry errno values, so that FUSE can pass them on.
+//! The underlying directory holds the visible files, under the names that programs see. An unlinked file that could reappear in a
+//! power cut is held open, and is copied back if it does. Errors carry errno values, so that FUSE can pass them on.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -34,7 +34,7 @@ pub struct Lost {
 
 #[derive(Debug, Default)]
 pub(super) struct FileState {
-    /// Open while a program has the file open, or while it has no name to reopen it by.
+    /// The underlying file. It is kept open while a program has it open, and while it is unlinked and so could not be reopened.
     handle: Option<File>,
     opens: u64,
     pub unsynced: Unsynced,
@@ -43,7 +43,7 @@ pub(super) struct FileState {
 /// An inode and its visible name.
 #[derive(Debug)]
 struct Node {
-    place: Option<(Ino, OsString)>,
+    parent_and_name: Option<(Ino, OsString)>,
     /// `None` for a directory.
     file: Option<FileState>,
 }
@@ -61,7 +61,7 @@ pub(super) struct Volume {
 impl Volume {
     /// Opens a directory as a volume. Its current content is durable.
     pub fn open(root: &Path) -> io::Result<Volume> {
-        let top = Node { place: None, file: None };
+        let top = Node { parent_and_name: None, file: None };
         let mut volume = Volume {
             root: root.to_owned(),
             names: Names::new(),
@@ -98,7 +98,7 @@ impl Volume {
         if !is_file {
             self.names.add_directory(self.next);
         }
-        self.nodes.insert(self.next, Node { place: Some((directory, name.to_owned())), file });
+        self.nodes.insert(self.next, Node { parent_and_name: Some((directory, name.to_owned())), file });
         self.names.change(vec![(directory, name.to_owned(), Some(self.next))]);
         self.next
     }
@@ -108,7 +108,7 @@ impl Volume {
         if ino == ROOT {
             return Some(self.root.clone());
         }
-        let (directory, name) = self.nodes.get(&ino)?.place.as_ref()?;
+        let (directory, name) = self.nodes.get(&ino)?.parent_and_name.as_ref()?;
         Some(self.path(*directory)?.join(name))
     }
 
@@ -141,7 +141,10 @@ impl Volume {
 
     /// Returns the parent directory. The root is its own parent.
     pub fn parent(&self, ino: Ino) -> Ino {
-        self.nodes.get(&ino).and_then(|node| node.place.as_ref()).map_or(ROOT, |(directory, _)| *directory)
+        self.nodes
+            .get(&ino)
+            .and_then(|node| node.parent_and_name.as_ref())
+            .map_or(ROOT, |(directory, _)| *directory)
     }
 
     /// Returns the path relative to the root, for display.
@@ -159,9 +162,10 @@ impl Volume {
         }
     }
 
-    /// Returns the linked files and their lengths, in inode order.
+    /// Returns the files that have a name, with their lengths, in inode order.
     pub fn files(&self) -> Vec<(Ino, u64)> {
-        let named = self.nodes.iter().filter(|(_, node)| node.file.is_some() && node.place.is_some());
+        let named =
+            self.nodes.iter().filter(|(_, node)| node.file.is_some() && node.parent_and_name.is_some());
         named.filter_map(|(ino, _)| Some((*ino, self.metadata(*ino).ok()?.len()))).collect()
     }
 
@@ -222,7 +226,7 @@ impl Volume {
             self.names.remove_directory(replaced);
         }
         if let Some(node) = self.nodes.get_mut(&ino) {
-            node.place = Some((to.0, to.1.to_owned()));
+            node.parent_and_name = Some((to.0, to.1.to_owned()));
         }
         self.names.change(vec![(from.0, from.1.to_owned(), None), (to.0, to.1.to_owned(), Some(ino))]);
         self.drop_unlinked();
@@ -231,7 +235,7 @@ impl Volume {
 
     fn unlink(&mut self, ino: Ino) {
         if let Some(node) = self.nodes.get_mut(&ino) {
-            node.place = None;
+            node.parent_and_name = None;
         }
     }
 
@@ -265,7 +269,7 @@ impl Volume {
     }
 
     pub fn close_file(&mut self, ino: Ino) {
-        let has_name = self.nodes.get(&ino).is_some_and(|node| node.place.is_some());
+        let has_name = self.nodes.get(&ino).is_some_and(|node| node.parent_and_name.is_some());
         if let Some(file) = self.file_state(ino) {
             file.opens = file.opens.saturating_sub(1);
             if file.opens == 0 && has_name && file.unsynced.is_empty() {
@@ -309,7 +313,7 @@ impl Volume {
 
     /// Releases files that are closed and unlinked, and cannot reappear.
     fn drop_unlinked(&mut self) {
-        let is_unlinked = |ino: &Ino, node: &Node| *ino != ROOT && node.place.is_none();
+        let is_unlinked = |ino: &Ino, node: &Node| *ino != ROOT && node.parent_and_name.is_none();
         if !self.nodes.iter().any(|(ino, node)| is_unlinked(ino, node)) {
             return;
         }
@@ -332,14 +336,14 @@ impl Volume {
         let before: BTreeMap<Ino, PathBuf> =
             self.nodes.keys().filter_map(|ino| Some((*ino, self.path(*ino)?))).collect();
         self.names.lose_power(kept);
-        let places: BTreeMap<Ino, (Ino, OsString)> =
+        let entries: BTreeMap<Ino, (Ino, OsString)> =
             self.names.all().map(|(directory, name, ino)| (ino, (directory, name.clone()))).collect();
         for (ino, node) in &mut self.nodes {
-            node.place = places.get(ino).cloned();
+            node.parent_and_name = entries.get(ino).cloned();
         }
         // Restore the names first: a file must be opened before it is unlinked.
         self.restore_paths(&before)?;
-        let named: Vec<Ino> = self.nodes.keys().filter(|ino| places.contains_key(ino)).copied().collect();
+        let named: Vec<Ino> = self.nodes.keys().filter(|ino| entries.contains_key(ino)).copied().collect();
         for ino in named {
             let dirty = self.unsynced(ino).is_some_and(|unsynced| !unsynced.is_empty());
             if dirty {
@@ -349,7 +353,7 @@ impl Volume {
                 lost.bytes += lost_bytes;
             }
         }
-        self.nodes.retain(|ino, node| *ino == ROOT || node.place.is_some());
+        self.nodes.retain(|ino, node| *ino == ROOT || node.parent_and_name.is_some());
         for file in self.nodes.values_mut().filter_map(|node| node.file.as_mut()) {
             if file.opens == 0 {
                 file.handle = None;

@@ -1,8 +1,8 @@
 //! The engine: applies and undoes faults, and keeps the journal consistent with them.
 //!
-//! To apply a fault, it journals the *intent*, looks up and journals the state needed for undo, applies and verifies the fault,
-//! and journals *applied*. To undo it, it undoes and verifies, and journals *undone*. Whatever fails in between, the fault stays
-//! active, in memory and in the journal, until its undo has been verified on every node.
+//! To apply a fault, the engine journals the *intent*, looks up and journals the state needed for undo, applies and verifies the
+//! fault, and journals *applied*. To undo a fault, it reverts the fault, verifies that it is gone, and journals *undone*. If any of
+//! these steps fails, the fault stays active, in memory and in the journal, until its undo has been verified on every node.
 //!
 //! Steps run one at a time. Within a step, nodes are handled in parallel.
 
@@ -20,7 +20,7 @@ use crate::journal::{Entry, Journal, JournalError, JournalState, RunTag};
 use crate::poll::{Timeouts, machine_us};
 use crate::protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 
-/// Owns the active faults of a run: on all nodes or, in an agent, on one.
+/// Owns the active faults of a run. It acts on all nodes, except in an agent, where it acts only on the agent's node.
 pub struct Engine {
     pub(crate) run_tag: RunTag,
     pub(crate) hosts: BTreeMap<String, Arc<dyn Host>>,
@@ -44,8 +44,8 @@ pub struct Engine {
     pub(crate) step_began_us: u64,
 }
 
-/// Command lines of helper processes. The path of a command file is appended to each. A fault whose helper is missing is refused;
-/// undoing needs no helper.
+/// Command lines of helper processes. The path of a command file is appended to each. A fault that needs a helper with an empty
+/// command line is refused. Undoing a packet or CPU fault needs no command line.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Programs {
     /// Delays packets: [`hold_packets`](crate::hold_packets).
@@ -119,7 +119,7 @@ impl Engine {
     /// Sets and journals the daemon specifications.
     pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), Failure> {
         if daemons.iter().any(|(node, specification)| self.daemons.get(node) != Some(specification)) {
-            self.append_to_journal(&Entry::Daemons { daemons: daemons.clone() }).map_err(refusal)?;
+            self.append_to_journal(&Entry::Daemons { daemons: daemons.clone() }).map_err(journal_failure)?;
             self.daemons.extend(daemons);
         }
         Ok(())
@@ -131,7 +131,7 @@ impl Engine {
     /// The fault could not be applied. [`Failure::left_behind`] says whether it may still be active.
     pub fn apply(&mut self, fault_id: u64, resolved: Fault<Nodes>) -> Result<FaultReport, Failure> {
         if self.active.contains_key(&fault_id) || self.undone.contains(&fault_id) {
-            return Err(plain_failure(format!("duplicate fault id {fault_id}")));
+            return Err(failure_without_faults(format!("duplicate fault id {fault_id}")));
         }
         let mut fault = ActiveFault { resolved, report: FaultReport { fault_id, ..FaultReport::default() } };
         let failures = self.check_preconditions(&fault);
@@ -141,7 +141,7 @@ impl Engine {
             return Err(Failure { message, faults: vec![fault.report], left_behind: Vec::new() });
         }
         self.append_to_journal(&Entry::Intent { fault_id, resolved: fault.resolved.clone() })
-            .map_err(refusal)?;
+            .map_err(journal_failure)?;
         self.active.insert(fault_id, fault);
 
         self.prepare(fault_id)?;
@@ -154,7 +154,8 @@ impl Engine {
         if is_applied { Ok(self.report(fault_id)) } else { Err(self.roll_back(fault_id)) }
     }
 
-    /// Like [`Engine::undo`], but retries use a shorter timeout, so that they do not delay other faults.
+    /// Like [`Engine::undo`], but after a failed undo, further attempts for that fault use a shorter timeout, so that they do not
+    /// delay other faults.
     fn undo_scheduled(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
         let timeouts = self.timeouts;
         if self.failed_undos.contains(&fault_id) {
@@ -192,7 +193,7 @@ impl Engine {
             return Ok(FaultReport { fault_id, ..FaultReport::default() });
         }
         if !self.active.contains_key(&fault_id) {
-            return Err(plain_failure(format!("fault {fault_id} was never applied")));
+            return Err(failure_without_faults(format!("fault {fault_id} was never applied")));
         }
         if self.step(fault_id, Step::Undo) && self.step(fault_id, Step::VerifyUndone) {
             // The fault is gone even if this cannot be journalled; `heal` would find nothing to undo.
@@ -257,7 +258,7 @@ impl Engine {
         let ids: Vec<u64> =
             self.active.iter().filter(|(_, fault)| is_settled(fault)).map(|(id, _)| *id).collect();
         for fault_id in ids {
-            // As in `undo`, a journal failure is harmless here.
+            // As in `undo`, a journal failure is harmless, because the fault is already gone.
             if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
                 tracing::warn!(fault_id, %error, "the journal cannot be written");
             }
@@ -268,11 +269,11 @@ impl Engine {
 
     fn roll_back(&mut self, fault_id: u64) -> Failure {
         let resolved = self.active.get(&fault_id).map(|fault| fault.resolved.to_string()).unwrap_or_default();
-        let (report, ending, left_behind) = match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
+        let (report, outcome, left_behind) = match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
             Ok(report) => (report, "it was rolled back", Vec::new()),
             Err(_) => (self.report(fault_id), "the rollback failed too", vec![fault_id]),
         };
-        let message = format!("fault {fault_id} ({resolved}) could not be applied; {ending}");
+        let message = format!("fault {fault_id} ({resolved}) could not be applied; {outcome}");
         Failure { message, faults: vec![report], left_behind }
     }
 
@@ -290,7 +291,8 @@ impl Engine {
         succeeded
     }
 
-    /// Returns whether a fault is being undone ahead of schedule: in a rollback, at the end of the run, or after a takeover.
+    /// Returns whether a fault is being undone ahead of schedule: in a rollback, at the end of the run, or by a nemesis that took it
+    /// over from a dead one.
     pub(crate) fn is_undone_early(&self, fault_id: u64) -> bool {
         self.is_early || self.inherited.contains(&fault_id)
     }
@@ -324,17 +326,20 @@ pub fn heal(
     journal: &Path,
     timeouts: Timeouts,
 ) -> Result<Vec<FaultReport>, Failure> {
-    let opened = Journal::open_existing(journal).map_err(|error| plain_failure(error.to_string()))?;
+    let opened =
+        Journal::open_existing(journal).map_err(|error| failure_without_faults(error.to_string()))?;
     let Some(run) = opened.1.run.clone() else { return Ok(Vec::new()) };
     Engine::new(run.run_tag, hosts, timeouts, opened).undo_all()
 }
 
-fn plain_failure(message: String) -> Failure {
+fn failure_without_faults(message: String) -> Failure {
     Failure { message, faults: Vec::new(), left_behind: Vec::new() }
 }
 
-fn refusal(error: JournalError) -> Failure {
-    plain_failure(format!("nothing was changed, because the request could not be journalled: {error}"))
+fn journal_failure(error: JournalError) -> Failure {
+    failure_without_faults(format!(
+        "nothing was changed, because the request could not be journalled: {error}"
+    ))
 }
 
 #[cfg(test)]

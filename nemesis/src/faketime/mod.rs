@@ -12,16 +12,17 @@
 //!   in advance with [`EPOCH_NS`] for all clocks. The fake time is then a function of the file and the machine's clock alone, and
 //!   another process can read it ([`Course`]).
 //! - An unsigned date (in seconds: `FAKETIME_FMT` is `%s`) freezes the clock. `x0` would too, but the library divides sleep times
-//!   by the rate, so no sleeper would wake.
-//! - A rate persists until another one is read, so every file that we write has one.
+//!   by the rate, so a sleeping thread would never wake.
+//! - A rate persists until another one is read, so every file that we write specifies a rate.
 //! - The decimal point depends on the locale, so numbers are integers with exponents where possible, and `LC_NUMERIC` is `C`.
 //! - Monotonic clocks are not faked (`FAKETIME_DONT_FAKE_MONOTONIC`). Otherwise a futex wait with an absolute monotonic deadline
-//!   (Rust's `recv_timeout`, C++'s `wait_for`) would block for years, because the kernel does not know the fake time. On real
-//!   machines, too, only the wall clock is set.
+//!   (Rust's `recv_timeout`, C++'s `wait_for`) would block for years, because the kernel does not know the fake time. This is
+//!   realistic: on a real machine, only the wall clock can be set.
 //! - Relative waits (`sleep`, `poll`, `epoll_wait`) scale with the rate. The library mishandles absolute *monotonic* deadlines in
-//!   `clock_nanosleep` and `pthread_cond_timedwait` (Python's `time.sleep`, Java's timed waits) whenever the clock is off. After
-//!   a jump they end early; with a slow or frozen clock they fail or return at once; with a fast clock they never end. Use only
-//!   jumps with such programs. Without a fault they work, because [`EPOCH_NS`] is the same for all clocks.
+//!   `clock_nanosleep` and `pthread_cond_timedwait` (Python's `time.sleep`, Java's timed waits) whenever the fake clock differs from
+//!   the machine's. After a jump, such waits end early; with a slow or frozen clock they fail or return at once; with a fast clock they
+//!   never end. Use only jumps with such programs. While no clock fault is active, these waits work, because [`EPOCH_NS`] is the same
+//!   for all clocks.
 
 use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Read as _};
@@ -116,7 +117,7 @@ impl Libfaketime {
             );
             return Err(Error::new(ErrorKind::Unsupported, detail));
         }
-        // Always recreate them: a killed process may have left the semaphore locked.
+        // Always recreate both files: a killed process may have left the semaphore locked.
         let [memory, semaphore] = self.shared_files();
         replace(&memory, &shared_memory())?;
         replace(&semaphore, &semaphore_content())?;
@@ -152,8 +153,8 @@ fn semaphore_content() -> Vec<u8> {
     [1_u64, 128, 0, 0].into_iter().flat_map(u64::to_ne_bytes).collect()
 }
 
-/// Reads the first page of a program, which has its ELF headers and notes. Empty if the path cannot be opened, e.g. a name to
-/// look up in `PATH`.
+/// Reads the first page of a program, which contains its ELF headers and notes. Returns no bytes if the path cannot be opened, e.g.
+/// because it is a name to look up in `PATH`.
 fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
     let mut head = Vec::new();
     if let Ok(file) = std::fs::File::open(program) {
@@ -162,7 +163,8 @@ fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Returns why the program bypasses the library, if it does. Go programs do even if they load it.
+/// Returns why the program bypasses the library, if it does. Go programs bypass it even if they load it, because they do not read the
+/// clock through libc.
 fn bypass_reason(head: &[u8]) -> Option<&'static str> {
     // Type and name of the ELF note that has Go's build ID.
     const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
@@ -191,7 +193,7 @@ fn has_no_interpreter(head: &[u8]) -> bool {
 
 /// A fake clock as a linear function of the machine's clock.
 ///
-/// The first line of its [text](Course::text) is for the library. The second is its JSON form, for the next update.
+/// The first line of its [text](Course::text) is for the library. The second line is this struct as JSON, which the next update reads back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Course {
     /// Reference point on the machine's wall clock.

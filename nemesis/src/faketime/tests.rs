@@ -15,7 +15,7 @@ fn a_new_clock_course_continues_from_the_last_reading() {
     assert_eq!(fast.ahead_ns(NOW_NS + 10 * SECOND_NS), 400_000_000);
     let jumped = fast.at_rate(NOW_NS + 10 * SECOND_NS, 1_040).jumped(7, 3_000);
     assert_eq!(jumped.jumps[&7], Jump { from_ns: 400_000_000, to_ns: 3_400_000_000 });
-    assert_eq!(jumped.clone().jumped(7, 3_000), jumped, "once");
+    assert_eq!(jumped.clone().jumped(7, 3_000), jumped, "a fault jumps only once");
     let frozen = jumped.at_rate(NOW_NS + 10 * SECOND_NS, 0);
     let frozen_at = frozen.reading_ns(NOW_NS);
     assert_eq!(frozen.reading_ns(NOW_NS + 99 * SECOND_NS), frozen_at);
@@ -30,9 +30,9 @@ fn the_file_for_libfaketime_has_whole_numbers_and_always_a_rate() {
     let right = Course::right(NOW_NS);
     assert_eq!(line(&right), "+0e-9 x1000e-3");
     assert_eq!(line(&right.clone().jumped(1, 1_500)), "+1500000000e-9 x1000e-3");
-    let slow = right.at_rate(NOW_NS, 1_100);
+    let fast = right.at_rate(NOW_NS, 1_100);
     let offset_ns = (NOW_NS - EPOCH_NS) / 10;
-    assert_eq!(line(&slow), format!("-{offset_ns}e-9 x1100e-3"));
+    assert_eq!(line(&fast), format!("-{offset_ns}e-9 x1100e-3"));
     let frozen = right.at_rate(NOW_NS, 0);
     assert_eq!(line(&frozen), "1795000000.173456789 x1", "the latest time at which it can be installed");
 }
@@ -67,7 +67,11 @@ fn only_static_and_go_programs_are_refused() {
         assert!(!has_no_interpreter(&program(&[6, 1])[..length]), "{length}: too little to check");
     }
     let itself = std::env::current_exe().unwrap();
-    assert_eq!(bypass_reason(&read_first_page(&itself).unwrap()), None, "Rust's programs for glibc have one");
+    assert_eq!(
+        bypass_reason(&read_first_page(&itself).unwrap()),
+        None,
+        "a Rust program for glibc is linked dynamically"
+    );
     // As in Debian's etcd 3.4: name size, content size, type, name, content.
     let in_go = [&program(&[6, 3, 4])[..], b"\x04\0\0\0\x53\0\0\0\x04\0\0\0Go\0\0NnmWVMan"].concat();
     assert_eq!(bypass_reason(&in_go), Some("is written in Go"));

@@ -1,9 +1,11 @@
 //! Application faults: run a command against the system under test, such as a snapshot, a compaction or a user-defined command.
 //!
-//! A failing command is not an error of the nemesis, because the process may be dead or partitioned. It has no effect, and the
-//! evidence has its output. A failing undo command is an error. A command without one is irreversible.
+//! A command that fails is not an error of the nemesis, because the daemon may be dead or partitioned. The evidence records the
+//! error, and the fault is not counted as having taken effect. The command may still have changed something, so its `undo` command
+//! runs all the same. An `undo` command that fails is an error. If a command defines no `undo`, its changes remain.
 //!
-//! If the command has a verification, the evidence has the state before and after it. Otherwise success counts as an effect.
+//! If a command defines `verify`, the evidence records the state before and after the command, and the fault took effect if the two
+//! differ. Otherwise the fault took effect if the command succeeded.
 
 use labrys_seed::Rng;
 use rand::seq::IndexedRandom;
@@ -35,7 +37,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::new(
         "application-defrag",
-        "nodes take a snapshot and drop the log before it (real nodes only)",
+        "nodes run the system's `defrag` command to release unused space (real nodes only)",
         |rng, chooser| application(NodeCommandName::Defrag, rng, chooser),
     ),
     KindSpec::new(
@@ -50,7 +52,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
 ];
 
-/// Compaction is replicated, so one node suffices.
+/// Plans a fault that runs `command`. Compaction is replicated, so by default it runs on only one node.
 fn application(command: NodeCommandName, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let target =
         if command == NodeCommandName::Compact { chooser.or(Target::One) } else { chooser.any(rng)? };
@@ -69,9 +71,9 @@ impl Injector for Application {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let (name, definition) = definition_of(node)?;
         let command = name.to_owned();
-        // Standard commands need a running daemon. A user-defined command may not.
+        // The standard commands need a running daemon. A user-defined command may work without one, so it is always run.
         let is_standard = NodeCommandName::STANDARD.iter().any(|command| command.key() == name);
-        if is_standard && !matches!(node.living()?, Some((_, ProcessState::Running))) {
+        if is_standard && !matches!(node.live_daemon()?, Some((_, ProcessState::Running))) {
             let detail = "the daemon is not running".to_owned();
             node.record(Effect::CommandFailed { command, detail });
             return Ok(());
@@ -79,8 +81,8 @@ impl Injector for Application {
         let before = definition.verify.as_ref().and_then(|verify| read_state(node.host, verify).ok());
         node.record(match run(node.host, &definition.run) {
             Ok(output) => {
-                let said = output.trim().chars().take(MAX_OUTPUT_CHARS).collect();
-                Effect::CommandAccepted { command, before, said }
+                let output = output.trim().chars().take(MAX_OUTPUT_CHARS).collect();
+                Effect::CommandAccepted { command, before, output }
             }
             Err(error) => Effect::CommandFailed { command, detail: error.to_string() },
         });
@@ -100,8 +102,8 @@ impl Injector for Application {
             return Ok(());
         };
         let unknown = |why: String| {
-            let words = format!("ran `{name}` with an unknown effect: {why}");
-            Effect::Other { words, is_effect: false }
+            let description = format!("ran `{name}` with an unknown effect: {why}");
+            Effect::Other { description, is_effect: false }
         };
         node.record(match (before, read_state(node.host, verify)) {
             (Some(before), Ok(after)) => Effect::CommandChecked { command, before, after },
@@ -114,7 +116,7 @@ impl Injector for Application {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        // Also after a failure, which may have had a partial effect.
+        // Run `undo` even if the command failed, because a failed command may have had a partial effect.
         if let Some(undo) = &definition_of(node)?.1.undo {
             run(node.host, undo)?;
         }

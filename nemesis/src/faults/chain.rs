@@ -1,6 +1,6 @@
 //! Parses the output of `iptables-save -c` and generates input for `iptables-restore --noflush`. No I/O.
 //!
-//! In each table, all rules of a run are in one chain, `LABRYS-<run tag>`. INPUT jumps to it first, so that established
+//! In each table, all rules of a run are in one chain, `LABRYS-<run tag>`. The first rule of INPUT jumps to that chain, so that established
 //! connections are affected too. Each rule has its fault's id in a comment. Only those rules, the chain and the jump are ever
 //! deleted; nothing is flushed.
 //!
@@ -12,10 +12,10 @@ use std::net::IpAddr;
 
 use crate::journal::RunTag;
 
-/// The table that packets traverse first. They are queued or duplicated there, and can still be dropped later.
+/// The table in which packets are queued or duplicated. They traverse it first, so `filter` can still drop them afterwards.
 pub(super) const MANGLE: &str = "mangle";
 
-/// The table that packets traverse last. They are dropped there.
+/// The table in which packets are dropped. They traverse it after `mangle`.
 pub(super) const FILTER: &str = "filter";
 
 /// The run's chain in one table, from the perspective of one fault.
@@ -91,7 +91,7 @@ impl Filter {
     }
 
     /// Returns whether all `wanted` rules are installed, ahead of any other rule of the table.
-    pub fn does(&self, wanted: &[RuleSpec]) -> bool {
+    pub fn is_in_effect(&self, wanted: &[RuleSpec]) -> bool {
         let is_wanted = |rule: &&Rule| {
             wanted.iter().any(|spec| rule.source == Some(spec.source) && rule.target == spec.target)
         };
@@ -234,8 +234,8 @@ COMMIT
         let rules: Vec<&Rule> = third.own_rules().collect();
         assert_eq!(rules.len(), 1);
         assert_eq!((rules[0].source, rules[0].packets, rules[0].bytes), (Some(address("10.0.0.1")), 3, 252));
-        assert!(filter(FILTER, SAVED, 4).does(&dropped("10.0.0.2")));
-        assert!(!third.does(&dropped("10.0.0.2")) && !third.is_clean());
+        assert!(filter(FILTER, SAVED, 4).is_in_effect(&dropped("10.0.0.2")));
+        assert!(!third.is_in_effect(&dropped("10.0.0.2")) && !third.is_clean());
     }
 
     #[test]
@@ -243,7 +243,7 @@ COMMIT
         let moved = SAVED.replace("[7:588] -A INPUT -j LABRYS-t\n", "");
         let moved = moved.replace("-j ACCEPT\n", "-j ACCEPT\n[0:0] -A INPUT -j LABRYS-t\n");
         let filter = filter(FILTER, &moved, 3);
-        assert!(!filter.does(&dropped("10.0.0.1")));
+        assert!(!filter.is_in_effect(&dropped("10.0.0.1")));
         assert_eq!(
             filter.script_to_add(&dropped("10.0.0.1")).unwrap(),
             "*filter\n-D INPUT -j LABRYS-t\n-I INPUT 1 -j LABRYS-t\nCOMMIT\n"
@@ -313,6 +313,6 @@ COMMIT
         let saved = ":LABRYS-t - [0:0]\n[3:1] -A INPUT -j LABRYS-t\n\
                      [3:1] -A LABRYS-t -s 10.0.0.1/32 -m comment --comment labrys-t-1 -j NFQUEUE --queue-num 7 --queue-bypass\n";
         let filter = filter(MANGLE, saved, 1);
-        assert!(filter.does(&[queued]) && !filter.does(&[lost]));
+        assert!(filter.is_in_effect(&[queued]) && !filter.is_in_effect(&[lost]));
     }
 }

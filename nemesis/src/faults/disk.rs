@@ -5,7 +5,7 @@
 //!
 //! A correct daemon may exit on a disk error rather than continue with data that it cannot trust. The disk logs each affected
 //! process before returning the error ([`crate::DiskError`]), so such an exit can be distinguished from a crash. When the fault
-//! ends, a dead daemon is restarted unless another fault holds it down.
+//! ends, a dead daemon is restarted unless another fault keeps the node down.
 //!
 //! If the disk process has died, its mount is removed, and the daemon restarts on the last visible state in the underlying
 //! directory.
@@ -200,8 +200,8 @@ impl Injector for Disk {
                 node.record(Effect::DiskCorrupted { file, offset, bytes });
             }
             Some(DiskOutcome::NothingToCorrupt) => {
-                let words = "had no data that could be corrupted".to_owned();
-                node.record(Effect::Other { words, is_effect: false });
+                let description = "had no data that could be corrupted".to_owned();
+                node.record(Effect::Other { description, is_effect: false });
             }
             Some(DiskOutcome::Failed(why)) => return Err(why.into()),
             Some(DiskOutcome::PowerOff | DiskOutcome::PowerLost(_)) | None => {
@@ -233,15 +233,15 @@ impl Injector for Disk {
 }
 
 /// Waits until a daemon that got an error has either exited or completed another sync, so that undo knows whether to restart it.
-/// Gives up after a fifth of the usual timeout, to avoid delaying other faults. Does not wait for a daemon that was not hit or is
+/// Gives up after a fifth of `settle_ms`, to avoid delaying other faults. Does not wait for a daemon that was not hit or is
 /// suspended.
 pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult {
     let disk = remote(node)?;
-    let met = disk.met(node.fault_id())?;
+    let hit_pids = disk.hit_pids(node.fault_id())?;
     let timeouts = Timeouts { settle_ms: node.engine.timeouts.settle_ms / 5, ..node.engine.timeouts };
     timeouts.wait_for(|| {
-        match node.living()? {
-            Some(living) if met.contains(&living.0.pid) && !is_suspended(node, living) => {}
+        match node.live_daemon()? {
+            Some(daemon) if hit_pids.contains(&daemon.0.pid) && !is_suspended(node, daemon) => {}
             _ => return Ok::<_, StepError>(Some(())),
         }
         // A command without changes makes the disk report its counters.
@@ -260,7 +260,7 @@ pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskAnswer>, StepErro
     })?;
     if answer.is_none() {
         if let Some(command) = disk.command()?
-            && (command.kind != DiskKind::Ext4 || node.living()?.is_none())
+            && (command.kind != DiskKind::Ext4 || node.live_daemon()?.is_none())
         {
             disk.detach(&command.directory)?;
         }

@@ -4,8 +4,9 @@
 //! exit has a dedicated status (14 in the reference store), which distinguishes it from a crash. The daemon is restarted when the
 //! fault ends.
 //!
-//! Failpoints live in the daemon's memory, so a restart clears them. If two faults set the same failpoint, the later one wins and
-//! the last to end clears it. A paused daemon accepts no commands, so undo fails and is retried until the pause ends.
+//! Failpoints live in the daemon's memory, so a restart clears them. If two faults set the same failpoint, the later fault's action
+//! applies, and the fault that ends last clears the failpoint. A paused daemon accepts no commands, so undo fails and is retried
+//! until the pause ends.
 
 use serde::Deserialize;
 
@@ -28,13 +29,13 @@ struct FailpointStatus {
 
 impl Injector for Failpoints {
     fn check(&self, node: &Node<'_>) -> StepResult {
-        known(node).map(drop)
+        failpoint_and_commands(node).map(drop)
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let (failpoint, commands) = known(node)?;
+        let (failpoint, commands) = failpoint_and_commands(node)?;
         let refused = |detail: String| Effect::CommandFailed { command: failpoint.to_string(), detail };
-        let Some((process, ProcessState::Running)) = node.living()? else {
+        let Some((process, ProcessState::Running)) = node.live_daemon()? else {
             node.record(refused("the daemon is not running".to_owned()));
             return Ok(());
         };
@@ -52,10 +53,10 @@ impl Injector for Failpoints {
             Ok(FailpointStatus { action: None, hits: 0, .. }) => {
                 return Err("the daemon does not list the failpoint as set".into());
             }
-            // A slow daemon may have set it anyway; the hit counter will show that.
+            // The daemon did not list its failpoints. A slow daemon may have set this one anyway, which the hit counter will show.
             Err(error) if !is_exiting(node, process)? => {
-                let words = format!("did not list its failpoints: {error}");
-                node.record(Effect::Other { words, is_effect: false });
+                let description = format!("did not list its failpoints: {error}");
+                node.record(Effect::Other { description, is_effect: false });
             }
             _ => {}
         }
@@ -64,26 +65,32 @@ impl Injector for Failpoints {
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
         let process = armed_process(node);
-        if let Some((living, state)) = node.living()?
-            && !is_held(node)
+        if let Some((daemon, state)) = node.live_daemon()?
+            && !is_used_by_another_fault(node)
         {
             let is_paused = node.others().any(|other| matches!(other.resolved, Fault::Pause { .. }));
             if state == ProcessState::Stopped && is_paused {
                 return Err(PAUSED.into());
             }
             match clear(node) {
-                Ok(hits) if process == Some(living) => {
-                    node.record_once(Effect::FailpointCleared { failpoint: known(node)?.0.clone(), hits });
+                Ok(hits) if process == Some(daemon) => {
+                    node.record_once(Effect::FailpointCleared {
+                        failpoint: failpoint_and_commands(node)?.0.clone(),
+                        hits,
+                    });
                 }
-                Err(error) if !is_exiting(node, living)? => return Err(error),
+                Err(error) if !is_exiting(node, daemon)? => return Err(error),
                 _ => {}
             }
         }
-        if node.living()?.is_none() {
+        if node.live_daemon()?.is_none() {
             if let Some(process) = process
                 && node.has_exited(process)?
             {
-                node.record_once(Effect::FailpointEnded { failpoint: known(node)?.0.clone(), process });
+                node.record_once(Effect::FailpointEnded {
+                    failpoint: failpoint_and_commands(node)?.0.clone(),
+                    process,
+                });
             }
             node.restart()?;
         }
@@ -91,11 +98,13 @@ impl Injector for Failpoints {
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
-        match node.living()? {
-            None if is_held(node) => Ok(()),
+        match node.live_daemon()? {
+            None if is_used_by_another_fault(node) => Ok(()),
             None => node.verify_running(),
             // A new process never had the failpoint, and may not be ready for commands.
-            Some((living, _)) if Some(living) != armed_process(node) || is_held(node) => Ok(()),
+            Some((daemon, _)) if Some(daemon) != armed_process(node) || is_used_by_another_fault(node) => {
+                Ok(())
+            }
             Some(_) => match listed(node)?.action {
                 None => Ok(()),
                 Some(action) => Err(format!("the failpoint is still set to `{action}`").into()),
@@ -104,7 +113,7 @@ impl Injector for Failpoints {
     }
 }
 
-fn known<'a>(node: &Node<'a>) -> Result<(&'a Failpoint, &'a FailpointCommands), StepError> {
+fn failpoint_and_commands<'a>(node: &Node<'a>) -> Result<(&'a Failpoint, &'a FailpointCommands), StepError> {
     const UNKNOWN: &str = "the system does not define failpoint commands";
     let daemon = node.engine.daemons.get(node.name);
     let commands = daemon.and_then(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
@@ -131,28 +140,28 @@ fn armed_process(node: &Node<'_>) -> Option<ProcessIdentity> {
 }
 
 /// Returns whether another active fault uses the same failpoint.
-fn is_held(node: &Node<'_>) -> bool {
+fn is_used_by_another_fault(node: &Node<'_>) -> bool {
     let at = failpoint(&node.fault.resolved).map(|failpoint| &failpoint.at);
     node.others().any(|other| failpoint(&other.resolved).is_some_and(|other| Some(&other.at) == at))
 }
 
 const PAUSED: &str = "the daemon is paused and accepts no commands; this will be retried";
 
-/// Returns whether an unresponsive process has exited or does so shortly. A stopped process will not.
+/// Returns whether an unresponsive process has exited, or exits within a short time. Returns `false` at once for a stopped process.
 fn is_exiting(node: &Node<'_>, process: ProcessIdentity) -> Result<bool, StepError> {
     let timeouts = Timeouts { settle_ms: node.engine.timeouts.settle_ms / 5, ..node.engine.timeouts };
-    let known = timeouts.wait_for(|| {
+    let has_exited = timeouts.wait_for(|| {
         Ok::<_, StepError>(match node.host.process_state(process)? {
             ProcessState::Gone => Some(true),
             ProcessState::Stopped => Some(false),
             ProcessState::Running => None,
         })
     })?;
-    Ok(known.unwrap_or(false))
+    Ok(has_exited.unwrap_or(false))
 }
 
 fn listed(node: &Node<'_>) -> Result<FailpointStatus, StepError> {
-    let (failpoint, commands) = known(node)?;
+    let (failpoint, commands) = failpoint_and_commands(node)?;
     let output = run(node.host, &commands.list.command)?;
     let listed =
         commands.list.find(&output).and_then(|list| serde_json::from_str::<Vec<FailpointStatus>>(&list).ok());
@@ -162,7 +171,7 @@ fn listed(node: &Node<'_>) -> Result<FailpointStatus, StepError> {
 
 /// Clears the failpoint and returns its hit count.
 fn clear(node: &Node<'_>) -> Result<u64, StepError> {
-    let (failpoint, commands) = known(node)?;
+    let (failpoint, commands) = failpoint_and_commands(node)?;
     run(node.host, &commands.clear.filled(&values(failpoint)))?;
     Ok(listed(node)?.hits)
 }

@@ -1,8 +1,8 @@
 //! The [`Injector`] trait, and the per-node context in which it runs.
 //!
-//! Invariants: every step is idempotent. `undo` works from the fault alone, whether it was applied fully, partly or not at all,
-//! with or without evidence. A step on one node does not depend on other nodes. State that overlapping faults share (a stopped
-//! process, a dead node, a chain of rules) is released by the last undo.
+//! Invariants: every step is idempotent. `undo` needs only the fault's description: it must work whether the fault was applied fully,
+//! partly or not at all, and whether or not there is evidence. A step on one node does not depend on other nodes. State that
+//! overlapping faults share (a stopped process, a dead node, a chain of rules) is released by the last undo.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -78,8 +78,8 @@ impl Engine {
             let node = Node::new(self, fault, name)?;
             injector_of(&node).check(&node)
         };
-        let objection = |name: &str| Some(failure(name, Step::Apply, &check(name).err()?));
-        self.nodes_of(fault).into_iter().filter_map(objection).collect()
+        let failure_on = |name: &str| Some(failure(name, Step::Apply, &check(name).err()?));
+        self.nodes_of(fault).into_iter().filter_map(failure_on).collect()
     }
 
     /// Runs a step on the engine's affected nodes, one thread each.
@@ -147,7 +147,8 @@ impl<'a> Node<'a> {
         self.record_on(self.name, effect);
     }
 
-    /// Records an effect unless an earlier step recorded one of the same variant here. Undo may be retried.
+    /// Records an effect unless an earlier step recorded one of the same variant on this node. This avoids duplicates when an undo is
+    /// retried.
     pub fn record_once(&self, effect: Effect) {
         if !self.earlier().any(|seen| discriminant(seen) == discriminant(&effect)) {
             self.record(effect);
@@ -190,7 +191,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the daemon and its state, if it is alive.
-    pub fn living(&self) -> Result<Option<(ProcessIdentity, ProcessState)>, HostError> {
+    pub fn live_daemon(&self) -> Result<Option<(ProcessIdentity, ProcessState)>, HostError> {
         let Some(process) = self.host.daemon()? else { return Ok(None) };
         let state = self.host.process_state(process)?;
         Ok((state != ProcessState::Gone).then_some((process, state)))
@@ -252,7 +253,7 @@ impl<'a> Node<'a> {
 
     /// Kills the node and waits until it is gone. Returns the daemon, or `None` if it was already dead.
     pub fn kill(&self) -> Result<Option<ProcessIdentity>, StepError> {
-        let Some((process, _)) = self.living()? else { return Ok(None) };
+        let Some((process, _)) = self.live_daemon()? else { return Ok(None) };
         if !self.signal(process, Signal::Kill)? {
             return Ok(None);
         }
@@ -261,7 +262,7 @@ impl<'a> Node<'a> {
         Ok(Some(process))
     }
 
-    /// Verifies a kill or a pause from outside: no process that the signal missed serves the node's port.
+    /// Verifies that a kill or a pause has reached the server: the node's port must not be served by a process that the signal missed.
     pub fn verify_no_unknown_listener(&self) -> StepResult {
         let Some(port) = self.engine.daemons.get(self.name).and_then(|daemon| daemon.port) else {
             return Ok(());
@@ -278,7 +279,7 @@ impl<'a> Node<'a> {
 
     /// Verifies that the node is down.
     pub fn verify_down(&self) -> StepResult {
-        match self.living()? {
+        match self.live_daemon()? {
             None => self.verify_no_unknown_listener(),
             Some((process, _)) => {
                 Err(format!("something else restarted the daemon as process {}", process.pid).into())
@@ -286,7 +287,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Returns whether another fault holds the node down.
+    /// Returns whether another fault requires the node to stay down.
     pub fn is_held_down(&self) -> bool {
         self.others().any(|other| other.resolved.holds_down())
     }
@@ -301,14 +302,14 @@ impl<'a> Node<'a> {
         !self.is_held_down() && !self.has_disk_fault() && !self.engine.is_shut_down
     }
 
-    /// Restarts the daemon, unless it is alive, another fault holds it down, or the nodes have been shut down.
+    /// Restarts the daemon, unless it is alive, another fault keeps the node down, or the nodes have been shut down.
     pub fn restart(&self) -> StepResult {
         if self.engine.is_shut_down {
             return Ok(());
         }
         self.record(if self.is_held_down() {
             Effect::StillHeld
-        } else if let Some((process, _)) = self.living()? {
+        } else if let Some((process, _)) = self.live_daemon()? {
             Effect::AlreadyRunning { process }
         } else {
             Effect::Restarted { process: self.host.start_daemon(self.daemon()?)? }
@@ -318,7 +319,7 @@ impl<'a> Node<'a> {
 
     /// Verifies that the daemon is alive, if it should be.
     pub fn verify_running(&self) -> StepResult {
-        if self.should_be_running() && self.living()?.is_none() {
+        if self.should_be_running() && self.live_daemon()?.is_none() {
             return Err("the daemon exited right after it was started".into());
         }
         Ok(())

@@ -1,7 +1,8 @@
-//! Faults at I/O points: the node's disk waits for one durable operation of the daemon, and acts exactly there.
+//! Faults at I/O points: the node's disk waits until the daemon performs a particular write, sync or rename, and injects the fault at
+//! exactly that operation.
 //!
 //! The fault fires at most once on each node, and has no effect on a node that does not reach the point while it is active. A daemon
-//! that it has killed stays down until the fault ends.
+//! that the fault has killed stays down until the fault ends.
 
 use std::fmt;
 
@@ -20,7 +21,7 @@ use crate::kinds::TargetChooser;
 pub enum PointAction {
     /// The daemon is killed before the operation returns to it.
     Kill,
-    /// The same, and the disk loses a random part of its unsynced data. A sync at the point does not complete.
+    /// The daemon is killed, and the disk loses a random part of its unsynced data. A sync at the point does not complete.
     PowerCut,
     /// The operation fails with `EIO`.
     Error,
@@ -61,7 +62,7 @@ impl Injector for IoPoint {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::IoPoint { action, point: Some(point), .. } = &node.fault.resolved else { return Ok(()) };
-        let Some((process, _)) = node.living()? else {
+        let Some((process, _)) = node.live_daemon()? else {
             node.record(Effect::NoProcess);
             return Ok(());
         };
@@ -86,9 +87,9 @@ impl Injector for IoPoint {
             if operations > 0 && action == PointAction::Error {
                 disk::wait_for_exit_or_progress(node, &answer)?;
             }
-            let killed = disk::remote(node)?.met(node.fault_id())?;
+            let killed = disk::remote(node)?.hit_pids(node.fault_id())?;
             if let Some((process, _)) =
-                node.living()?.filter(|(process, _)| action.kills() && killed.contains(&process.pid))
+                node.live_daemon()?.filter(|(process, _)| action.kills() && killed.contains(&process.pid))
             {
                 node.wait_for_exit(process)?;
             }

@@ -1,8 +1,9 @@
 //! Kills: the node's processes get SIGKILL, and the daemon is restarted on its data when the fault ends.
 //!
-//! A kill holds a *node* down: with overlapping kills, the last one to end restarts it. If the daemon was already dead, the kill
-//! has no effect but still holds and restarts the node. A daemon that something else has restarted is left alone. A paused daemon
-//! counts as alive. If a supervisor restarts the daemon at once, the kill still counts, and the evidence records the restart.
+//! A kill keeps the *node* down, whichever process it had: if kills overlap, the one that ends last restarts the daemon. If the
+//! daemon was already dead, the kill has no effect, but it still keeps the node down and restarts it at the end. A daemon that
+//! something else has restarted is left alone. A paused daemon counts as alive. If a supervisor restarts the daemon at once, the kill
+//! still counts, and the evidence records the restart.
 //!
 //! A restart succeeds as soon as the process is seen alive. The harness checks readiness.
 
@@ -43,9 +44,9 @@ impl Injector for Kill {
     }
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
-        let Some((process, _)) = node.living()? else { return Ok(()) };
-        let is_another = |effect: &Effect| matches!(effect, Effect::ProcessKilled { process: killed } if *killed != process);
-        if !node.earlier().any(is_another) {
+        let Some((process, _)) = node.live_daemon()? else { return Ok(()) };
+        let killed_other_process = |effect: &Effect| matches!(effect, Effect::ProcessKilled { process: killed } if *killed != process);
+        if !node.earlier().any(killed_other_process) {
             return Err(format!("the daemon is alive, as process {}", process.pid).into());
         }
         node.record(Effect::AlreadyRunning { process });

@@ -1,7 +1,8 @@
 //! The injector of partitions and network faults: iptables rules on the receiving node.
 //!
-//! Each directed link is thus controlled by one node, and the rules' counters are the evidence. [`super::chain`] explains how the
-//! rules coexist with others. Applying a partition costs two host commands per node (read and change); verifying it costs one.
+//! Each directed link is thus controlled by one node, and the rules' counters are the evidence. [`super::chain`] explains how these
+//! rules coexist with rules that are not ours. Applying a partition costs two host commands per node (read and change); verifying it
+//! costs one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -33,18 +34,20 @@ impl Injector for Links {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         network::start_packet_process(node)?;
-        for part in parts(node)? {
-            change(node.host, part.tools, part.read(node)?.script_to_add(&part.wanted))?;
+        for rule_set in rule_sets(node)? {
+            change(node.host, rule_set.tools, rule_set.read(node)?.script_to_add(&rule_set.wanted))?;
         }
         Ok(())
     }
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
-        for part in parts(node)? {
-            if !part.read(node)?.does(&part.wanted) {
-                return Err(format!("not all of its rules are active in the table `{}`", part.table).into());
+        for rule_set in rule_sets(node)? {
+            if !rule_set.read(node)?.is_in_effect(&rule_set.wanted) {
+                return Err(
+                    format!("not all of its rules are active in the table `{}`", rule_set.table).into()
+                );
             }
-            let senders: BTreeSet<IpAddr> = part.wanted.iter().map(|wanted| wanted.source).collect();
+            let senders: BTreeSet<IpAddr> = rule_set.wanted.iter().map(|wanted| wanted.source).collect();
             for sender in senders {
                 node.record(Effect::LinkAffected { from: name_of(node.engine, Some(sender)) });
             }
@@ -53,21 +56,21 @@ impl Injector for Links {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        let is_held = network::has_queue(node)?;
-        for part in parts(node)? {
-            let filter = part.read(node)?;
-            change(node.host, part.tools, filter.script_to_remove())?;
+        let is_queue_bound = network::has_queue(node)?;
+        for rule_set in rule_sets(node)? {
+            let filter = rule_set.read(node)?;
+            change(node.host, rule_set.tools, filter.script_to_remove())?;
             // The counters were deleted with the rules, so record them now.
-            record_counters(node, &filter, is_held);
+            record_counters(node, &filter, is_queue_bound);
         }
         network::stop_packet_process(node)
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
-        for part in parts(node)? {
-            if !part.read(node)?.is_clean() {
+        for rule_set in rule_sets(node)? {
+            if !rule_set.read(node)?.is_clean() {
                 return Err(
-                    format!("one of its rules, or an empty chain, is still in `{}`", part.table).into()
+                    format!("one of its rules, or an empty chain, is still in `{}`", rule_set.table).into()
                 );
             }
         }
@@ -75,23 +78,23 @@ impl Injector for Links {
     }
 }
 
-fn parts(node: &Node<'_>) -> Result<Vec<RuleSet>, StepError> {
+fn rule_sets(node: &Node<'_>) -> Result<Vec<RuleSet>, StepError> {
     let all = match &node.fault.resolved {
         Fault::Partition(cut) => partition::rules(node, cut)?,
         Fault::Network { fault, .. } => network::rules(node, *fault),
         _ => Vec::new(),
     };
-    let part = |(tools, is_ipv4, table): (&'static str, bool, &'static str)| {
+    let rule_set = |(tools, is_ipv4, table): (&'static str, bool, &'static str)| {
         let belongs = |one: &&RuleSpec| one.table == table && one.source.is_ipv4() == is_ipv4;
         RuleSet { tools, table, wanted: all.iter().filter(belongs).cloned().collect() }
     };
-    let places = [
+    let tables = [
         ("iptables", true, FILTER),
         ("iptables", true, MANGLE),
         ("ip6tables", false, FILTER),
         ("ip6tables", false, MANGLE),
     ];
-    Ok(places.into_iter().map(part).filter(|part| !part.wanted.is_empty()).collect())
+    Ok(tables.into_iter().map(rule_set).filter(|rule_set| !rule_set.wanted.is_empty()).collect())
 }
 
 impl RuleSet {
@@ -121,14 +124,14 @@ fn change(host: &dyn Host, tools: &str, script: Option<String>) -> StepResult {
 }
 
 /// Records the packet counters of the fault's rules, by sender. Queue rules keep counting after the packet process has died,
-/// although packets then pass unchanged, so they are skipped unless `is_held`.
-fn record_counters(node: &Node<'_>, filter: &Filter, is_held: bool) {
+/// although packets then pass unchanged, so they are skipped unless `is_queue_bound`.
+fn record_counters(node: &Node<'_>, filter: &Filter, is_queue_bound: bool) {
     let mut counted: BTreeMap<(String, &str), (u64, u64)> = BTreeMap::new();
     for rule in filter.own_rules() {
         let how = match rule.target.as_str() {
             "TEE" => "duplicated",
             "REJECT" => "answered by a reset",
-            "NFQUEUE" if !is_held => continue,
+            "NFQUEUE" if !is_queue_bound => continue,
             "NFQUEUE" if rule.uses_queue(network::corrupt_queue_number(node)) => "corrupted",
             "NFQUEUE" => "held back",
             _ => DROPPED,
@@ -170,7 +173,7 @@ fn try_cut(host: &dyn Host, sender: IpAddr, cut: &[RuleSpec]) -> StepResult {
     // Clean up even if the read failed.
     change(host, tools, read_filter()?.script_to_remove())?;
     let left = read_filter()?;
-    if !tried?.does(cut) {
+    if !tried?.is_in_effect(cut) {
         return Err(format!("{tools}-restore accepted a rule that {tools}-save does not show").into());
     }
     if !left.is_clean() {

@@ -1,8 +1,8 @@
 //! The fault types and their injectors. Each family has a module with its parameters, its named kinds and its injector.
 //! `docs/faults.md` is the user documentation.
 //!
-//! To add a family, add a module and a variant to [`Fault`] and [`Family`]. The compiler finds all other places except
-//! [`Family::ALL`].
+//! To add a family, add a module and a variant to [`Fault`] and [`Family`]. The compiler then points out everything else that must be
+//! updated, except [`Family::ALL`].
 
 mod application;
 mod chain;
@@ -86,14 +86,15 @@ pub enum Fault<On: Stage = Target> {
     Clock { target: On, change: ClockChange },
     /// Disks fail, fill up, slow down or corrupt data.
     Disk { target: On, fault: DiskFault },
-    /// Something happens at one durable operation of the daemon, such as `rename snap/#.snap`. Without a point, the harness chooses.
+    /// A kill, power cut, error or delay at one I/O operation of the daemon, such as `rename snap/#.snap`. If `point` is absent, the
+    /// harness chooses one.
     IoPoint {
         target: On,
         action: PointAction,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         point: Option<String>,
     },
-    /// Nodes run a command, which is undone at the end if it can be.
+    /// Nodes run a command, which is undone when the fault ends if it defines an `undo` command.
     Application { target: On, command: NodeCommandName },
     /// The cluster's membership or leader changes.
     Membership { target: On, change: MembershipChange },
@@ -222,27 +223,29 @@ impl<On: Stage> Fault<On> {
     ///
     /// # Errors
     /// Returns the cut of a partition, which has links instead of a target.
-    pub fn aimed<To: Stage>(self, chooser: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
+    pub fn aimed<To: Stage>(self, map_target: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
         Ok(match self {
             Fault::Partition(cut) => return Err(cut),
-            Fault::Pause { target } => Fault::Pause { target: chooser(target) },
-            Fault::Kill { target } => Fault::Kill { target: chooser(target) },
-            Fault::PowerCut { target, loss } => Fault::PowerCut { target: chooser(target), loss },
-            Fault::Network { target, fault } => Fault::Network { target: chooser(target), fault },
-            Fault::Clock { target, change } => Fault::Clock { target: chooser(target), change },
-            Fault::Disk { target, fault } => Fault::Disk { target: chooser(target), fault },
+            Fault::Pause { target } => Fault::Pause { target: map_target(target) },
+            Fault::Kill { target } => Fault::Kill { target: map_target(target) },
+            Fault::PowerCut { target, loss } => Fault::PowerCut { target: map_target(target), loss },
+            Fault::Network { target, fault } => Fault::Network { target: map_target(target), fault },
+            Fault::Clock { target, change } => Fault::Clock { target: map_target(target), change },
+            Fault::Disk { target, fault } => Fault::Disk { target: map_target(target), fault },
             Fault::IoPoint { target, action, point } => {
-                Fault::IoPoint { target: chooser(target), action, point }
+                Fault::IoPoint { target: map_target(target), action, point }
             }
-            Fault::Application { target, command } => Fault::Application { target: chooser(target), command },
-            Fault::Membership { target, change } => Fault::Membership { target: chooser(target), change },
-            Fault::Resource { target, fault } => Fault::Resource { target: chooser(target), fault },
-            Fault::Restart { target, data } => Fault::Restart { target: chooser(target), data },
+            Fault::Application { target, command } => {
+                Fault::Application { target: map_target(target), command }
+            }
+            Fault::Membership { target, change } => Fault::Membership { target: map_target(target), change },
+            Fault::Resource { target, fault } => Fault::Resource { target: map_target(target), fault },
+            Fault::Restart { target, data } => Fault::Restart { target: map_target(target), data },
         })
     }
 
     /// Returns the target; `None` for a partition.
-    fn chooser(&self) -> Option<&On> {
+    fn target_field(&self) -> Option<&On> {
         match self {
             Fault::Partition(_) => None,
             Fault::Pause { target }
@@ -266,11 +269,11 @@ impl Fault {
         Fault::Partition(PlannedCut { shape })
     }
 
-    /// Returns the target; `None` for a partition whose shape has none.
+    /// Returns the target; `None` for a partition whose shape has no target.
     pub fn target(&self) -> Option<&Target> {
         match self {
             Fault::Partition(cut) => cut.shape.target(),
-            fault => fault.chooser(),
+            fault => fault.target_field(),
         }
     }
 
@@ -300,18 +303,18 @@ fn not_in<N: PartialOrd + fmt::Display>(field: &str, number: N, range: RangeIncl
 }
 
 impl Fault<Nodes> {
-    /// Returns the sorted, distinct nodes on which the fault is applied. For a link, that is the receiver.
+    /// Returns the sorted, distinct nodes on which the fault is applied. A partition is applied on the receiver of each cut link.
     pub fn nodes(&self) -> Vec<&str> {
         let mut nodes: Vec<&str> = match self {
             Fault::Partition(cut) => cut.links.iter().map(|link| link.to.as_str()).collect(),
-            fault => fault.chooser().into_iter().flatten().map(String::as_str).collect(),
+            fault => fault.target_field().into_iter().flatten().map(String::as_str).collect(),
         };
         nodes.sort_unstable();
         nodes.dedup();
         nodes
     }
 
-    /// Returns whether its nodes have no process while it is active.
+    /// Returns whether the fault keeps its nodes down while it is active.
     pub(crate) fn holds_down(&self) -> bool {
         matches!(
             self,
@@ -325,7 +328,7 @@ impl Fault<Nodes> {
         )
     }
 
-    /// Returns the nodes whose data it corrupts or replaces, sorted.
+    /// Returns the nodes whose data the fault corrupts or replaces, sorted.
     pub fn corrupted_nodes(&self) -> Vec<&str> {
         match self {
             Fault::Disk { fault, .. } if fault.is_corruption() => self.nodes(),

@@ -6,8 +6,8 @@
 //! - *Duplication*: the receiver sends itself a copy (`-j TEE`) in `mangle`. Copies arrive through `lo` and are not duplicated
 //!   again.
 //! - *Delay* and *reordering*: packets go to a queue (`-j NFQUEUE`) in `mangle`, and a process in the receiver's network releases
-//!   them later ([`crate::hold_packets`]). With a delay, all packets are queued; otherwise only those to be overtaken. Unlike
-//!   netem, this is available in every kernel and can target single links.
+//!   them later ([`crate::hold_packets`]). With a delay, all packets are queued; without one, only the packets that are to be
+//!   reordered. Unlike netem, this is available in every kernel and can target single links.
 //! - *Corruption*: random packets go to a second queue of that process, which flips a bit.
 //! - *Bandwidth*: the first queue limits the rate, per receiver, over all its affected links.
 //! - *Resets*: random packets are answered with a TCP reset (`-j REJECT`) in `filter`.
@@ -15,7 +15,7 @@
 //! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two faults delay the same link, only
 //! the first one's queue gets the packets.
 //!
-//! The process runs as long as its command file exists. Undo removes the rules and the file, and waits until the queue is gone.
+//! The packet process runs as long as its command file exists. Undo removes the rules and the file, and waits until the queue is gone.
 //! If the process dies, the packets that it held are lost, and `--queue-bypass` lets later ones through.
 
 use std::fmt;
@@ -49,7 +49,7 @@ pub struct LinkFault {
     /// Base delay. A random jitter of up to the same amount is added.
     pub delay_ms: u64,
     /// Ramp-up time of the delay. If nonzero, the delay grows from 0 to `delay_ms` without jitter, so packets stay in order and
-    /// keep arriving, however stale.
+    /// arrive without a gap, although they are increasingly late.
     pub growth_ms: u64,
     /// Probability that a bit is flipped. The checksum is unchanged, so the receiver's kernel drops the packet.
     pub corrupt_permille: u16,
@@ -60,7 +60,7 @@ pub struct LinkFault {
     pub bandwidth_kbit: u64,
 }
 
-/// Ten minutes, which is effectively infinite for a network or a disk.
+/// The longest delay: ten minutes, which is effectively infinite for a network or a disk.
 pub(super) const MAX_DELAY_MS: u64 = 600_000;
 
 impl LinkFault {
@@ -71,7 +71,7 @@ impl LinkFault {
 
     pub(super) fn out_of_range(&self) -> Option<String> {
         if (LinkFault { growth_ms: 0, ..*self }) == LinkFault::default() {
-            return Some("fault: it is empty; give loss-permille or another of its fields".to_owned());
+            return Some("fault: it is empty; set loss-permille or another of its fields".to_owned());
         }
         let permilles = [
             ("loss-permille", self.loss_permille),
@@ -144,7 +144,7 @@ pub(super) const KINDS: &[KindSpec] = &[
 fn any_network(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let target = chooser.any(rng)?;
     let mut fault = LinkFault::default();
-    // One effect is certain, and each of the others has probability 1/4.
+    // One of the four effects is always included, and each of the others with probability 1/4.
     let first = rng.random_range(0..4);
     let mut has = |position: u32| position == first || rng.random_range(0..4) == 0;
     let kinds = [has(0), has(1), has(2), has(3)];

@@ -3,8 +3,8 @@
 //! Where the testbed can cut client links, the clients are a host called [`CLIENTS`]. Their requests are dropped on the nodes.
 //! Replies are dropped on that host by destination address, because the host has other addresses too.
 //!
-//! An `inbound-data` partition drops only TCP segments with a payload, except SYNs. The node's own data is still acknowledged and
-//! delivered, but it receives none.
+//! An `inbound-data` partition drops only TCP segments with a payload, except SYNs. The node can still send data and gets its
+//! acknowledgements, but it receives no data.
 
 use std::net::IpAddr;
 
@@ -34,7 +34,7 @@ pub enum PartitionShape {
     Leader,
     /// Two halves, and one node that is connected to both.
     Bridge,
-    /// Every node receives from a majority, and no two nodes from the same one.
+    /// Every node receives from a majority, and no two nodes receive from the same majority.
     MajoritiesRing,
     /// Packets from one random side to the other are dropped; the reverse direction works.
     OneWay,
@@ -59,11 +59,11 @@ pub enum PartitionShape {
     ClientReplies(Target),
     /// Clients and the target nodes are disconnected.
     ClientLinks(Target),
-    /// Exactly these links.
+    /// Exactly these links drop all packets.
     Links(Vec<Link>),
 }
 
-/// The name of all clients together as the endpoint of a link. No node may have it.
+/// The name that stands for all clients as the endpoint of a link. No node may use this name.
 pub const CLIENTS: &str = "clients";
 
 /// A directed link between two nodes, or between a node and [`CLIENTS`].
@@ -260,12 +260,13 @@ pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<RuleSpec>, StepErr
 const IPV4_HEADER_BYTES: u16 = 20 + 32;
 const IPV6_HEADER_BYTES: u16 = 40 + 32;
 
-/// The TCP packets that count as data: an extra match, and an inclusive range of bytes beyond the headers.
+/// The TCP packets that count as data. Each entry has an additional iptables match, and the minimum and maximum number of bytes after
+/// the headers.
 ///
 /// After a loss, acknowledgements are selective (option 5; RFC 2018), which adds 4 bytes plus 8 for each of one to three blocks.
-/// They must pass: otherwise a sender that has lost two packets never learns that the first one has arrived, and retransmits it
-/// forever. A payload of exactly 8 or 16 bytes can therefore slip through at such a moment, but that is smaller than any message
-/// between our nodes.
+/// Such acknowledgements must pass: otherwise a sender that has lost two packets never learns that the first one has arrived, and
+/// retransmits it forever. A payload of exactly 8 or 16 bytes can therefore slip through at such a moment, but that is smaller than
+/// any message between our nodes.
 const PAYLOAD_RANGES: [(&str, u16, u16); 4] =
     [(" ! --tcp-option 5", 1, MAX_LENGTH), ("", 13, 19), ("", 21, 27), ("", 29, MAX_LENGTH)];
 const MAX_LENGTH: u16 = u16::MAX;

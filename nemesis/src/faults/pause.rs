@@ -1,11 +1,12 @@
 //! Pauses: the node's processes are stopped with SIGSTOP and resumed with SIGCONT.
 //!
-//! A pause holds the daemon *process* that it stopped, not the node. For overlapping faults this means:
+//! A pause applies to the daemon *process* that it stopped, not to the node. For overlapping faults this means:
 //!
 //! - A process under two pauses resumes when both have ended.
 //! - SIGKILL works on a paused process. The pause then has nothing to resume.
-//! - A daemon that is restarted during a pause runs. A later pause of it is independent of the earlier one.
-//! - A CPU limiter does not resume a process while a pause holds it.
+//! - A daemon that is restarted during a pause is a new process, and is not paused. A later pause of the new process is independent
+//!   of the earlier pause.
+//! - A CPU limiter does not resume a process while it is paused.
 //! - Pausing a dead daemon has no effect and is not an error.
 //!
 //! If only the intent of a pause was journalled, because the nemesis died, undo resumes the node's current daemon.
@@ -33,7 +34,7 @@ pub(super) struct Pause;
 
 impl Injector for Pause {
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        if let Some((process, _)) = node.living()? {
+        if let Some((process, _)) = node.live_daemon()? {
             notify_cpu_limiters(node, process, true)?;
             node.signal(process, Signal::Stop)?;
         }
@@ -55,12 +56,12 @@ impl Injector for Pause {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        for process in held_by_this(node)? {
+        for process in stopped_by_this_pause(node)? {
             if is_paused(node, process) {
                 node.record(Effect::StillHeld);
                 continue;
             }
-            // Even if it is not in state `T`: a stop may be pending.
+            // Send SIGCONT even if the process is not in state `T`, because a SIGSTOP may be pending.
             let found = node.host.process_state(process)?;
             if found != ProcessState::Gone {
                 node.signal(process, Signal::Continue)?;
@@ -72,7 +73,7 @@ impl Injector for Pause {
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
-        for process in held_by_this(node)? {
+        for process in stopped_by_this_pause(node)? {
             if !is_paused(node, process) {
                 node.settled(process, "is still stopped", |state| state != ProcessState::Stopped)?;
             }
@@ -81,15 +82,15 @@ impl Injector for Pause {
     }
 }
 
-/// Returns the processes that this pause stopped, or may have stopped if it has no evidence.
-fn held_by_this(node: &Node<'_>) -> Result<Vec<ProcessIdentity>, HostError> {
+/// Returns the processes that this pause stopped. If there is no evidence, returns the current daemon, which it may have stopped.
+fn stopped_by_this_pause(node: &Node<'_>) -> Result<Vec<ProcessIdentity>, HostError> {
     if node.earlier().any(|effect| matches!(effect, Effect::ProcessStopped { .. } | Effect::NoProcess)) {
         return Ok(node.earlier().filter_map(stopped).collect());
     }
-    Ok(node.living()?.map(|(process, _)| process).into_iter().collect())
+    Ok(node.live_daemon()?.map(|(process, _)| process).into_iter().collect())
 }
 
-/// Returns whether another pause holds the process.
+/// Returns whether another active pause has stopped the process.
 pub(super) fn is_paused(node: &Node<'_>, process: ProcessIdentity) -> bool {
     node.effects_of_others().filter_map(stopped).any(|other| other == process)
 }

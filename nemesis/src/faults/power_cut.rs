@@ -5,10 +5,11 @@
 //! sync in progress, which lets the daemon die, and the disk rejects all I/O until the fault ends. Overlaps work as for kills
 //! ([`super::kill`]): the last fault to end restarts the daemon.
 //!
-//! ext4 would complete syncs in progress if given the time. Its disk process therefore sends the signal, which is announced
-//! beforehand, and cuts the power immediately. The loss is measured once the daemon is dead.
+//! ext4 would complete syncs in progress if given the time. For ext4, the disk process therefore sends SIGKILL itself and cuts the
+//! power immediately afterwards. The injector first announces the signal to the host, so that the exit counts as expected. The lost
+//! data is measured once the daemon is dead.
 //!
-//! A node whose daemon was already dead still loses its unsynced data. That counts as an effect if there was any.
+//! A node whose daemon was already dead still loses its unsynced data. The cut counts as having taken effect if there was such data.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,9 +29,9 @@ use crate::sequences;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PowerLoss {
-    /// All of it.
+    /// All unsynced data is lost.
     Everything,
-    /// Each file keeps a prefix of its changes, and leading sectors of the next one.
+    /// Each file keeps a prefix of its changes, and the leading sectors of the first change after that prefix.
     Torn,
     /// Each file keeps a random subset of sectors, as if the disk had reordered writes. The rest reads as before, or as zeros.
     #[default]
@@ -73,7 +74,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::sequence(
         "power-cut-staggered",
-        "a minority loses power, then all while some syncs are slow; the minority restarts first",
+        "a minority loses power, then the rest during slow syncs; the minority restarts first",
         sequences::staggered_power_cut,
     ),
 ];
@@ -84,9 +85,9 @@ fn power_cut(loss: PowerLoss, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Opt
 
 pub(super) struct PowerCut;
 
-/// Delay of a synchronized cut of several ext4 disks. Their commands arrive milliseconds apart, and once one node is missing the
-/// cluster may have nothing left to lose.
-const SYNCHRONIZED_DELAY_US: u64 = 60_000;
+/// How far ahead a simultaneous power cut of several ext4 disks is scheduled. Their commands arrive milliseconds apart. If each disk
+/// lost power at once, the cluster might stop writing after the first cut, and the other disks would have no unsynced data to lose.
+const SIMULTANEOUS_CUT_DELAY_US: u64 = 60_000;
 
 impl Injector for PowerCut {
     fn check(&self, node: &Node<'_>) -> StepResult {
@@ -96,9 +97,9 @@ impl Injector for PowerCut {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::PowerCut { loss, target } = &node.fault.resolved else { return Ok(()) };
         let disk = disk::remote(node)?;
-        let living = node.living()?.map(|(process, _)| process);
-        let at_us = (target.len() > 1).then(|| node.engine.step_began_us + SYNCHRONIZED_DELAY_US);
-        let act = DiskAction::PowerCut { loss: *loss, seed: disk::seed(node), process: living, at_us };
+        let daemon = node.live_daemon()?.map(|(process, _)| process);
+        let at_us = (target.len() > 1).then(|| node.engine.step_began_us + SIMULTANEOUS_CUT_DELAY_US);
+        let act = DiskAction::PowerCut { loss: *loss, seed: disk::seed(node), process: daemon, at_us };
         let cut = |acts: &mut BTreeMap<u64, DiskAction>| {
             acts.insert(node.fault_id(), act);
         };
@@ -106,8 +107,8 @@ impl Injector for PowerCut {
         let timeouts = node.engine.timeouts;
         let (killed, answer) = match kind {
             DiskKind::Fuse | DiskKind::Journaled => {
-                let is_killed = living.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
-                let killed = living.filter(|_| is_killed);
+                let is_killed = daemon.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
+                let killed = daemon.filter(|_| is_killed);
                 let answer = disk.change_actions(timeouts, cut)?;
                 killed.map_or(Ok(()), |process| node.wait_for_exit(process))?;
                 (killed, answer)
@@ -117,10 +118,10 @@ impl Injector for PowerCut {
                 if !disk.is_alive()? {
                     return Err(disk::GONE.into());
                 }
-                living.map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
+                daemon.map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
                 outcome(node, disk.change_actions(timeouts, cut)?)?;
-                living.map_or(Ok(()), |process| node.wait_for_exit(process))?;
-                (living, disk.change_actions(timeouts, |_| {})?)
+                daemon.map_or(Ok(()), |process| node.wait_for_exit(process))?;
+                (daemon, disk.change_actions(timeouts, |_| {})?)
             }
         };
         let DiskOutcome::PowerLost(lost) = outcome(node, answer)? else {

@@ -2,7 +2,7 @@
 //! identity; and graceful restarts, as during a deployment.
 //!
 //! - *intact*: the daemon gets SIGTERM when the fault starts, and SIGKILL if it does not exit in time. It is down until the fault ends.
-//! - *other version*: the same, but it restarts as the other of its two versions; see [`OTHER_VERSION`].
+//! - *other version*: like *intact*, but the daemon restarts as the other of its two versions; see [`OTHER_VERSION`].
 //! - *empty*: the daemon is killed and its data directory is wiped when the fault starts. The node stays down until the fault
 //!   ends.
 //! - *stale*: when the fault starts, the daemon is paused while its data directory is copied. When it ends, the daemon is killed
@@ -13,9 +13,9 @@
 //! power cut cannot revert them, except during a disk fault, which may make syncs fail.
 //!
 //! The copy is restored only at the fault's scheduled end. An early undo discards it, unless a restore has already begun, which
-//! is then completed. The copy's name records this state.
+//! is then completed. The copy is renamed when a restore begins, so that a retry can tell.
 //!
-//! If both kinds overlap on a node, *empty* wins: nothing is copied or restored while it is active.
+//! If *empty* and *stale* overlap on a node, *empty* wins: nothing is copied or restored while it is active.
 
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
@@ -41,7 +41,7 @@ use crate::target::Target;
 pub enum RestartData {
     /// An empty data directory.
     Empty,
-    /// The data that it had when the fault started.
+    /// The data that the node had when the fault started.
     Stale,
     /// Its own data, after a graceful shutdown.
     Intact,
@@ -82,7 +82,8 @@ pub(super) const KINDS: &[KindSpec] = &[
     }),
 ];
 
-/// A daemon with two versions is started through a symbolic link. A link with this extension, beside it, names the other version.
+/// A daemon with two versions is started through a symbolic link. A second link in the same directory, with this extension, points to
+/// the other version.
 pub const OTHER_VERSION: &str = "other-version";
 
 fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
@@ -100,7 +101,7 @@ fn switch_version(node: &Node<'_>) -> StepResult {
     let other = program.with_extension(OTHER_VERSION);
     if exists(node.host, &other) {
         let new = node.host.run("sh", &["-c", SWAP, "sh", &text(program), &text(&other)])?;
-        node.record(Effect::Other { words: format!("switched to {}", new.trim()), is_effect: true });
+        node.record(Effect::Other { description: format!("switched to {}", new.trim()), is_effect: true });
     }
     Ok(())
 }
@@ -114,7 +115,7 @@ impl Injector for GracefulRestart {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let Some((process, state)) = node.living()? else {
+        let Some((process, state)) = node.live_daemon()? else {
             node.record(Effect::NoProcess);
             return Ok(());
         };
@@ -122,9 +123,9 @@ impl Injector for GracefulRestart {
         let has_exited = state == ProcessState::Running
             && (!node.signal(process, Signal::Terminate)? || node.wait_for_exit(process).is_ok());
         node.kill()?;
-        let words =
+        let description =
             if has_exited { "exited after SIGTERM" } else { "did not exit after SIGTERM, and was killed" };
-        node.record(Effect::Other { words: words.to_owned(), is_effect: true });
+        node.record(Effect::Other { description: description.to_owned(), is_effect: true });
         match node.fault.resolved {
             Fault::Restart { data: RestartData::OtherVersion, .. } => switch_version(node),
             _ => Ok(()),
@@ -162,8 +163,8 @@ impl Injector for Restart {
         if !node.has_disk_fault() {
             sync_all(node.host, &paths.data)?;
         }
-        let words = format!("lost its {files} files with {bytes} bytes");
-        node.record(Effect::Other { words, is_effect: files > 0 });
+        let description = format!("lost its {files} files with {bytes} bytes");
+        node.record(Effect::Other { description, is_effect: files > 0 });
         Ok(())
     }
 
@@ -194,7 +195,7 @@ impl Injector for Restart {
         if let Some(left) = left.into_iter().find(|path| exists(node.host, path)) {
             return Err(format!("{} is still there", left.display()).into());
         }
-        if node.should_be_running() && node.living()?.is_none() {
+        if node.should_be_running() && node.live_daemon()?.is_none() {
             return Err(REFUSED.into());
         }
         Ok(())
@@ -204,12 +205,12 @@ impl Injector for Restart {
 const REFUSED: &str = "the daemon exited right after it was restarted on empty or stale data; see its log. A system may \
      legitimately refuse such data, and then cannot be tested with this fault";
 
-const CUT_SHORT: &str = "the fault ended early";
+const ENDED_EARLY: &str = "the fault ended early";
 
 const EMPTIED: &str = "another fault has emptied its data directory";
 
 fn record_no_old_data(node: &Node<'_>, why: &str) {
-    node.record(Effect::Other { words: format!("got no old data: {why}"), is_effect: false });
+    node.record(Effect::Other { description: format!("got no old data: {why}"), is_effect: false });
 }
 
 fn is_stale(node: &Node<'_>) -> bool {
@@ -227,7 +228,7 @@ fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     if exists(host, &paths.image) {
         if node.engine.is_undone_early(node.fault_id()) || is_wiped(node) {
             let is_undone_early = node.engine.is_undone_early(node.fault_id());
-            record_no_old_data(node, if is_undone_early { CUT_SHORT } else { EMPTIED });
+            record_no_old_data(node, if is_undone_early { ENDED_EARLY } else { EMPTIED });
         } else {
             host.run("mv", &["-T", "--", &text(&paths.image), &text(&paths.restoring)])?;
         }
@@ -259,8 +260,9 @@ fn data_paths(node: &Node<'_>) -> Result<DataPaths, StepError> {
     let data = node.daemon()?.data_directory.clone();
     let data = data.ok_or("the daemon's data directory is unknown")?;
     let levels = data.components().filter(|part| matches!(part, Component::Normal(_))).count();
-    let is_plain = data.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
-    if !data.is_absolute() || !is_plain || levels < 2 {
+    let is_normalized =
+        data.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
+    if !data.is_absolute() || !is_normalized || levels < 2 {
         return Err(format!("{} is not a data directory that is safe to wipe", data.display()).into());
     }
     let name = data.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -288,7 +290,6 @@ impl DataPaths {
         if is_synced { self.sync_parent(host) } else { Ok(()) }
     }
 
-    /// Syncs the parent directory.
     fn sync_parent(&self, host: &dyn Host) -> StepResult {
         host.run("sync", &["--", &text(self.data.parent().unwrap_or(&self.data))])?;
         Ok(())
@@ -305,8 +306,8 @@ impl DataPaths {
         let content = format!("{}/.", text(&self.restoring));
         host.run_within(within, "cp", &["-a", "--", &content, &text(&self.data)])?;
         if differs {
-            let words = format!("started again on {old_bytes} old bytes instead of {bytes}");
-            node.record(Effect::Other { words, is_effect: true });
+            let description = format!("started again on {old_bytes} old bytes instead of {bytes}");
+            node.record(Effect::Other { description, is_effect: true });
         }
         Ok(())
     }
@@ -314,7 +315,7 @@ impl DataPaths {
 
 /// Runs `work` while the daemon is stopped.
 fn while_stopped(node: &Node<'_>, work: impl FnOnce() -> StepResult) -> StepResult {
-    if let Some((process, _)) = node.living()? {
+    if let Some((process, _)) = node.live_daemon()? {
         notify_cpu_limiters(node, process, true)?;
         node.signal(process, Signal::Stop)?;
         node.settled(process, "has not stopped", |state| state != ProcessState::Running)?;
@@ -324,9 +325,9 @@ fn while_stopped(node: &Node<'_>, work: impl FnOnce() -> StepResult) -> StepResu
     done
 }
 
-/// Resumes the daemon, unless a pause holds it.
+/// Resumes the daemon, unless a pause fault keeps it stopped.
 fn resume(node: &Node<'_>) -> StepResult {
-    let Some((process, state)) = node.living()? else { return Ok(()) };
+    let Some((process, state)) = node.live_daemon()? else { return Ok(()) };
     if is_paused(node, process) {
         return Ok(());
     }
@@ -354,7 +355,7 @@ fn differ(host: &dyn Host, within: Duration, one: &Path, other: &Path) -> Result
 }
 
 /// Returns the timeout for copying, comparing or syncing `bytes`: 5 s, plus 1 s per 8 MiB. It is capped at 14 s, because up to
-/// three such commands run in a step, and the harness waits 50 s for one.
+/// three such commands run in a step, and the harness waits 50 s for a step.
 fn copy_timeout(bytes: u64) -> Duration {
     const BYTES_PER_SECOND: u64 = 8 << 20;
     Duration::from_secs((5 + bytes / BYTES_PER_SECOND).min(14))

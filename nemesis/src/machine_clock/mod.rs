@@ -3,7 +3,7 @@
 //! This is for dedicated machines (`real-clock = true` in `hosts.toml`), and for systems without a controllable clock of their
 //! own. Changes are made by a command on the machine ([`execute`]), so that `labrys heal` can use it too.
 //!
-//! Before any change, a state file is written to the node's directory. It has the clock's offset from `CLOCK_MONOTONIC_RAW`,
+//! Before any change, a state file is written to the node's directory. It records the clock's offset from `CLOCK_MONOTONIC_RAW`,
 //! which neither we nor NTP adjust (unlike `CLOCK_MONOTONIC`), the tick length, and the running time services, which are then
 //! stopped. Restoring needs only that file and is idempotent. The raw clock itself drifts by milliseconds per minute, which the
 //! time services correct afterwards.
@@ -110,7 +110,7 @@ fn write_state(directory: &Path, state: &SavedState) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Applies a command, and returns readings from just before and after. Can be restored after a failure at any step.
+/// Applies a command, and returns readings from just before and after. If any step fails, the clock can still be restored.
 fn hold(
     directory: &Path,
     machine: &mut dyn Machine,
@@ -137,7 +137,7 @@ fn hold(
     if state.boot_id != machine.boot_id()? {
         return Err(io::Error::other("the machine was restarted since its clock was moved: heal it first"));
     }
-    // Stop them every time: one may have been restarted.
+    // Stop the time services on every call, because something may have restarted one.
     for service in &state.stopped {
         machine.keep(service, false)?;
     }
@@ -148,8 +148,8 @@ fn hold(
         state.ahead_ms = command.ahead_ms;
         write_state(directory, &state)?;
     }
-    let usual_us = state.tick_us;
-    machine.set_tick_us(usual_us + usual_us * i64::from(command.drift_percent) / 100)?;
+    let original_tick_us = state.tick_us;
+    machine.set_tick_us(original_tick_us + original_tick_us * i64::from(command.drift_percent) / 100)?;
     Ok((before, read_status(machine, Some(&state))?))
 }
 
@@ -190,10 +190,10 @@ pub fn restore(directory: &Path, machine: &mut dyn Machine) -> io::Result<Option
 }
 
 /// Executes `hold AHEAD_MS DRIFT_PERCENT`, `read` or `restore`, and returns the result as JSON.
-pub fn execute(directory: &Path, machine: &mut dyn Machine, words: &[String]) -> io::Result<String> {
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let unknown = || io::Error::new(ErrorKind::InvalidInput, format!("unknown command {words:?}"));
-    let answer = match words[..] {
+pub fn execute(directory: &Path, machine: &mut dyn Machine, arguments: &[String]) -> io::Result<String> {
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let unknown = || io::Error::new(ErrorKind::InvalidInput, format!("unknown command {arguments:?}"));
+    let answer = match arguments[..] {
         ["hold", ahead_ms, drift_percent] => {
             let ahead_ms = ahead_ms.parse().map_err(|_| unknown())?;
             let drift_percent = drift_percent.parse().map_err(|_| unknown())?;

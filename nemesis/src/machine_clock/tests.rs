@@ -13,7 +13,7 @@ fn an_interrupted_change_is_undone_from_the_state_file_alone() {
     for fails_after in 0.. {
         let directory = tempfile::tempdir().unwrap();
         let mut machine = FakeMachine::new();
-        let (offset_ns, mut keepers) = (machine.offset_ns(), machine.running.clone());
+        let (offset_ns, mut time_services) = (machine.offset_ns(), machine.running.clone());
         machine.fails_after = fails_after;
         let is_held = hold(directory.path(), &mut machine, command).is_ok();
         let is_restored = is_held && restore(directory.path(), &mut machine).is_ok();
@@ -22,9 +22,9 @@ fn an_interrupted_change_is_undone_from_the_state_file_alone() {
         machine.fails_after = usize::MAX;
         restore(directory.path(), &mut machine).unwrap();
         assert_eq!((machine.offset_ns(), machine.tick_us), (offset_ns, 10_000), "after {fails_after}");
-        keepers.sort();
+        time_services.sort();
         machine.running.sort();
-        assert_eq!(machine.running, keepers, "after {fails_after}");
+        assert_eq!(machine.running, time_services, "after {fails_after}");
         if is_restored {
             break;
         }

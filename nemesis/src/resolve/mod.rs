@@ -90,28 +90,29 @@ impl Resolver {
 
 /// Resolves a fault's target.
 ///
-/// - With fewer than three nodes, [`Target::Majority`] is all nodes. A minority has at least one node, even if that is half of
-///   the cluster or all of it.
+/// - With fewer than three nodes, [`Target::Majority`] is all nodes. A minority has at least one node, even if one node is half of
+///   the cluster or the whole cluster.
 /// - [`Target::Leader`] is a random one of the known leaders, or a random node if there is none.
 /// - [`Target::Followers`] is all nodes but the known leaders, or all but a random one if there is none. [`Target::NotLeader`] is
-///   the complement of [`Target::Leader`]. They differ if several nodes claim to be leader. [`Target::Primaries`] is all known
-///   leaders, or a random node.
+///   the complement of [`Target::Leader`]. `Followers` and `NotLeader` differ if several nodes claim to be leader.
+///   [`Target::Primaries`] is all known leaders, or a random node.
 /// - Within one target, `leader` and `not-leader` refer to the same leader. Other random parts are drawn independently:
 ///   `leader + one` may be the leader alone, while `leader + one of followers` is two nodes. A combination may be empty:
 ///   `leader & followers`.
 /// - [`Target::Named`] and [`Target::Numbers`] ignore names and numbers that do not exist.
-/// - In a system with groups, [`Target::Minority`] and [`Target::Majority`] are those of one random group. Half of the partitions
-///   without a target split one group, and leave the other nodes connected to both sides.
-/// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and numbers count from it as `#1`.
+/// - In a system with groups, [`Target::Minority`] and [`Target::Majority`] are a minority and a majority of one random group. Half
+///   of the partitions without a target split one group, and leave the other nodes connected to both sides.
+/// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and node numbers are relative to that
+///   leader, which is `#1`.
 /// - Separating no nodes, or all of them, cuts nothing. Neither does partitioning a single node.
 /// - With fewer than three nodes, a bridge or a ring becomes halves.
-/// - A ring of three nodes is a bridge. From four nodes on, each node is connected to as few neighbours on a random ring as make
-///   a majority, or to one more where parity requires it (7, 11, 15 … nodes).
+/// - A ring of three nodes is a bridge. From four nodes on, each node is connected to the fewest neighbours on a random ring that
+///   give it a majority, or to one more where parity requires it (7, 11, 15 … nodes).
 /// - [`NodeCommandName::AnyCommand`] and [`NodeCommandName::AnyFailpoint`] become a random command or failpoint. If there is none
 ///   they stay unresolved, and the injector refuses them.
 /// - Corruption and restarts on other data preserve a quorum of intact replicas: over the whole run they hit at most a minority
-///   (at least one node), unless the target names nodes or is a majority or all. Beyond that limit, nodes that were already hit
-///   are hit again.
+///   (at least one node), unless the target names nodes or is a majority or all. Once that limit is reached, further faults hit only
+///   nodes that were hit before.
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
     let mut resolved = match fault.clone().aimed(|target| chosen_nodes(&target, view, rng)) {
         Ok(resolved) => resolved,
@@ -159,7 +160,7 @@ fn chosen_nodes(target: &Target, view: &View, rng: &mut Rng) -> Vec<String> {
     names(&targets(target, view, rng), &view.nodes)
 }
 
-/// Restricts corruption to the nodes that [`resolve`] allows. After TigerBeetle's fault atlas, which keeps an intact replica of
+/// Restricts corruption to the nodes that [`resolve`] allows. Modelled on TigerBeetle's fault atlas, which keeps an intact replica of
 /// each block; here the unit is the whole disk.
 fn preserve_quorum(target: &Target, chosen_nodes: Vec<String>, view: &View) -> Vec<String> {
     if matches!(target, Target::Named(_) | Target::Majority | Target::All) {
@@ -167,10 +168,10 @@ fn preserve_quorum(target: &Target, chosen_nodes: Vec<String>, view: &View) -> V
     }
     let mut corrupted: BTreeSet<&String> =
         view.corrupted.iter().filter(|node| view.nodes.contains(node)).collect();
-    let most = largest_minority(view.nodes.len());
+    let max_corrupted = largest_minority(view.nodes.len());
     let mut nodes = Vec::new();
     for node in &chosen_nodes {
-        if corrupted.contains(node) || corrupted.len() < most {
+        if corrupted.contains(node) || corrupted.len() < max_corrupted {
             corrupted.insert(node);
             nodes.push(node.clone());
         }
@@ -320,8 +321,8 @@ fn clients_cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Option<Sid
         _ => return None,
     };
     let chosen_nodes = targets(shape.target()?, view, rng);
-    let if_so = |is_cut: bool| if is_cut { chosen_nodes.clone() } else { Positions::new() };
-    Some(Sides::Clients { requests: if_so(requests), replies: if_so(replies) })
+    let nodes_if = |is_cut: bool| if is_cut { chosen_nodes.clone() } else { Positions::new() };
+    Some(Sides::Clients { requests: nodes_if(requests), replies: nodes_if(replies) })
 }
 
 /// Makes a two-sided cut one-way: the first side receives nothing if `first_receives_nothing`, otherwise the second.
@@ -355,8 +356,8 @@ fn bridge(order: &[usize]) -> Sides {
 /// Returns the distances at which nodes on a ring of `count >= 4` are connected, so that each node sees the smallest majority
 /// that symmetric links allow, and no two see the same one.
 ///
-/// An odd number of neighbours cannot be split evenly between both directions. With an even `count` the opposite node makes up
-/// for it; with an odd one, one more node on each side.
+/// An odd number of neighbours cannot be split evenly between both directions. If `count` is even, the remaining neighbour is the
+/// opposite node on the ring. If `count` is odd, each direction gets one more neighbour.
 fn ring_distances(count: usize) -> BTreeSet<usize> {
     let others = count / 2;
     let mut distances: BTreeSet<usize> = (1..=others / 2).collect();
@@ -413,9 +414,9 @@ impl Choice<'_> {
                 let leader = self.leader();
                 (0..count).filter(|position| *position != leader).collect()
             }
-            Target::Primaries if self.leaders.is_empty() => some(1, count, self.rng),
+            Target::Primaries if self.leaders.is_empty() => random_positions(1, count, self.rng),
             Target::Primaries => self.leaders.iter().copied().collect(),
-            Target::Followers if self.leaders.is_empty() => some(count - 1, count, self.rng),
+            Target::Followers if self.leaders.is_empty() => random_positions(count - 1, count, self.rng),
             Target::Followers => (0..count).filter(|position| !self.leaders.contains(position)).collect(),
             Target::Named(named) => {
                 let groups = self
@@ -452,7 +453,7 @@ impl Choice<'_> {
         }
         let leader = match self.leaders.choose(self.rng) {
             Some(leader) => *leader,
-            None => some(1, self.view.nodes.len(), self.rng).first().copied().unwrap_or(0),
+            None => random_positions(1, self.view.nodes.len(), self.rng).first().copied().unwrap_or(0),
         };
         self.leader = Some(leader);
         leader
@@ -483,7 +484,7 @@ impl Choice<'_> {
     }
 }
 
-fn some(how_many: usize, count: usize, rng: &mut Rng) -> Positions {
+fn random_positions(how_many: usize, count: usize, rng: &mut Rng) -> Positions {
     shuffled(count, rng).into_iter().take(how_many).collect()
 }
 

@@ -21,7 +21,7 @@ fn links_of(shape: PartitionShape, view: &View, seed: u64) -> BTreeSet<Link> {
     };
     assert!(links.is_sorted(), "{links:?}");
     let set: BTreeSet<Link> = links.iter().cloned().collect();
-    assert_eq!(set.len(), links.len(), "a link twice: {links:?}");
+    assert_eq!(set.len(), links.len(), "duplicate link: {links:?}");
     assert!(set.iter().all(|link| link.from != link.to), "{links:?}");
     set
 }

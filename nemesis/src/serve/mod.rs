@@ -1,4 +1,4 @@
-//! The nemesis process: a request loop that undoes all faults however it ends.
+//! The nemesis process: a request loop that undoes all faults when it exits, for whatever reason.
 //!
 //! It is a separate process, so that no fault is left behind when the harness dies. It exits at the end of its input, on a
 //! malformed line, on a write error and on a panic, and always undoes and verifies all faults first. Those that cannot be undone
@@ -61,11 +61,11 @@ pub enum ServeError {
     #[error("the nemesis panicked")]
     Panicked,
     /// Some faults could not be undone, and remain in the journal. `cause` is the error that ended the loop, if any.
-    #[error("{failure}{}", because(.cause))]
+    #[error("{failure}{}", cause_suffix(.cause))]
     LeftBehind { failure: Failure, cause: Option<Box<ServeError>> },
 }
 
-fn because(cause: &Option<Box<ServeError>>) -> String {
+fn cause_suffix(cause: &Option<Box<ServeError>>) -> String {
     cause.as_ref().map(|cause| format!(" (after: {cause})")).unwrap_or_default()
 }
 
@@ -116,16 +116,16 @@ pub fn serve(
         if let Err(failure) = engine.set_daemons(config.daemons) {
             return Err(ServeError::Connection(std::io::Error::other(failure)));
         }
-        answer_all(&mut engine, BufReader::new(input), output)
+        handle_requests(&mut engine, BufReader::new(input), output)
     }));
-    let ended = looped.unwrap_or(Err(ServeError::Panicked));
+    let result = looped.unwrap_or(Err(ServeError::Panicked));
     match engine.undo_all() {
-        Ok(_) => ended,
-        Err(failure) => Err(ServeError::LeftBehind { failure, cause: ended.err().map(Box::new) }),
+        Ok(_) => result,
+        Err(failure) => Err(ServeError::LeftBehind { failure, cause: result.err().map(Box::new) }),
     }
 }
 
-fn answer_all(
+fn handle_requests(
     engine: &mut Engine,
     mut input: impl BufRead,
     mut output: impl Write,

@@ -37,10 +37,10 @@ fn assert_clean(hosts: &[Arc<FakeHost>]) {
 fn run_over(hosts: &[Arc<FakeHost>], input: impl Read) -> (Result<(), ServeError>, Vec<Outcome>) {
     let directory = tempfile::tempdir().unwrap();
     let mut output = Vec::new();
-    let ended = serve(config(directory.path()), as_hosts(hosts), input, &mut output);
+    let result = serve(config(directory.path()), as_hosts(hosts), input, &mut output);
     let outstanding = read_journal(&directory.path().join("journal.jsonl")).unwrap().outstanding;
-    assert_eq!(outstanding.is_empty(), !matches!(ended, Err(ServeError::LeftBehind { .. })));
-    (ended, lines::parse_whole(Path::new("output"), &output).unwrap())
+    assert_eq!(outstanding.is_empty(), !matches!(result, Err(ServeError::LeftBehind { .. })));
+    (result, lines::parse_whole(Path::new("output"), &output).unwrap())
 }
 
 fn two_faults() -> String {
@@ -64,8 +64,8 @@ impl Read for AssertFaulty<'_> {
 #[test]
 fn the_end_of_the_input_undoes_everything() {
     let hosts = [fake_host(1), fake_host(2)];
-    let (ended, responses) = run_over(&hosts, Cursor::new(two_faults()).chain(AssertFaulty(&hosts)));
-    ended.unwrap();
+    let (result, responses) = run_over(&hosts, Cursor::new(two_faults()).chain(AssertFaulty(&hosts)));
+    result.unwrap();
     assert_eq!(responses.len(), 2);
     assert!(responses.iter().all(|response| matches!(response, Ok(faults) if faults.len() == 1)));
     assert_clean(&hosts);
@@ -78,8 +78,8 @@ fn a_malformed_truncated_or_endless_line_undoes_everything() {
     let cut_off = &whole[..whole.len() - 1];
     for malformed in ["nonsense\n", "{\"undo\":1}\n", "\n", "\u{0}\n", cut_off, &whole[..5], &endless] {
         let hosts = [fake_host(1), fake_host(2)];
-        let (ended, responses) = run_over(&hosts, Cursor::new(two_faults() + malformed));
-        assert!(matches!(ended, Err(ServeError::Malformed { line: 3, .. })), "{ended:?}");
+        let (result, responses) = run_over(&hosts, Cursor::new(two_faults() + malformed));
+        assert!(matches!(result, Err(ServeError::Malformed { line: 3, .. })), "{result:?}");
         assert_eq!(responses.len(), 2);
         assert_clean(&hosts);
     }
@@ -116,22 +116,22 @@ impl Read for Panicking {
 #[test]
 fn a_broken_connection_undoes_everything() {
     let hosts = [fake_host(1), fake_host(2)];
-    let (ended, _) = run_over(&hosts, Cursor::new(two_faults()).chain(Broken));
-    assert!(matches!(ended, Err(ServeError::Connection(_))), "{ended:?}");
+    let (result, _) = run_over(&hosts, Cursor::new(two_faults()).chain(Broken));
+    assert!(matches!(result, Err(ServeError::Connection(_))), "{result:?}");
     assert_clean(&hosts);
 
     let directory = tempfile::tempdir().unwrap();
-    let ended = serve(config(directory.path()), as_hosts(&hosts), Cursor::new(two_faults()), Broken);
-    assert!(matches!(ended, Err(ServeError::Connection(_))), "{ended:?}");
-    assert!(hosts[0].done().iter().any(|done| done == "signal Stop 100"), "the fault was there");
+    let result = serve(config(directory.path()), as_hosts(&hosts), Cursor::new(two_faults()), Broken);
+    assert!(matches!(result, Err(ServeError::Connection(_))), "{result:?}");
+    assert!(hosts[0].done().iter().any(|done| done == "signal Stop 100"), "the fault was applied");
     assert_clean(&hosts);
 }
 
 #[test]
 fn a_panic_undoes_everything() {
     let hosts = [fake_host(1), fake_host(2)];
-    let (ended, _) = run_over(&hosts, Cursor::new(two_faults()).chain(Panicking));
-    assert!(matches!(ended, Err(ServeError::Panicked)), "{ended:?}");
+    let (result, _) = run_over(&hosts, Cursor::new(two_faults()).chain(Panicking));
+    assert!(matches!(result, Err(ServeError::Panicked)), "{result:?}");
     assert_clean(&hosts);
 }
 
@@ -140,9 +140,9 @@ fn a_fault_that_cannot_be_undone_at_the_end_is_reported_and_stays_in_the_journal
     let hosts = [fake_host(1), fake_host(2)];
     let directory = tempfile::tempdir().unwrap();
     hosts[0].state().ignored_signals.push(crate::host::Signal::Continue);
-    let ended =
+    let result =
         serve(config(directory.path()), as_hosts(&hosts), Cursor::new(two_faults() + "?\n"), Vec::new());
-    let Err(ServeError::LeftBehind { failure, cause }) = ended else { panic!("{ended:?}") };
+    let Err(ServeError::LeftBehind { failure, cause }) = result else { panic!("{result:?}") };
     assert_eq!(failure.left_behind, [0]);
     assert!(matches!(cause.as_deref(), Some(ServeError::Malformed { .. })));
     assert!(hosts[1].filter_lines().is_empty());
@@ -153,10 +153,10 @@ fn a_fault_that_cannot_be_undone_at_the_end_is_reported_and_stays_in_the_journal
 
 #[test]
 fn the_client_reports_an_exited_nemesis_and_malformed_responses() {
-    let mut ended = NemesisClient::new(io::empty(), Vec::new());
-    assert!(matches!(ended.undo_all(), Err(ClientError::Ended)));
-    let mut confused = NemesisClient::new(Cursor::new("running 1 test\n"), Vec::new());
-    assert!(matches!(confused.undo_all(), Err(ClientError::Confused(_))));
-    let mut silent = NemesisClient::new(Cursor::new("{\"Ok\":[]}\n"), Vec::new());
-    assert!(matches!(silent.undo(0), Err(ClientError::Confused(_))));
+    let mut exited = NemesisClient::new(io::empty(), Vec::new());
+    assert!(matches!(exited.undo_all(), Err(ClientError::NemesisExited)));
+    let mut garbled = NemesisClient::new(Cursor::new("running 1 test\n"), Vec::new());
+    assert!(matches!(garbled.undo_all(), Err(ClientError::MalformedResponse(_))));
+    let mut without_report = NemesisClient::new(Cursor::new("{\"Ok\":[]}\n"), Vec::new());
+    assert!(matches!(without_report.undo(0), Err(ClientError::MalformedResponse(_))));
 }

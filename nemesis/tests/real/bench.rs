@@ -23,7 +23,7 @@ pub struct Bench {
     pub config: ServeConfig,
 }
 
-/// Kills the daemons, also if the test has failed.
+/// Kills the daemons, even if the test has failed.
 impl Drop for Bench {
     fn drop(&mut self) {
         for host in [&self.host].into_iter().chain(&self.others) {
@@ -44,10 +44,11 @@ impl Bench {
     /// Creates the fixture without starting the daemon.
     pub fn new(daemon: impl FnOnce(&Path) -> DaemonSpec) -> Bench {
         let directory = tempfile::tempdir().unwrap();
-        let place = directory.path().join("n1");
-        let daemon = daemon(&place);
+        let node_directory = directory.path().join("n1");
+        let daemon = daemon(&node_directory);
         let address = [127, 0, 0, 1].into();
-        let host = LocalHost { name: "n1".to_owned(), address, namespace_of: None, directory: place };
+        let host =
+            LocalHost { name: "n1".to_owned(), address, namespace_of: None, directory: node_directory };
         let config = ServeConfig {
             daemons: [("n1".to_owned(), daemon)].into(),
             ..config(directory.path(), std::slice::from_ref(&host))

@@ -40,11 +40,11 @@ fn under_libfaketime(program: &str, args: &[&str]) -> Bench {
     let library = find_libfaketime().expect("libfaketime is installed");
     let number = BENCHES.fetch_add(1, Ordering::Relaxed);
     let shared = format!("labrys-test-{}-{number}", std::process::id());
-    let mut bench = Bench::running(|place| {
-        let libfaketime = Libfaketime { library, file: place.join("faketime"), shared };
+    let mut bench = Bench::running(|directory| {
+        let libfaketime = Libfaketime { library, file: directory.join("faketime"), shared };
         let clock = Some(ClockMechanism::Libfaketime(Box::new(libfaketime)));
         let args = args.iter().map(ToString::to_string).collect();
-        DaemonSpec { program: program.into(), args, clock, ..idle_daemon(place) }
+        DaemonSpec { program: program.into(), args, clock, ..idle_daemon(directory) }
     });
     // A small drift takes long to measure on a busy machine.
     bench.config.timeouts = Timeouts { settle_ms: 60_000, ..Timeouts::default() };
@@ -75,7 +75,7 @@ impl Bench {
         let earliest_us = now_us();
         // Skip one line: its value may have been read before `earliest_us`.
         let enough = self.lines().len() + 2;
-        let lines = wait_for("the daemon to tell the time", || {
+        let lines = wait_for("the daemon to print the time", || {
             Some(self.lines()).filter(|lines| lines.len() >= enough)
         });
         ClockReading { earliest_us, reading_us: lines[enough - 1], latest_us: now_us() }
@@ -94,7 +94,7 @@ fn clock(change: ClockChange) -> Fault<Nodes> {
 }
 
 /// Returns the two offsets in the report, and the time between them.
-fn wrong(report: &FaultReport) -> (i64, i64, i64) {
+fn measured_offsets(report: &FaultReport) -> (i64, i64, i64) {
     let found = effects(report).into_iter().find_map(|effect| match effect {
         Effect::ClockWrong { from_us, to_us, within_us } => Some((*from_us, *to_us, within_us.cast_signed())),
         _ => None,
@@ -104,7 +104,7 @@ fn wrong(report: &FaultReport) -> (i64, i64, i64) {
 }
 
 /// Returns the offset that remains after undo.
-fn left_us(report: &FaultReport) -> i64 {
+fn remaining_offset_us(report: &FaultReport) -> i64 {
     match effects(report).last() {
         Some(Effect::ClockRight { offset_us }) => *offset_us,
         _ => panic!("{report:?}"),
@@ -118,28 +118,32 @@ fn a_libfaketime_clock_jumps_drifts_freezes_and_resumes() {
     bench.assert_ahead(0, 0);
     bench.with_nemesis(|nemesis| {
         let report = nemesis.apply(0, clock(ClockChange::JumpMs(3_600_000))).unwrap();
-        assert_eq!(wrong(&report), (0, 3_600 * SECOND_US, 0));
+        assert_eq!(measured_offsets(&report), (0, 3_600 * SECOND_US, 0));
         bench.assert_ahead(3_600 * SECOND_US, 3_600 * SECOND_US);
-        assert_eq!(left_us(&nemesis.undo(0).unwrap()), 3_600 * SECOND_US, "it never runs back");
+        assert_eq!(
+            remaining_offset_us(&nemesis.undo(0).unwrap()),
+            3_600 * SECOND_US,
+            "undo never sets the clock back"
+        );
 
         let (from_us, to_us, within_us) =
-            wrong(&nemesis.apply(1, clock(ClockChange::DriftPercent(80))).unwrap());
+            measured_offsets(&nemesis.apply(1, clock(ClockChange::DriftPercent(80))).unwrap());
         assert!((to_us - from_us - within_us * 8 / 10).abs() <= 2, "{from_us} {to_us} {within_us}");
         bench.assert_ahead(to_us, 7_200 * SECOND_US);
-        let ahead_us = left_us(&nemesis.undo(1).unwrap());
+        let ahead_us = remaining_offset_us(&nemesis.undo(1).unwrap());
         assert!(ahead_us >= to_us);
         bench.assert_ahead(ahead_us, ahead_us);
 
         nemesis.apply(2, clock(ClockChange::Freeze)).unwrap();
         let (first, second) = (bench.printed(), bench.printed());
         assert_eq!(first.reading_us, second.reading_us);
-        let left = left_us(&nemesis.undo(2).unwrap());
-        assert!(left < ahead_us, "what it lost stays lost: {left} {ahead_us}");
+        let left = remaining_offset_us(&nemesis.undo(2).unwrap());
+        assert!(left < ahead_us, "the time lost while frozen is not made up: {left} {ahead_us}");
         bench.assert_ahead(left, left);
 
         // A slow clock.
         let (from_us, to_us, within_us) =
-            wrong(&nemesis.apply(3, clock(ClockChange::DriftPercent(-4))).unwrap());
+            measured_offsets(&nemesis.apply(3, clock(ClockChange::DriftPercent(-4))).unwrap());
         assert!((from_us - to_us - within_us * 4 / 100).abs() <= 2);
         nemesis.undo(3).unwrap();
     });
@@ -150,22 +154,20 @@ fn a_libfaketime_clock_jumps_drifts_freezes_and_resumes() {
 fn the_stronger_clock_fault_wins_until_it_is_undone() {
     let bench = clock_printer();
     bench.with_nemesis(|nemesis| {
-        wrong(&nemesis.apply(0, clock(ClockChange::DriftPercent(-50))).unwrap());
-        wrong(&nemesis.apply(1, clock(ClockChange::Freeze)).unwrap());
+        measured_offsets(&nemesis.apply(0, clock(ClockChange::DriftPercent(-50))).unwrap());
+        measured_offsets(&nemesis.apply(1, clock(ClockChange::Freeze)).unwrap());
         let report = nemesis.apply(2, clock(ClockChange::DriftPercent(4))).unwrap();
-        assert!(
-            !report.evidence.took_effect,
-            "it stands still, which is none of this fault's doing: {report:?}"
-        );
+        assert!(!report.evidence.took_effect, "the clock is frozen by another fault: {report:?}");
         let frozen = bench.printed();
-        let (from_us, to_us, _) = wrong(&nemesis.apply(3, clock(ClockChange::JumpMs(500))).unwrap());
+        let (from_us, to_us, _) =
+            measured_offsets(&nemesis.apply(3, clock(ClockChange::JumpMs(500))).unwrap());
         assert_eq!(to_us - from_us, 500_000);
         let jumped = bench.printed();
         let jump_us = jumped.reading_us - frozen.reading_us;
         assert!((jump_us - 500_000).abs() <= PRECISION_US, "{jump_us}");
         let report = nemesis.undo(1).unwrap();
         assert!(matches!(effects(&report).last(), Some(Effect::ClockStillWrong { .. })), "{report:?}");
-        wait_for("it to go on", || (bench.printed().reading_us > jumped.reading_us).then_some(()));
+        wait_for("the clock to advance", || (bench.printed().reading_us > jumped.reading_us).then_some(()));
         nemesis.undo_all().unwrap();
     });
     let course = bench.course();
@@ -186,14 +188,14 @@ fn a_restarted_program_keeps_its_clock_and_a_killed_one_shows_no_effect() {
         );
         nemesis.undo(1).unwrap();
         let (first, second) = (bench.printed(), bench.printed());
-        assert_eq!(first.reading_us, second.reading_us, "it stands still from the beginning");
+        assert_eq!(first.reading_us, second.reading_us, "the restarted daemon starts with a frozen clock");
         nemesis.undo(2).unwrap();
-        let left_us = left_us(&nemesis.undo(0).unwrap());
+        let remaining_offset_us = remaining_offset_us(&nemesis.undo(0).unwrap());
         assert!(
-            (0..3_600 * SECOND_US).contains(&left_us),
-            "an hour ahead, less what it stood still: {left_us}"
+            (0..3_600 * SECOND_US).contains(&remaining_offset_us),
+            "expected one hour minus the time spent frozen: {remaining_offset_us}"
         );
-        bench.assert_ahead(left_us, left_us);
+        bench.assert_ahead(remaining_offset_us, remaining_offset_us);
     });
 }
 
@@ -204,7 +206,7 @@ fn a_program_that_has_not_loaded_the_library_is_refused_and_nothing_is_changed()
     let mut bench = under_libfaketime("env", &["-i", "sleep", "3600"]);
     let process = bench.daemon();
     let name = || std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok();
-    wait_for("the program to begin", || name().filter(|name| name.trim() == "sleep"));
+    wait_for("the program to start", || name().filter(|name| name.trim() == "sleep"));
     bench.config.timeouts.settle_ms = 1_000;
     let before = bench.course();
     bench.with_nemesis(|nemesis| {

@@ -108,8 +108,8 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
     });
 }
 
-pub fn is_mounted(place: &Path) -> bool {
-    mounts().lines().any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == place))
+pub fn is_mounted(mount_point: &Path) -> bool {
+    mounts().lines().any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == mount_point))
 }
 
 pub fn mounts() -> String {
@@ -251,7 +251,7 @@ fn io_errors_hit_every_call_or_only_the_next() {
         ];
         for (id, (operation, fault, is_once)) in (0..).zip(operations) {
             operation().unwrap();
-            assert!(!stage.apply(id, fault).evidence.took_effect, "nobody has met it yet");
+            assert!(!stage.apply(id, fault).evidence.took_effect, "no operation has failed yet");
             assert_eq!(errno(operation()), EIO, "{fault}");
             let again = operation();
             assert_eq!(again.is_ok(), is_once, "{fault}: {again:?}");
@@ -289,9 +289,13 @@ fn a_slow_sync_blocks_and_makes_nothing_durable_if_the_power_is_cut() {
         // Longer than any wait of this test.
         stage.apply(0, DiskFault::SlowSyncMs(600_000));
         let syncing = std::thread::spawn(move || log.sync_data());
-        let errors = || stage.host.directory.join("disk.json.answer");
-        assert!(errors().exists());
-        assert_eq!(std::fs::read(stage.path("log")).unwrap(), b"durable and not", "others go on meanwhile");
+        let response_file = || stage.host.directory.join("disk.json.answer");
+        assert!(response_file().exists());
+        assert_eq!(
+            std::fs::read(stage.path("log")).unwrap(),
+            b"durable and not",
+            "a slow sync does not block reads"
+        );
         assert!(!syncing.is_finished());
         stage.cut_power(1, PowerLoss::Everything);
         // If the sync starts only after the cut, it fails for lack of power.
@@ -317,7 +321,7 @@ fn a_slow_sync_of_a_directory_makes_no_name_durable_if_the_power_is_cut() {
         });
         let call = Path::new("/proc").join(receiver.recv().unwrap()).join("syscall");
         let in_sync = format!("{} ", nix::libc::SYS_fsync);
-        wait_for("the sync has begun", || {
+        wait_for("the sync to begin", || {
             std::fs::read_to_string(&call).unwrap().starts_with(&in_sync).then_some(())
         });
         stage.cut_power(1, PowerLoss::Everything);
@@ -338,29 +342,35 @@ fn durable_bytes_are_corrupted_and_restored_afterwards() {
             log.sync_data().unwrap();
         }
         drop(log);
-        let right = std::fs::read(&path).unwrap();
+        let original = std::fs::read(&path).unwrap();
         let last_sync = 19 * 600;
         let faults = [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks, DiskFault::Truncate];
         for (id, fault) in (0..).zip(faults) {
             let report = stage.apply(id, fault);
-            assert!(!report.evidence.took_effect, "nobody has read it");
+            assert!(!report.evidence.took_effect, "the corrupted data has not been read yet");
             let corrupted = effects(&report)
                 .into_iter()
                 .any(|effect| matches!(effect, Effect::DiskCorrupted { file, .. } if file == "log"));
             assert!(corrupted, "{fault}: {report:?}");
-            let wrong = std::fs::read(&path).unwrap();
-            let differing: Vec<usize> = (0..wrong.len()).filter(|at| wrong[*at] != right[*at]).collect();
+            let damaged = std::fs::read(&path).unwrap();
+            let differing: Vec<usize> =
+                (0..damaged.len()).filter(|at| damaged[*at] != original[*at]).collect();
             match fault {
                 DiskFault::FlipBit => assert_eq!(differing.len(), 1),
-                DiskFault::Truncate => assert!(differing.is_empty() && wrong.len() < last_sync),
-                DiskFault::StaleChunk => assert!(differing.iter().all(|at| wrong[*at] == 0)),
+                DiskFault::Truncate => assert!(differing.is_empty() && damaged.len() < last_sync),
+                DiskFault::StaleChunk => assert!(differing.iter().all(|at| damaged[*at] == 0)),
                 _ => assert!(differing.len() > 100, "{}", differing.len()),
             }
-            assert!(fault == DiskFault::Truncate || (!differing.is_empty() && wrong.len() == right.len()));
-            assert!(differing.iter().all(|at| *at < last_sync), "what the last sync wrote is spared");
+            assert!(
+                fault == DiskFault::Truncate || (!differing.is_empty() && damaged.len() == original.len())
+            );
+            assert!(differing.iter().all(|at| *at < last_sync), "the data of the last sync is not corrupted");
             let report = stage.undo(id);
-            assert!(affected(&report) > 0 && report.evidence.took_effect, "{fault}: it was read");
-            assert!(std::fs::read(&path).unwrap() == right, "{fault}");
+            assert!(
+                affected(&report) > 0 && report.evidence.took_effect,
+                "{fault}: the corrupted data was read"
+            );
+            assert!(std::fs::read(&path).unwrap() == original, "{fault}");
         }
         stage.apply(9, DiskFault::FlipBit);
         let report = stage.undo(9);

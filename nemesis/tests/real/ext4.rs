@@ -92,7 +92,7 @@ fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
                 // The last sync may not have been reported.
                 assert!(
                     (last_synced..=last_synced + 4096).contains(&(left.len() as u64)),
-                    "{last_synced} told, {} left",
+                    "{last_synced} bytes acknowledged, {} survived",
                     left.len()
                 );
                 std::fs::remove_file(stage.path("log")).unwrap();
@@ -128,7 +128,7 @@ fn unsupported_faults_are_refused_and_change_nothing() {
         let full = Fault::Disk { target: vec!["n1".to_owned()], fault: DiskFault::Full };
         for (id, fault) in (0..).zip([full, without_power(PowerLoss::Torn)]) {
             let report = stage.refused(id, fault);
-            let why = "ext4 supports only plain power cuts";
+            let why = "an ext4 disk supports only the fault `power-cut-plain`";
             let is_refused_with_reason = report.failures.iter().any(|failure| failure.detail.contains(why));
             assert!(is_refused_with_reason && !report.evidence.took_effect, "{report:?}");
         }

@@ -61,16 +61,16 @@ impl GroupHost {
         self.directory.path().join("groups/app")
     }
 
-    fn made(&self) -> PathBuf {
+    fn new_cgroup(&self) -> PathBuf {
         let above = if self.by == LimitMechanism::CgroupV2 { "groups" } else { "groups/app" };
         self.directory.path().join(above).join("labrys-groups-n1-7-9")
     }
 
     /// Simulates the daemon's death, by an OOM kill or otherwise.
-    fn ends(&self, is_oom_kill: bool) {
+    fn kill_daemon(&self, is_oom_kill: bool) {
         if is_oom_kill {
             let v2 = self.by == LimitMechanism::CgroupV2;
-            let file = self.made().join(if v2 { "memory.events" } else { "memory.oom_control" });
+            let file = self.new_cgroup().join(if v2 { "memory.events" } else { "memory.oom_control" });
             std::fs::write(file, "max 0\noom_kill 1").unwrap();
         }
         self.is_alive.store(false, Ordering::Relaxed);
@@ -78,14 +78,14 @@ impl GroupHost {
 
     /// Fakes the kernel's files about the process and its cgroups.
     fn read(&self, path: &str) -> Option<String> {
-        let place = self.directory.path().join("groups");
+        let root = self.directory.path().join("groups");
         let v2 = self.by == LimitMechanism::CgroupV2;
         Some(match path {
             "/proc/7/cgroup" if v2 => "0::/app\n".to_owned(),
             "/proc/7/cgroup" => "4:cpu,memory:/app\n".to_owned(),
             "/proc/self/mountinfo" => {
                 let kind = if v2 { "cgroup2 cgroup2 rw" } else { "cgroup cgroup rw,cpu,memory" };
-                format!("35 32 0:32 / {} rw - {kind}\n", place.display())
+                format!("35 32 0:32 / {} rw - {kind}\n", root.display())
             }
             "/proc/7/limits" => String::new(),
             _ => return None,
@@ -183,11 +183,11 @@ fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
         engine.apply(2, short_of_memory()).unwrap();
         // The kernel would have removed the process from its old cgroup.
         std::fs::write(host.app().join("cgroup.procs"), "").unwrap();
-        assert_eq!(processes(host.made()), "7\n", "{by:?}");
+        assert_eq!(processes(host.new_cgroup()), "7\n", "{by:?}");
         engine.undo(1).unwrap();
-        assert_eq!(processes(host.made()), "7\n", "{by:?}: another fault holds it");
+        assert_eq!(processes(host.new_cgroup()), "7\n", "{by:?}: another fault still needs the cgroup");
         engine.undo(2).unwrap();
-        assert_eq!((host.made().exists(), processes(host.app())), (false, "7\n".to_owned()), "{by:?}");
+        assert_eq!((host.new_cgroup().exists(), processes(host.app())), (false, "7\n".to_owned()), "{by:?}");
     }
 }
 
@@ -196,7 +196,7 @@ fn no_cgroup_is_created_if_the_parent_lacks_the_memory_controller() {
     let host = GroupHost::new(LimitMechanism::CgroupV2, "cpu");
     let error = host.engine().apply(1, short_of_memory()).unwrap_err().to_string();
     // The injector falls back to rlimits.
-    assert!(error.contains("its limits are unknown") && !host.made().exists(), "{error}");
+    assert!(error.contains("its limits are unknown") && !host.new_cgroup().exists(), "{error}");
 }
 
 /// Returns whether the memory log excuses an exit of the daemon at this time.
@@ -207,7 +207,7 @@ fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
     may_have_run_out_of_memory(&lines, host, DAEMON, Some(ended_unix_ms))
 }
 
-fn has_ended_of_memory(report: &FaultReport) -> bool {
+fn ran_out_of_memory(report: &FaultReport) -> bool {
     effects(report).contains(&&Effect::MemoryEnded { process: DAEMON })
 }
 
@@ -220,10 +220,10 @@ fn an_exit_is_attributed_to_the_memory_limit_only_if_the_kernel_killed_the_proce
             let host = GroupHost::new(by, "memory");
             let mut engine = host.engine();
             engine.apply(1, short_of_memory()).unwrap();
-            host.ends(is_oom_kill);
+            host.kill_daemon(is_oom_kill);
             assert_eq!(is_excused(&host, 1), is_oom_kill, "{by:?}: as long as the fault lasts");
             let report = engine.undo(1).unwrap();
-            assert_eq!(has_ended_of_memory(&report), is_oom_kill, "{by:?}: {report:?}");
+            assert_eq!(ran_out_of_memory(&report), is_oom_kill, "{by:?}: {report:?}");
             assert_eq!(report.evidence.took_effect, is_oom_kill, "{by:?}: {report:?}");
             assert_eq!(is_excused(&host, 1), is_oom_kill, "{by:?}: afterwards");
         }
@@ -235,11 +235,11 @@ fn an_exit_after_the_memory_fault_is_not_attributed_to_it() {
     let host = GroupHost::new(LimitMechanism::CgroupV2, "memory");
     let mut engine = host.engine();
     engine.apply(1, short_of_memory()).unwrap();
-    let events = host.made().join("memory.events");
+    let events = host.new_cgroup().join("memory.events");
     std::fs::write(events, "max 3\noom 0\noom_kill 0").unwrap();
-    assert!(is_excused(&host, FAR_FUTURE_UNIX_MS), "as long as it lasts");
+    assert!(is_excused(&host, FAR_FUTURE_UNIX_MS), "while the fault is active");
     let report = engine.undo(1).unwrap();
-    assert!(report.evidence.took_effect && !has_ended_of_memory(&report), "{report:?}");
-    assert!(is_excused(&host, 1), "it was noticed before the fault was undone");
+    assert!(report.evidence.took_effect && !ran_out_of_memory(&report), "{report:?}");
+    assert!(is_excused(&host, 1), "an exit before the undo is attributed to the limit");
     assert!(!is_excused(&host, FAR_FUTURE_UNIX_MS));
 }

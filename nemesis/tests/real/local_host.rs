@@ -85,7 +85,7 @@ impl Host for LocalHost {
             .stderr(log);
         let child = command.spawn().map_err(|error| self.command_error("start", error.to_string()))?;
         let pid = i32::try_from(child.id()).unwrap();
-        let (_, start_ticks) = stat_of(pid).expect("a child that nobody has waited for is in /proc");
+        let (_, start_ticks) = stat_of(pid).expect("an unreaped child is in /proc");
         let identity = ProcessIdentity { pid, start_ticks };
         self.write_file(&self.identity_file(), &serde_json::to_vec(&identity).unwrap())?;
         Ok(identity)

@@ -21,7 +21,7 @@ const ROLES: [(&str, fn(&str)); 5] = [
     ("packets", |file| hold_packets(Path::new(file)).unwrap()),
     ("cpu", |file| limit_cpu(Path::new(file)).unwrap()),
     ("writer", |directory| ext4::write_forever(Path::new(directory))),
-    ("nemesis", survival::be_the_nemesis),
+    ("nemesis", survival::run_nemesis),
 ];
 
 /// Returns the command line of a role; the caller appends its argument. The test runner's output is discarded.

@@ -59,7 +59,7 @@ fn assert_no_trace(host: &LocalHost) {
         assert!(!saved.contains("LABRYS"), "{} {saved}", host.name);
     }
     assert_eq!(queues_of(host), Vec::<String>::new(), "{}", host.name);
-    assert_eq!(holders_of(host), Vec::<i32>::new(), "{}", host.name);
+    assert_eq!(packet_processes_of(host), Vec::<i32>::new(), "{}", host.name);
     let files = std::fs::read_dir(&host.directory).unwrap().filter_map(|entry| {
         let name = entry.unwrap().file_name().into_string().unwrap();
         name.ends_with(".json").then_some(name)
@@ -74,7 +74,7 @@ fn queues_of(host: &LocalHost) -> Vec<String> {
 }
 
 /// Returns the pids of a host's packet processes.
-fn holders_of(host: &LocalHost) -> Vec<i32> {
+fn packet_processes_of(host: &LocalHost) -> Vec<i32> {
     let directory = host.directory.to_str().unwrap();
     // `setsid` and `env` exec the program, so each helper is one process.
     processes_with(|word| word.starts_with(directory))
@@ -130,7 +130,7 @@ fn random_loss_matches_the_drop_counters() {
         send_numbered(first, second, 200);
         let arrived = received(second).len() as u64;
         send_numbered(second, first, 200);
-        assert!(received(first).len() < 200, "the other direction, too");
+        assert!(received(first).len() < 200, "packets are lost in the other direction too");
         let report = nemesis.undo(0).unwrap();
         assert!(report.evidence.took_effect);
         assert_eq!(counted(&report), BTreeMap::from([("dropped", 200 - arrived)]));
@@ -145,7 +145,7 @@ fn messages_are_delayed_and_none_is_lost() {
         nemesis.apply(0, fault(LinkFault { delay_ms: 20, ..LinkFault::default() })).unwrap();
         send_numbered(first, second, 50);
         let all: Vec<u32> = (0..50).collect();
-        assert_eq!(sorted(second, 50), all, "they go on when their time has come");
+        assert_eq!(sorted(second, 50), all, "all packets arrive after their delay");
         assert_eq!(counted(&nemesis.undo(0).unwrap()), BTreeMap::from([("held back", 50)]));
     });
 }
@@ -269,11 +269,11 @@ fn every_message(hosts: &TwoHosts) {
 
         // Longer than any wait of this test.
         nemesis.apply(2, fault(LinkFault { delay_ms: 600_000, ..all })).unwrap();
-        assert_eq!((queues_of(&hosts.first).len(), holders_of(&hosts.second).len()), (1, 1));
+        assert_eq!((queues_of(&hosts.first).len(), packet_processes_of(&hosts.second).len()), (1, 1));
         send_numbered(&first, &second, 20);
-        assert_eq!(received(&second), Vec::<u32>::new(), "what was sent afterwards came first");
+        assert_eq!(received(&second), Vec::<u32>::new(), "the marker overtakes the delayed packets");
         assert_eq!(counted(&nemesis.undo(2).unwrap()), BTreeMap::from([("held back", 20)]));
-        assert_eq!(sorted(&second, 20), once, "held packets go on when the fault ends");
+        assert_eq!(sorted(&second, 20), once, "delayed packets are released when the fault ends");
 
         let report = nemesis.apply(3, fault(LinkFault { reset_permille: 1000, ..all })).unwrap();
         assert!(!report.evidence.took_effect, "nothing has been sent");
@@ -282,7 +282,7 @@ fn every_message(hosts: &TwoHosts) {
         let report = nemesis.undo(3).unwrap();
         assert!(counted(&report).contains_key("answered by a reset") && report.evidence.took_effect);
     });
-    // The other end learns of it when it sends.
+    // The other end learns of the reset when it sends.
     let refused = incoming.write_all(b"?").and_then(|()| incoming.read(&mut [0; 10]));
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionReset);
     let (mut outgoing, mut incoming) = connect();
@@ -298,9 +298,9 @@ fn every_message(hosts: &TwoHosts) {
 fn packets_pass_when_the_process_that_delays_them_was_killed() {
     with_sockets(|hosts, first, second, nemesis| {
         nemesis.apply(0, fault(LinkFault { delay_ms: 600_000, ..LinkFault::default() })).unwrap();
-        let holders = holders_of(&hosts.second);
-        let [holder] = holders[..] else { panic!("{holders:?}") };
-        kill(Pid::from_raw(holder), Signal::SIGKILL).unwrap();
+        let pids = packet_processes_of(&hosts.second);
+        let [pid] = pids[..] else { panic!("{pids:?}") };
+        kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
         wait_for("the end of the queue", || queues_of(&hosts.second).is_empty().then_some(()));
         send_numbered(first, second, 20);
         assert_eq!(received(second), (0..20).collect::<Vec<_>>());
@@ -323,7 +323,7 @@ fn every_link_fault_is_healed_from_the_journal_alone() {
                 bandwidth_kbit: 100,
             };
             nemesis.apply(0, fault(all)).unwrap();
-            assert_eq!(holders_of(&hosts.first).len(), 1);
+            assert_eq!(packet_processes_of(&hosts.first).len(), 1);
             // The journal is locked, so heal from a copy, as if the nemesis had died.
             let copy = hosts.directory.path().join("copy.jsonl");
             std::fs::copy(hosts.directory.path().join("journal.jsonl"), &copy).unwrap();
@@ -332,7 +332,7 @@ fn every_link_fault_is_healed_from_the_journal_alone() {
             assert_eq!(healed(), 1);
             assert_no_trace(&hosts.first);
             assert_no_trace(&hosts.second);
-            assert_eq!(healed(), 0, "once is enough");
+            assert_eq!(healed(), 0, "a second heal finds nothing to undo");
             nemesis.undo(0).unwrap();
         });
     });

@@ -153,7 +153,7 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
         });
         let mut received = [0; 7];
         second.read_exact(&mut received).unwrap();
-        assert_eq!(&received, b"unheard", "it is said again until it is heard");
+        assert_eq!(&received, b"unheard", "TCP retransmits the data after the partition heals");
     });
 }
 

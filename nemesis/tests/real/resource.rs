@@ -38,9 +38,9 @@ fn with_busy_process(body: impl Fn(&Bench)) {
 }
 
 fn run(script: &str, body: impl FnOnce(&Bench)) {
-    let mut bench = Bench::running(|place| {
-        let script = format!("cd '{}' && {script}", place.display());
-        DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(place) }
+    let mut bench = Bench::running(|directory| {
+        let script = format!("cd '{}' && {script}", directory.display());
+        DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(directory) }
     });
     bench.config.run_tag = run_tag().parse().unwrap();
     body(&bench);
@@ -88,7 +88,7 @@ impl Bench {
     /// Waits until the daemon has used `ticks` more CPU time.
     fn uses(&self, ticks: u64) {
         let wanted = self.used_ticks() + ticks;
-        wait_for("the daemon to use its processor", || (self.used_ticks() >= wanted).then_some(()));
+        wait_for("the daemon to use CPU time", || (self.used_ticks() >= wanted).then_some(()));
     }
 }
 
@@ -117,7 +117,7 @@ fn throttled(report: &FaultReport) -> (u64, u64, u64) {
         Effect::CpuThrottled { times, used_ms, within_ms, .. } => Some((*times, *used_ms, *within_ms)),
         _ => None,
     });
-    throttled.expect("what it had")
+    throttled.expect("the report has a `CpuThrottled` effect")
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn a_busy_process_is_throttled_until_the_undo() {
         bench.with_nemesis(|nemesis| {
             let report = nemesis.apply(0, cpu(10)).unwrap();
             assert_eq!(bench.cpu_limiters().len(), 1);
-            assert!(!report.evidence.took_effect, "not before it was kept from running: {report:?}");
+            assert!(!report.evidence.took_effect, "the process has not been throttled yet: {report:?}");
             bench.uses(5);
             let report = nemesis.undo(0).unwrap();
             assert!(report.evidence.took_effect, "{report:?}");
@@ -181,7 +181,11 @@ fn a_paused_and_throttled_process_resumes_when_both_faults_end() {
             }
             assert_eq!((bench.state(), bench.used_ticks()), (ProcessState::Stopped, before));
             nemesis.apply(12, cpu(20)).unwrap();
-            assert_eq!(bench.state(), ProcessState::Stopped, "also by one that begins during the pause");
+            assert_eq!(
+                bench.state(),
+                ProcessState::Stopped,
+                "a limit that starts during the pause does not resume the process"
+            );
             nemesis.undo(1).unwrap();
             bench.uses(2);
             nemesis.apply(13, paused()).unwrap();
@@ -201,9 +205,9 @@ fn a_cpu_limit_is_undone_from_the_journal_alone_even_if_its_process_was_killed()
             let journal = bench.kept_journal("killed.jsonl");
             let [cpu_limiter] = bench.cpu_limiters()[..] else { panic!("{:?}", bench.cpu_limiters()) };
             let send = |signal| kill(Pid::from_raw(cpu_limiter), signal).unwrap();
-            wait_for("it to be stopped", || {
+            wait_for("the daemon to be stopped", || {
                 send(System::SIGSTOP);
-                wait_for("it to stand still", || (stat_of(cpu_limiter)?.0 == 'T').then_some(()));
+                wait_for("the limiter to be stopped", || (stat_of(cpu_limiter)?.0 == 'T').then_some(()));
                 let is_stopped = stat_of(bench.daemon().pid)?.0 == 'T';
                 if !is_stopped {
                     send(System::SIGCONT);
@@ -211,7 +215,7 @@ fn a_cpu_limit_is_undone_from_the_journal_alone_even_if_its_process_was_killed()
                 is_stopped.then_some(())
             });
             send(System::SIGKILL);
-            wait_for("its end", || bench.cpu_limiters().is_empty().then_some(()));
+            wait_for("the limiter to exit", || bench.cpu_limiters().is_empty().then_some(()));
             assert_eq!(stat_of(bench.daemon().pid).unwrap().0, 'T');
             assert_eq!(bench.heal(&journal), 1);
             bench.uses(5);
@@ -244,7 +248,7 @@ fn exceed_memory_limit(bench: &Bench, has_groups: bool) {
         assert!(!report.evidence.took_effect, "{report:?}");
         let first = bench.daemon();
         std::fs::write(&go, "").unwrap();
-        wait_for("its end", || {
+        wait_for("the daemon to exit", || {
             (bench.host.process_state(first).unwrap() == ProcessState::Gone).then_some(())
         });
         std::fs::remove_file(&go).unwrap();
@@ -279,7 +283,11 @@ fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
         }
         assert_eq!((bench.groups().len(), limits() == before), (usize::from(has_groups), has_groups));
         nemesis.undo(0).unwrap();
-        assert_eq!(bench.groups().len() + usize::from(limits() != before), 1, "another fault holds it");
+        assert_eq!(
+            bench.groups().len() + usize::from(limits() != before),
+            1,
+            "the other fault keeps the limit active"
+        );
         let report = nemesis.undo(1).unwrap();
         assert!(!report.evidence.took_effect, "{report:?}");
         assert_eq!((bench.daemon(), limits()), (first, before));
@@ -288,10 +296,10 @@ fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
 
 #[test]
 fn undo_restores_the_original_rlimits() {
-    let bench = Bench::running(|place| {
+    let bench = Bench::running(|directory| {
         // A limit that differs from the node's default.
         let script = "ulimit -S -n 512; exec sleep 3600".to_owned();
-        DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(place) }
+        DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(directory) }
     });
     let open_files = || {
         let limits = std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
@@ -304,7 +312,7 @@ fn undo_restores_the_original_rlimits() {
         assert!(report.evidence.took_effect && open_files() < 512, "{report:?}");
         nemesis.apply(1, short_of(ResourceFault::Descriptors)).unwrap();
         nemesis.undo(0).unwrap();
-        assert!(open_files() < 512, "another fault holds it");
+        assert!(open_files() < 512, "the other fault keeps the limit active");
         nemesis.undo(1).unwrap();
         assert_eq!(open_files(), 512);
     });

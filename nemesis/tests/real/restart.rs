@@ -14,10 +14,10 @@ const COUNTING: &str = "mkdir -p data/below; echo start >> starts; \
 
 /// Starts the counting daemon, with the given `data_directory` in its specification.
 fn counting(data_directory: impl FnOnce(&Path) -> Option<PathBuf>) -> Bench {
-    let bench = Bench::running(|place| {
-        let args = vec!["-c".to_owned(), format!("cd '{}'; {COUNTING}", place.display())];
-        let data_directory = data_directory(place);
-        DaemonSpec { program: "sh".into(), args, data_directory, ..idle_daemon(place) }
+    let bench = Bench::running(|node_directory| {
+        let args = vec!["-c".to_owned(), format!("cd '{}'; {COUNTING}", node_directory.display())];
+        let data_directory = data_directory(node_directory);
+        DaemonSpec { program: "sh".into(), args, data_directory, ..idle_daemon(node_directory) }
     });
     bench.counts();
     bench
@@ -53,8 +53,8 @@ impl Bench {
     }
 }
 
-fn in_place(place: &Path) -> Option<PathBuf> {
-    Some(place.join("data"))
+fn data_below(node_directory: &Path) -> Option<PathBuf> {
+    Some(node_directory.join("data"))
 }
 
 fn restart(data: RestartData) -> Fault<Nodes> {
@@ -62,22 +62,25 @@ fn restart(data: RestartData) -> Fault<Nodes> {
 }
 
 /// Returns the report's free-text observations.
-fn told(report: &FaultReport) -> Vec<&str> {
-    let words = effects(report).into_iter().filter_map(|effect| match effect {
-        Effect::Other { words, .. } => Some(words.as_str()),
+fn descriptions_in(report: &FaultReport) -> Vec<&str> {
+    let descriptions = effects(report).into_iter().filter_map(|effect| match effect {
+        Effect::Other { description, .. } => Some(description.as_str()),
         _ => None,
     });
-    words.collect()
+    descriptions.collect()
 }
 
 #[test]
 fn an_emptied_node_is_down_without_data_and_starts_from_the_beginning() {
-    let bench = counting(in_place);
+    let bench = counting(data_below);
     bench.with_nemesis(|nemesis| {
         bench.counts();
         let mark = bench.mark();
         let report = nemesis.apply(0, restart(RestartData::Empty)).unwrap();
-        assert!(told(&report)[0].starts_with("lost its ") && report.evidence.took_effect, "{report:?}");
+        assert!(
+            descriptions_in(&report)[0].starts_with("lost its ") && report.evidence.took_effect,
+            "{report:?}"
+        );
         assert_eq!((bench.state(), bench.count()), (ProcessState::Gone, None));
         let report = nemesis.apply(1, restart(RestartData::Empty)).unwrap();
         assert!(!report.evidence.took_effect, "there was nothing left to lose: {report:?}");
@@ -85,7 +88,7 @@ fn an_emptied_node_is_down_without_data_and_starts_from_the_beginning() {
         assert_eq!(bench.state(), ProcessState::Gone, "the other fault holds it down");
         nemesis.undo(1).unwrap();
         wait_for("a count", || bench.count());
-        assert!(!mark.exists(), "it began with what there was before");
+        assert!(!mark.exists(), "the daemon restarted on its earlier data");
         assert_eq!(bench.starts(), 2);
     });
     assert_eq!(bench.copies(), Vec::<String>::new());
@@ -93,19 +96,19 @@ fn an_emptied_node_is_down_without_data_and_starts_from_the_beginning() {
 
 #[test]
 fn a_node_on_stale_data_continues_from_the_beginning_of_the_fault() {
-    let bench = counting(in_place);
+    let bench = counting(data_below);
     bench.with_nemesis(|nemesis| {
         let before = bench.counts();
         let report = nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         assert!(!report.evidence.took_effect && bench.copies().len() == 1, "{report:?}");
-        assert_eq!((bench.state(), bench.starts()), (ProcessState::Running, 1), "it goes on");
+        assert_eq!((bench.state(), bench.starts()), (ProcessState::Running, 1), "the daemon keeps running");
         // Far enough that a daemon restarted on the copy cannot catch up before the check.
-        wait_for("it to count far", || (bench.count()? > before + 50).then_some(()));
+        wait_for("the count to grow by 50", || (bench.count()? > before + 50).then_some(()));
         nemesis.apply(1, Fault::Kill { target: vec!["n1".to_owned()] }).unwrap();
         let last = bench.count().unwrap();
         let report = nemesis.undo(0).unwrap();
         assert!(
-            told(&report)[0].starts_with("started again on ") && report.evidence.took_effect,
+            descriptions_in(&report)[0].starts_with("started again on ") && report.evidence.took_effect,
             "{report:?}"
         );
         let old = bench.count().unwrap();
@@ -119,7 +122,7 @@ fn a_node_on_stale_data_continues_from_the_beginning_of_the_fault() {
 
 #[test]
 fn a_pause_continues_after_a_copy_that_is_made_during_it() {
-    let bench = counting(in_place);
+    let bench = counting(data_below);
     bench.with_nemesis(|nemesis| {
         nemesis.apply(0, Fault::Pause { target: vec!["n1".to_owned()] }).unwrap();
         nemesis.apply(1, restart(RestartData::Stale)).unwrap();
@@ -133,7 +136,7 @@ fn a_pause_continues_after_a_copy_that_is_made_during_it() {
 
 #[test]
 fn heal_removes_the_copy_and_leaves_the_data_unless_it_was_being_restored() {
-    let bench = counting(in_place);
+    let bench = counting(data_below);
     bench.with_nemesis(|nemesis| {
         nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         let journal = bench.kept_journal("first.jsonl");
@@ -164,12 +167,12 @@ fn heal_removes_the_copy_and_leaves_the_data_unless_it_was_being_restored() {
 
 #[test]
 fn a_fault_that_ends_early_leaves_the_data_unchanged() {
-    let bench = counting(in_place);
+    let bench = counting(data_below);
     bench.with_nemesis(|nemesis| {
         nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         let before = bench.counts();
         let reports = nemesis.undo_all().unwrap();
-        assert_eq!(told(&reports[0]), ["got no old data: the fault ended early"]);
+        assert_eq!(descriptions_in(&reports[0]), ["got no old data: the fault ended early"]);
         assert!(!reports[0].evidence.took_effect, "{reports:?}");
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 1));
         assert!(bench.counts() > before);
@@ -178,11 +181,12 @@ fn a_fault_that_ends_early_leaves_the_data_unchanged() {
 
 #[test]
 fn a_restart_that_fails_on_one_node_restores_no_data_on_another() {
-    let mut bench = counting(in_place);
+    let mut bench = counting(data_below);
     // The other node has no directory to copy.
-    let place = bench.directory.path().join("n2");
-    let other = LocalHost { name: "n2".to_owned(), directory: place.clone(), ..bench.host.clone() };
-    let spec = DaemonSpec { data_directory: Some(place.join("missing")), ..idle_daemon(&place) };
+    let node_directory = bench.directory.path().join("n2");
+    let other = LocalHost { name: "n2".to_owned(), directory: node_directory.clone(), ..bench.host.clone() };
+    let spec =
+        DaemonSpec { data_directory: Some(node_directory.join("missing")), ..idle_daemon(&node_directory) };
     let idle = other.start_daemon(&spec).unwrap();
     bench.config.daemons.insert("n2".to_owned(), spec);
     bench.others.push(other.clone());
@@ -199,20 +203,26 @@ fn a_restart_that_fails_on_one_node_restores_no_data_on_another() {
 
 #[test]
 fn an_emptied_node_gets_no_data_from_another_fault() {
-    let bench = counting(in_place);
+    let bench = counting(data_below);
     bench.with_nemesis(|nemesis| {
         bench.counts();
         let mark = bench.mark();
         nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         nemesis.apply(1, restart(RestartData::Empty)).unwrap();
         let report = nemesis.apply(2, restart(RestartData::Stale)).unwrap();
-        assert_eq!(told(&report), ["got no old data: another fault has emptied its data directory"]);
+        assert_eq!(
+            descriptions_in(&report),
+            ["got no old data: another fault has emptied its data directory"]
+        );
         let report = nemesis.undo(0).unwrap();
-        assert_eq!(told(&report), ["got no old data: another fault has emptied its data directory"]);
+        assert_eq!(
+            descriptions_in(&report),
+            ["got no old data: another fault has emptied its data directory"]
+        );
         assert!(!report.evidence.took_effect && bench.count().is_none(), "{report:?}");
         nemesis.undo(1).unwrap();
         let first = wait_for("a count", || bench.count());
-        assert!(!mark.exists(), "it began with what there was before");
+        assert!(!mark.exists(), "the daemon restarted on its earlier data");
         let report = nemesis.undo(2).unwrap();
         assert!(!report.evidence.took_effect, "there was nothing to copy: {report:?}");
         assert!(bench.counts() > first);

@@ -37,7 +37,7 @@ fn the_nemesis_survives_signals_and_undoes_everything_at_eof() {
 }
 
 /// Runs a nemesis for one host. Its standard input is a socket.
-pub fn be_the_nemesis(host: &str) {
+pub fn run_nemesis(host: &str) {
     let host: LocalHost = serde_json::from_str(host).unwrap();
     let hosts = [host];
     ignore_terminal_signals().unwrap();

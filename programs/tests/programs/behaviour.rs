@@ -34,15 +34,15 @@ fn assert_contains(text: &str, parts: &[&str]) {
 
 #[requires("python3")]
 #[test]
-fn a_violation_has_a_minimal_counterexample_in_the_words_of_the_model() {
+fn a_counterexample_is_minimal_and_uses_the_descriptions_of_the_model() {
     let mut operations = vec![json!({"f": "write", "value": 1}), json!({"f": "write", "value": 2})];
     operations.extend(std::iter::repeat_n(json!({"f": "read", "result": 2}), 300));
     operations.push(json!({"f": "read", "result": 1}));
-    let words =
+    let describers =
         "def describe(op): return f'{op.f}!{op.result}'\ndef describe_state(state): return f'<{state}>'";
     for (more, state, steps) in [
         ("", "state = 2", ["write 1", "write 2", "read → 1"]),
-        (words, "state = <2>", ["write!1", "write!2", "read!1"]),
+        (describers, "state = <2>", ["write!1", "write!2", "read!1"]),
     ] {
         let verdict = python(&format!("{REGISTER}{more}"), &history(&operations)).unwrap();
         let Some(Evidence::NonLinearizable(evidence)) = verdict.all_evidence().next() else {
@@ -105,8 +105,8 @@ fn every_misbehaviour_of_a_python_model_is_an_error_that_says_where() {
         (on_read("yield op['version']"), &["no field 'version'"]),
         (on_read("yield op.process"), &[r#"add `include = ["process"]`"#]),
         (on_read("import sys; sys.exit(0)"), &["SystemExit"]),
-        (on_read("import os; os._exit(0)"), &["ended without an answer (exit status: 0)"]),
-        (on_read("seen.append(0); yield len(seen)") + "seen = []", &["#2", "two different answers"]),
+        (on_read("import os; os._exit(0)"), &["exited without responding (exit status: 0)"]),
+        (on_read("seen.append(0); yield len(seen)") + "seen = []", &["#2", "two different results"]),
         (on_read("yield object()"), &["states must compare by value"]),
         (
             "initial = 0\ndef step(state, op): return (state, 1)".into(),
@@ -149,20 +149,21 @@ fn a_model_that_hangs_is_stopped_with_its_traceback() {
 
 #[test]
 fn every_breach_of_the_protocol_is_an_error() {
-    let script = |answer: &str| {
-        let answers = [r#"echo '{"provides":["step"]}'"#, "echo '{}'", answer];
-        format!("#!/bin/sh\nread -r line; {}; cat > /dev/null", answers.join("; read -r line; "))
+    let script = |response: &str| {
+        let responses = [r#"echo '{"provides":["step"]}'"#, "echo '{}'", response];
+        format!("#!/bin/sh\nread -r line; {}; cat > /dev/null", responses.join("; read -r line; "))
     };
-    for (answer, expected) in [
+    for (response, expected) in [
         ("echo starting", "printed `starting`"),
         ("echo '{}'", "missing field `states`"),
         (r#"echo '{"states":[[0]]}'"#, "has 1 elements instead of 2"),
-        (r#"printf '{"states":[[0],[0]]}\n{"states":[[0],[0]]}\n'"#, "not one answer"),
+        (r#"printf '{"states":[[0],[0]]}\n{"states":[[0],[0]]}\n'"#, "not a valid response"),
         (r#"echo '{"error":"no","error_operation":2}'"#, "model failed on #2 (read → 1): no"),
         ("exit 3", "exit status: 3"),
     ] {
-        let checked = with_program("model", &script(answer), |program| check(&program, &write_then_read(1)));
-        assert_contains(&checked.expect_err(answer), &[expected]);
+        let checked =
+            with_program("model", &script(response), |program| check(&program, &write_then_read(1)));
+        assert_contains(&checked.expect_err(response), &[expected]);
     }
 }
 

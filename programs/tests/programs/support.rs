@@ -53,11 +53,11 @@ pub fn check(program: &Program, history: &History) -> Result<CheckVerdict, Strin
         .map_err(|error| error.to_string())
 }
 
-/// Writes `source` to a file called `name`, and calls `use_it` with the loaded program.
+/// Writes `source` to a file called `name`, and calls `body` with the loaded program.
 pub fn with_program<T>(
     name: &str,
     source: &str,
-    use_it: impl FnOnce(Program) -> Result<T, String>,
+    body: impl FnOnce(Program) -> Result<T, String>,
 ) -> Result<T, String> {
     use std::os::unix::fs::PermissionsExt as _;
 
@@ -72,5 +72,5 @@ pub fn with_program<T>(
             loaded => break loaded.map_err(|error| error.to_string())?,
         }
     };
-    use_it(program.with_timeout(Duration::from_secs(60)))
+    body(program.with_timeout(Duration::from_secs(60)))
 }

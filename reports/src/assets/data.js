@@ -70,9 +70,9 @@
     return low;
   }
 
-  // Returns the operations that pass the filter, arranged in lanes. `all` has the operations of each lane, and `laneOf` the lane of each
-  // operation. `rare` repeats the operations that did not end ok, so that they stay visible among thousands of one-pixel bars. An open
-  // operation stops occupying its lane when its client gives up.
+  // Returns the operations that pass the filter, arranged in lanes. `all` lists the operations of each lane, and `laneOf` gives the
+  // lane of each operation. `rare` repeats the operations that did not succeed, so that they stay visible among thousands of one-pixel
+  // bars. An open operation stops occupying its lane when its client gives up.
   function select(data, filter) {
     const lanes = (filter.byNode ? lanesOfNodes : lanesOfProcesses)(data, filter);
     const laneOf = new Int32Array(data.count).fill(-1);
@@ -162,7 +162,7 @@
   }
 
   // Maps each operation involved in a violation to its role and a caption. A linearization step also has its 1-based `order`, and an
-  // operation of the counterexample its `label`.
+  // operation of the counterexample has its `label`.
   function evidence(violation) {
     const roles = new Map();
     if (!violation) return roles;

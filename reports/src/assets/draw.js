@@ -10,7 +10,7 @@
   const HEADER_ROW = 20;
   const FONT = '12px system-ui, -apple-system, "Segoe UI", Roboto, "DejaVu Sans", sans-serif';
   const SMALL_FONT = FONT.replace("12px", "10px");
-  const NODE_ROWS = 15;
+  const MAX_NODE_ROWS = 15;
   const FAULT_COLOURS = 11;
 
   // Reads the palette from the style sheet, its single source.
@@ -42,15 +42,15 @@
       rows.push(...ofKind);
     });
     const hasStates = (node) => node.spans.length > 0;
-    const nodes = data.nodes.length > NODE_ROWS || !data.nodes.some(hasStates) ? data.nodes.filter(hasStates) : data.nodes;
-    return rows.concat(nodes.slice(0, NODE_ROWS).map((node) => ({ name: node.name, node })));
+    const nodes = data.nodes.length > MAX_NODE_ROWS || !data.nodes.some(hasStates) ? data.nodes.filter(hasStates) : data.nodes;
+    return rows.concat(nodes.slice(0, MAX_NODE_ROWS).map((node) => ({ name: node.name, node })));
   }
 
   function laneHeight(lanes) {
     return lanes <= 12 ? 36 : lanes <= 20 ? 28 : lanes <= 60 ? 18 : 12;
   }
 
-  // Returns the header rows, and heights in pixels for this number of lanes.
+  // Returns the header rows, and the heights in pixels of the header, of one lane and of the whole timeline.
   function layout(data, lanes) {
     const rows = headerRows(data);
     const header = AXIS + rows.length * HEADER_ROW + 6;
@@ -66,7 +66,7 @@
       this.arrange(data.lanes.length);
       this.widths = new Map();
       this.run = null;
-      this.taken = new Map();
+      this.labelEnds = new Map();
       this.restyle();
     }
 
@@ -296,7 +296,7 @@
       return length < 4 ? "" : `${caption.slice(0, length)}…`;
     }
 
-    // Draws a node's states over a thin line, which stands for a follower. Being cut off is a strip below the other states.
+    // Draws a node's states over a thin line, which stands for a follower. A network cut is drawn as a strip below the other states.
     node(view, node, y) {
       const { context, colours } = this;
       context.fillStyle = colours.grid;
@@ -429,11 +429,11 @@
       return Math.max(Math.min(limit, Math.max(end, this.x(view, this.data.start[i]) + 60) + 160), Math.min(end, limit));
     }
 
-    wideBar(outcome, left, y, width, height, givenUp) {
+    wideBar(outcome, left, y, width, height, gaveUpX) {
       const { context, colours } = this;
       if (outcome === 2) {
         const fade = context.createLinearGradient(left, 0, left + width, 0);
-        const solid = Math.max(0, Math.min(0.75, (givenUp - left) / width));
+        const solid = Math.max(0, Math.min(0.75, (gaveUpX - left) / width));
         fade.addColorStop(0, colours.info);
         fade.addColorStop(solid, colours.info);
         fade.addColorStop(1, transparent(colours.info));
@@ -448,9 +448,9 @@
         context.lineTo(left + width, y + height - 0.5);
         context.stroke();
         context.setLineDash([]);
-        if (givenUp > left && givenUp < left + width - 1) {
+        if (gaveUpX > left && gaveUpX < left + width - 1) {
           context.fillStyle = colours["info-edge"];
-          context.fillRect(givenUp, y, 1, height);
+          context.fillRect(gaveUpX, y, 1, height);
         }
         return;
       }
@@ -514,7 +514,7 @@
     tails(view) {
       const { data, context, colours } = this;
       const names = new Map();
-      this.taken = new Map();
+      this.labelEnds = new Map();
       for (const [i, { role }] of view.roles) {
         if (data.outcome[i] !== 2 || role === "step" || !Labrys.passes(data, view.filter, i)) continue;
         const lane = view.selection.laneOf[i];
@@ -534,7 +534,7 @@
       if (this.layout.lane < 28) return;
       for (const [lane, numbers] of names) {
         const caption = `◂ ${numbers.join(" ")}`;
-        this.taken.set(lane, GUTTER + 3 + this.textWidth(caption));
+        this.labelEnds.set(lane, GUTTER + 3 + this.textWidth(caption));
         this.text(caption, GUTTER + 3, this.laneTop(view, lane) + 6, colours.candidate, "left", SMALL_FONT);
       }
     }
@@ -561,7 +561,7 @@
       const lane = view.selection.laneOf[i];
       const [x, width] = this.span(view, data.start[i], Math.min(data.end[i], data.duration));
       const left = Math.max(x, GUTTER) + 1;
-      if (lane < 0 || this.layout.lane < 28 || width < 12 || left < (this.taken.get(lane) || 0)) return;
+      if (lane < 0 || this.layout.lane < 28 || width < 12 || left < (this.labelEnds.get(lane) || 0)) return;
       this.text(caption, left, this.laneTop(view, lane) + 6, colour, "left", SMALL_FONT);
     }
 

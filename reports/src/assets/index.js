@@ -76,7 +76,7 @@
     return element("tr", {}, ...cells.map((children, number) => element("td", { class: COLUMNS[number] || "actions" }, ...children)));
   }
 
-  // A run without a report shows the command that writes one.
+  // Renders the reason for a run's verdict. For a run without a report, it also shows the command that writes one.
   function finding(run) {
     if (!run.reason) return "";
     const command = run.command ? element("p", {}, element("code", {}, run.command)) : "";

@@ -3,7 +3,7 @@
 
 (() => {
   const INTERVAL_MS = 1000;
-  // Each refresh checks the whole history. Waiting this many times as long leaves most of the CPU to the run.
+  // Each refresh checks the whole history. Pausing for this multiple of its duration leaves most of the CPU to the run.
   const IDLE_FACTOR = 4;
 
   async function refresh() {

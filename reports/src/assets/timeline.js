@@ -8,11 +8,14 @@
   const { status, element, shortened, count } = Labrys;
   const SEARCH_LIMIT = 2000;
   const OVERVIEW_HEIGHT = 52;
-  // Browsers limit how often the address may change.
+  // Browsers limit how often the URL may change.
   const ADDRESS_DELAY_MS = 150;
   const HELP =
     "Pan: drag, or ← and →. Zoom: Ctrl + wheel (the wheel alone after clicking the timeline), or + and −. 0: whole run. v: violation. " +
     "[ and ]: previous and next operation in the lane. ↑ and ↓: change lane. e: next operation in the violation. n and p: next and previous match. f: zoom to the selection. Esc: deselect.";
+  const LANES_HELP =
+    "When lanes are grouped by process, a lane's label normally lists the processes of one client, " +
+    "because a client continues as a new process after an unknown outcome.";
 
   class Timeline {
     constructor(data, host) {
@@ -33,7 +36,7 @@
       };
       this.foundAt = -1;
       this.boxes = [];
-      this.shortest = data.measured ? 200 : 4;
+      this.minWindow = data.measured ? 200 : 4;
       this.frame = 0;
       this.build();
       this.painter = new Labrys.Painter(this.canvas, data);
@@ -145,6 +148,7 @@
       for (const [state, caption] of [["leader", "leader"], ["paused", "paused"], ["down", "down"], ["cut", "cut off from a majority or the clients"]]) {
         if (states.has(state)) legend.append(sample(`state ${state}`, caption));
       }
+      legend.append(element("span", { class: "sample" }, LANES_HELP));
       return legend;
     }
 
@@ -205,7 +209,7 @@
         to = Math.max(to, data.end[last] < Infinity ? data.end[last] : data.start[last]);
       }
       if (from > to) return [0, data.duration];
-      const padding = (to - from) * 0.02 + this.shortest;
+      const padding = (to - from) * 0.02 + this.minWindow;
       return [from - padding, to + padding];
     }
 
@@ -215,7 +219,7 @@
 
     showWindow([from, to]) {
       const { view, data } = this;
-      const length = Math.min(Math.max(to - from, this.shortest), data.duration * 1.02);
+      const length = Math.min(Math.max(to - from, this.minWindow), data.duration * 1.02);
       view.from = Math.max(-data.duration * 0.01, Math.min(from, data.duration * 1.01 - length));
       view.to = view.from + length;
       this.draw();
@@ -266,7 +270,7 @@
 
     focusOn(i) {
       const end = Math.min(this.data.end[i], this.data.duration);
-      const length = Math.max(end - this.data.start[i], this.shortest * 5);
+      const length = Math.max(end - this.data.start[i], this.minWindow * 5);
       this.showWindow([this.data.start[i] - length, end + length]);
     }
 
@@ -286,7 +290,7 @@
       const length = Math.min(data.end[i], data.duration) - data.start[i];
       const inWindow = violation && data.start[i] >= violation.window[0] && data.start[i] <= violation.window[1];
       if (inWindow) this.showWindow(violation.window);
-      else if (view.to - view.from > 200 * Math.max(length, this.shortest)) this.focusOn(i);
+      else if (view.to - view.from > 200 * Math.max(length, this.minWindow)) this.focusOn(i);
       this.choose(i);
     }
 
@@ -356,11 +360,11 @@
       };
     }
 
-    // Keeps the address until the reader changes the view, so that a reload still opens at the top of the page.
+    // Leaves the URL alone until the reader changes the view, so that a reload still opens at the top of the page.
     updateAddress() {
       const address = this.address();
-      if (JSON.stringify(address) === this.shared) return;
-      this.shared = JSON.stringify(address);
+      if (JSON.stringify(address) === this.lastAddress) return;
+      this.lastAddress = JSON.stringify(address);
       Labrys.setParameters(address);
     }
 
@@ -407,7 +411,7 @@
       const [from, to] = range.split("-").map(Number);
       if (!Number.isFinite(from)) return;
       if (!Number.isFinite(to)) return this.centre(from);
-      const padding = Math.max((to - from) * 0.1, this.shortest);
+      const padding = Math.max((to - from) * 0.1, this.minWindow);
       this.showWindow([from - padding, to + padding]);
     }
 
@@ -562,8 +566,8 @@
       strip.setPointerCapture(event.pointerId);
       const move = (next) => {
         const time = timeOf(next);
-        if (edge === "from") this.showWindow([Math.min(time, view.to - this.shortest), view.to]);
-        else if (edge === "to") this.showWindow([view.from, Math.max(time, view.from + this.shortest)]);
+        if (edge === "from") this.showWindow([Math.min(time, view.to - this.minWindow), view.to]);
+        else if (edge === "to") this.showWindow([view.from, Math.max(time, view.from + this.minWindow)]);
         else this.showWindow([time - offset, time - offset + length]);
       };
       const end = () => {
@@ -675,7 +679,7 @@
     timeline.refilter();
     if (first) timeline.showViolation(first);
     const followed = timeline.follow();
-    timeline.shared = JSON.stringify(timeline.address());
+    timeline.lastAddress = JSON.stringify(timeline.address());
     timeline.paint();
     document.documentElement.classList.add("interactive");
     connectRows(timeline);

@@ -13,8 +13,8 @@ const CASES_SHOWN: usize = 5;
 /// Returns one annotation for each suite that is not valid.
 #[must_use]
 pub fn annotations(suites: &[Suite]) -> String {
-    let others = suites.iter().filter(|suite| suite.validity() != Some(Validity::Valid));
-    others.take(SUITES_SHOWN).map(annotation).collect()
+    let not_valid = suites.iter().filter(|suite| suite.validity() != Some(Validity::Valid));
+    not_valid.take(SUITES_SHOWN).map(annotation).collect()
 }
 
 fn annotation(suite: &Suite) -> String {

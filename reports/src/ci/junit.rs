@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use labrys_checker::verdict::Validity;
 use maud::{Markup, html};
 
-use super::{Case, Suite, meaning};
+use super::{Case, Suite, definition};
 
 /// Formats the results as JUnit XML.
 #[must_use]
@@ -44,8 +44,8 @@ fn testsuite(suite: &Suite, names: &mut Names) -> Markup {
 }
 
 fn problem(suite: &Suite, case: &Case) -> Markup {
-    let meaning = meaning(&case.checker).map(|meaning| format!("\n\n{meaning}"));
-    let text = suite.explanation(case) + &meaning.unwrap_or_default();
+    let definition = definition(&case.checker).map(|definition| format!("\n\n{definition}"));
+    let text = suite.explanation(case) + &definition.unwrap_or_default();
     match case.validity {
         Some(Validity::Valid) if case.is_known_failure => {
             html! { skipped message=(case.reason) { (case.reason) } }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use labrys_checker::verdict::Validity;
 use labrys_sanitize::text;
 
-use super::{Case, Suite, meaning};
+use super::{Case, Suite, definition};
 use crate::describe::{clean, plural};
 use crate::summary;
 
@@ -35,9 +35,9 @@ pub fn markdown(suites: &[Suite]) -> String {
         }
     }
     let problems = others.iter().flat_map(|suite| suite.problems());
-    let meanings: BTreeSet<&str> = problems.filter_map(|case| meaning(&case.checker)).collect();
-    for meaning in meanings {
-        let _ = writeln!(text, "{meaning}\n");
+    let definitions: BTreeSet<&str> = problems.filter_map(|case| definition(&case.checker)).collect();
+    for definition in definitions {
+        let _ = writeln!(text, "{definition}\n");
     }
     if !valid.is_empty() {
         let _ = writeln!(text, "### {}\n", summary::word(Validity::Valid));
@@ -105,23 +105,23 @@ fn links(suite: &Suite, separator: &str) -> String {
 /// Escapes text so that Markdown displays it literally. `#4` and `@name` become code, or GitHub would link an issue or notify a user.
 pub(crate) fn escape(text: &str) -> String {
     let text = text::line(text);
-    let mut plain = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         if starts_reference(c) {
-            plain.extend(['`', c]);
+            escaped.extend(['`', c]);
             while let Some(next) = chars.next_if(|next| next.is_alphanumeric() || starts_reference(*next)) {
-                plain.push(next);
+                escaped.push(next);
             }
-            plain.push('`');
+            escaped.push('`');
             continue;
         }
         if "\\`*_[]<>&|~$".contains(c) {
-            plain.push('\\');
+            escaped.push('\\');
         }
-        plain.push(c);
+        escaped.push(c);
     }
-    plain
+    escaped
 }
 
 fn starts_reference(c: char) -> bool {

@@ -24,7 +24,7 @@ pub use sarif::sarif;
 
 use crate::describe::{LINEARIZABLE, display_name, plural, truncated};
 use crate::faults::faults;
-use crate::violations::{event_of, faults_before, key_text, place};
+use crate::violations::{describe_location, event_of, faults_before, key_text};
 use crate::{Inputs, counterexample, scope, summary};
 
 /// Maximum number of keys per checker that get their own case.
@@ -209,17 +209,17 @@ impl Case {
 }
 
 /// Returns a definition of the checker's property, unless its name is self-explanatory.
-fn meaning(checker: &str) -> Option<&'static str> {
+fn definition(checker: &str) -> Option<&'static str> {
     (checker == Linearizable::NAME).then_some(LINEARIZABLE)
 }
 
 fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     let case = |part: &str, validity, reason: &str, evidence: &[&Evidence]| {
         let event = evidence.first().and_then(|evidence| event_of(evidence));
-        let place = event.and_then(|event| place(event, inputs));
-        let line = event.filter(|_| place.is_some()).map_or(1, |event| event.saturating_add(1));
+        let location = event.and_then(|event| describe_location(event, inputs));
+        let line = event.filter(|_| location.is_some()).map_or(1, |event| event.saturating_add(1));
         let description = evidence_text(evidence.iter().copied(), inputs.history);
-        let evidence = place.into_iter().chain([description]).collect::<Vec<_>>().join("\n");
+        let evidence = location.into_iter().chain([description]).collect::<Vec<_>>().join("\n");
         Case { line, ..Case::new(&check.checker, part, Some(validity), reason, &evidence) }
     };
     let has_own_case = |partition: &&PartitionVerdict| {
@@ -238,7 +238,7 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     }
     for (position, key) in keys.iter().enumerate().take(KEYS_SHOWN) {
         let part = format!("key {}", key_text(&key.key).unwrap_or_default());
-        // The check's reason is that of its first worst key, plus the number of keys that were not checked.
+        // For the first of the worst keys, use the check's reason: it is the key's, plus the number of keys that were not checked.
         let reason = if Some(position) == worst { &check.reason } else { &key.reason };
         cases.push(case(&part, key.validity, reason, &key.evidence.iter().collect::<Vec<_>>()));
     }
@@ -264,9 +264,12 @@ pub(crate) fn evidence_text<'e>(evidence: impl Iterator<Item = &'e Evidence>, hi
             }
             Evidence::NonLinearizable(proof) => {
                 let Some(minimal) = &proof.minimal else { continue };
-                let few = counterexample::caption_subject(minimal);
+                let subject_and_verb = counterexample::caption_subject(minimal);
                 let diagram = counterexample::abridged(proof, &proof.headline, history).unwrap_or_default();
-                let _ = write!(text, "{few} not linearizable (the distances are not to scale):\n{diagram}");
+                let _ = write!(
+                    text,
+                    "{subject_and_verb} not linearizable (the distances are not to scale):\n{diagram}"
+                );
                 if let Some(faults) = faults_before(proof, &history.operations(), &faults(history)) {
                     let _ = writeln!(text, "{faults}");
                 }

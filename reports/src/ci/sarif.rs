@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use labrys_checker::verdict::Validity;
 use serde_json::{Value, json};
 
-use super::{Case, Suite, meaning};
+use super::{Case, Suite, definition};
 
 /// Formats the results as a SARIF log.
 #[must_use]
@@ -42,12 +42,12 @@ pub fn sarif(suites: &[Suite]) -> String {
 }
 
 fn rule(checker: &str) -> Value {
-    let meaning = meaning(checker).map(|meaning| format!("{meaning} ")).unwrap_or_default();
+    let definition = definition(checker).map(|definition| format!("{definition} ")).unwrap_or_default();
     json!({
         "id": checker,
         "shortDescription": { "text": checker },
         "fullDescription": { "text": format!("The history must pass the check {checker}.") },
-        "help": { "text": format!("{meaning}The message of each result has the reason and the evidence.") },
+        "help": { "text": format!("{definition}The message of each result has the reason and the evidence.") },
     })
 }
 

@@ -98,16 +98,19 @@ impl Window {
 const WIDTH_PX: f64 = 1000.0;
 /// Minimum width per line.
 const COLUMN_PX: f64 = 144.0;
+/// Width of the left margin, which holds the timestamps.
 const TIME_PX: f64 = 74.0;
 /// Right margin, for the labels of the last line.
 const RIGHT_PX: f64 = 60.0;
-/// Approximate character widths of labels, of the bolder marks, and of the title.
+/// Approximate width of a character in the label of a message or a span.
 const LABEL_CHARACTER_PX: f64 = 5.7;
+/// Approximate width of a character in the bolder label of a mark.
 const MARK_CHARACTER_PX: f64 = 6.8;
+/// Approximate width of a character in the title.
 const TITLE_CHARACTER_PX: f64 = 9.6;
 /// Distance from the receiver's line at which a lost message ends.
 const LOST_PX: f64 = 14.0;
-/// An arrow and its row among the labels that share its instant and its gap between two lines.
+/// An arrow with its layout. Labels at the same instant and between the same two lines are stacked in rows.
 struct Placed<'a> {
     arrow: &'a Arrow,
     /// Time at which the head is drawn. For a lost message, that is right after it was sent.
@@ -175,8 +178,8 @@ impl<'a> Scene<'a> {
     }
 
     fn column(&self) -> f64 {
-        let equally = (WIDTH_PX - TIME_PX - RIGHT_PX) / self.diagram.lines.len().max(1) as f64;
-        equally.max(COLUMN_PX)
+        let equal_share = (WIDTH_PX - TIME_PX - RIGHT_PX) / self.diagram.lines.len().max(1) as f64;
+        equal_share.max(COLUMN_PX)
     }
 
     fn width(&self) -> f64 {
@@ -291,8 +294,8 @@ impl<'a> Scene<'a> {
     fn ends(&self, placed: &Placed<'_>) -> ((f64, f64), (f64, f64)) {
         let (from, to) = (self.x(placed.arrow.from), self.x(placed.arrow.to));
         let head_y = self.moments.y(placed.head_ns) + placed.row as f64 * ROW_PX;
-        let short = if placed.arrow.arrived_ns.is_some() { 3.0 } else { LOST_PX };
-        let head_x = if from < to { to - short } else { to + short };
+        let head_gap_px = if placed.arrow.arrived_ns.is_some() { 3.0 } else { LOST_PX };
+        let head_x = if from < to { to - head_gap_px } else { to + head_gap_px };
         ((from, self.moments.y(placed.arrow.sent_ns)), (head_x, head_y))
     }
 

@@ -29,7 +29,7 @@ impl Rows {
         0
     }
 
-    /// Reserves the next free row at an instant in a gap. Gap 1 lies between lines 0 and 1.
+    /// Reserves the next free row at an instant, in the gap between two lines. Gap 1 lies between lines 0 and 1.
     pub(super) fn take(&mut self, at_ns: u64, gap: usize) -> usize {
         let taken = self.taken.entry((at_ns, gap)).or_default();
         let row = *taken;

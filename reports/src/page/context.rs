@@ -1,4 +1,4 @@
-//! The circumstances of a violation: the nodes that served its operations, the faults of that time, and what those nodes logged.
+//! The context of a violation: the nodes that served its operations, the faults active then, and what those nodes logged.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::operation_link;
 use super::sections::head;
 use crate::describe::{display_name, shortened};
 use crate::facts::Facts;
-use crate::faults::{Fault, plain};
+use crate::faults::{Fault, unquoted};
 use crate::logs::{Line, Logs, signed};
 use crate::nodes::{Span, State};
 use crate::partition;
@@ -16,16 +16,17 @@ use crate::proof::{Part, Proof};
 
 /// Maximum number of faults that are listed. The most recent ones are kept.
 const FAULTS_SHOWN: usize = 6;
-/// Number of log lines of each node before and after the violation.
+/// Number of log lines shown per node before the violation.
 const LINES_BEFORE: usize = 4;
+/// Number of log lines shown per node after the violation.
 const LINES_AFTER: usize = 2;
 
-/// Renders the circumstances of `proof`. `events` are further events of the evidence, which may name nodes.
+/// Renders the context of `proof`. `events` are further events of the evidence, which may name nodes.
 pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[u64]) -> Markup {
     let served = proof.operations.iter().filter_map(|shown| facts.nodes.serving(shown.position));
     let named = events.iter().filter_map(|index| facts.inputs.history.event(*index)?.value.get("node"));
     let nodes: BTreeSet<String> =
-        served.map(|node| node.name.clone()).chain(named.map(|node| display_name(plain(node)))).collect();
+        served.map(|node| node.name.clone()).chain(named.map(|node| display_name(unquoted(node)))).collect();
     html! {
         (two_leaders(facts, proof))
         div.columns { (operations(facts, proof)) (faults(facts, proof)) }
@@ -33,7 +34,7 @@ pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[
     }
 }
 
-/// Points out the last interval during the proof in which two nodes led at once.
+/// Points out the last interval during the proof in which two nodes were leaders at once.
 fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let mut leaderships: Vec<(&str, &Span)> = Vec::new();
     for node in &facts.nodes.list {
@@ -84,7 +85,7 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
     }
 }
 
-/// Lists the faults that overlap the proof, or else the last one before it: its damage may outlast it.
+/// Lists the faults that overlap the proof, or else the last one before it, since a fault's damage can outlast the fault.
 fn faults(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let during = facts.faults_during(proof.from_ns, proof.at_ns);
     let earlier =
@@ -124,9 +125,9 @@ fn log_excerpt(facts: &Facts<'_>, logs: &Logs<'_>, nodes: &BTreeSet<String>, at_
     let split = logs.lines.partition_point(|line| line.time_ns <= signed(at_ns));
     let mut shown: BTreeSet<usize> = BTreeSet::new();
     for node in nodes.iter().take(5) {
-        let is_of_node = |at: &usize| logs.lines[*at].source == *node;
-        shown.extend((0..split).rev().filter(is_of_node).take(LINES_BEFORE));
-        shown.extend((split..logs.lines.len()).filter(is_of_node).take(LINES_AFTER));
+        let is_from_node = |at: &usize| logs.lines[*at].source == *node;
+        shown.extend((0..split).rev().filter(is_from_node).take(LINES_BEFORE));
+        shown.extend((split..logs.lines.len()).filter(is_from_node).take(LINES_AFTER));
     }
     let row = |line: &Line| {
         html! { tr {

@@ -15,13 +15,14 @@ use crate::nodes::{Node, State};
 use crate::proof::{Part, Proof, Shown};
 use crate::violations::find;
 
-/// Maximum number of faults and node states in a diagram. The most recent ones are kept.
+/// Maximum number of faults in a diagram. The most recent ones are kept.
 const FAULTS_LIMIT: usize = 5;
-const STATES_LIMIT: usize = 10;
+/// Maximum number of node states in a diagram. The most recent ones are kept.
+const NODE_STATES_LIMIT: usize = 10;
 /// Maximum length of a label, in characters.
 const LABEL_LIMIT: usize = 70;
-/// Longer states are not listed below the diagram.
-const STATE_LIMIT: usize = 40;
+/// The model's states are listed below the diagram only if none is longer than this.
+const MODEL_STATE_BYTES_LIMIT: usize = 40;
 
 /// A position on the warped axis: (time, the history's own order of events, tie-breaker).
 type Point = (u64, u64, u64);
@@ -32,7 +33,8 @@ fn invocation(operation: &Operation) -> Point {
     (operation.invoke_time_ns(), operation.invoked_at(), 1)
 }
 
-/// An operation with an unknown outcome stays open. At equal times, completions come last, so that such operations overlap.
+/// Returns the end of an operation, which is `END` if its outcome is unknown. At equal times, completions come after invocations, so
+/// that an operation that ends as another begins overlaps it.
 fn completion(operation: &Operation) -> Point {
     match (operation.completion(), operation.completed_at()) {
         (Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. }, Some(at)) => {
@@ -107,7 +109,7 @@ pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLineariza
         }
         @if !dots.is_empty() {
             p.points { "Linearization points: "
-                @if dots.iter().all(|dot| dot.state.len() <= STATE_LIMIT) {
+                @if dots.iter().all(|dot| dot.state.len() <= MODEL_STATE_BYTES_LIMIT) {
                     @for (number, dot) in (1..).zip(&dots) { span { span.dot { (number) } " " code { (dot.state) } } " " }
                 } @else { span { span.dot { "1" } " and later; hover over one for the resulting state" } " " }
                 @if let Some(found) = found { span { span.dot.culprit { "✗" } " none for #" (found.operation) } }
@@ -146,7 +148,7 @@ fn dots(facts: &Facts<'_>, proof: &Proof, found: &NonLinearizable) -> Vec<Dot> {
     dots
 }
 
-/// Returns the named rows above the operations: one per fault, then one per node that led or was unavailable.
+/// Returns the named rows above the operations: one per fault, then one per node that was the leader or had crashed.
 fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
     let band = |from_ns: u64, to_ns: u64, class: String, label: &str| Band {
         from: if from_ns < proof.from_ns { START } else { (from_ns, 0, 0) },
@@ -173,9 +175,9 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
     };
     let mut ends: Vec<u64> = facts.nodes.list.iter().flat_map(spans).map(|span| span.to_ns).collect();
     ends.sort_unstable();
-    let since_ns = ends.get(ends.len().saturating_sub(STATES_LIMIT)).copied().unwrap_or(0);
+    let since_ns = ends.get(ends.len().saturating_sub(NODE_STATES_LIMIT)).copied().unwrap_or(0);
     for node in &facts.nodes.list {
-        let recent = spans(node).into_iter().filter(|span| span.to_ns >= since_ns).take(STATES_LIMIT);
+        let recent = spans(node).into_iter().filter(|span| span.to_ns >= since_ns).take(NODE_STATES_LIMIT);
         let bands: Vec<Band> = recent
             .map(|span| band(span.from_ns, span.to_ns, span.state.class().to_owned(), &span.label))
             .collect();

@@ -1,4 +1,4 @@
-//! The section that explains the verdict. Each violation starts with its diagram and its circumstances. The longest linearization and
+//! The section that explains the verdict. Each violation starts with its diagram and its context. The longest linearization and
 //! the model's reasons for rejecting each pending operation follow, collapsed.
 
 use labrys_checker::verdict::{
@@ -20,9 +20,10 @@ use crate::summary;
 use crate::violations::{Violation, find};
 
 /// Maximum number of violations that are explained. The rest are only named.
-const EXPLAINED: usize = 50;
-/// Number of invariant violations and anomalies that get their circumstances, and that are listed without expanding.
-const DETAILED: usize = 30;
+const VIOLATIONS_EXPLAINED: usize = 50;
+/// Number of invariant violations and anomalies that are shown with their nodes, faults and logs.
+const STATEMENTS_DETAILED: usize = 30;
+/// Number of invariant violations and anomalies that are visible without expanding.
 const STATEMENTS_SHOWN: usize = 4;
 const NOT_TO_SCALE: &str = "Time runs to the right and is not to scale.";
 /// Number of final linearization steps that are visible without expanding.
@@ -43,7 +44,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     if !is_needed(facts) && facts.statements.is_empty() {
         return html! {};
     }
-    let rest = facts.violations.get(EXPLAINED..).unwrap_or_default();
+    let rest = facts.violations.get(VIOLATIONS_EXPLAINED..).unwrap_or_default();
     html! {
         section #explanation {
             @match facts.inputs.verdict.validity {
@@ -51,7 +52,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 Validity::Unknown => h2 { "Why the verdict is unknown" },
                 Validity::Invalid => h2.unseen { "Why the run is invalid" },
             }
-            @for (number, violation) in facts.violations.iter().take(EXPLAINED).enumerate() {
+            @for (number, violation) in facts.violations.iter().take(VIOLATIONS_EXPLAINED).enumerate() {
                 (violation_article(facts, logs, violation, number))
             }
             @if !rest.is_empty() {
@@ -254,10 +255,14 @@ fn missing_parts(proof: &NonLinearizable) -> Markup {
 fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     let first = facts.violations.len().min(VIOLATIONS_LIMIT);
     let render = |(position, statement): (usize, &Statement<'_>)| {
-        let is_detailed = position < DETAILED;
+        let is_detailed = position < STATEMENTS_DETAILED;
         let (title, evidence) = match statement.evidence {
             Evidence::Anomaly(anomaly) => {
-                let named = anomaly.transactions.iter().take(6).map(|one| format!("#{}", one.operation));
+                let named = anomaly
+                    .transactions
+                    .iter()
+                    .take(6)
+                    .map(|transaction| format!("#{}", transaction.operation));
                 let title =
                     format!("{}: {}", summary::anomaly_title(anomaly), Vec::from_iter(named).join(", "));
                 (title, anomaly_body(facts, anomaly))
@@ -303,12 +308,12 @@ fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Ma
 
 /// Renders a transactional anomaly as a cycle, or else as text.
 fn anomaly_body(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
-    let place = |index: u64| {
+    let describe_node = |index: u64| {
         let node = find(&facts.operations, index).and_then(|position| facts.nodes.serving(position));
         node.map(|node| format!("on {}", node.name)).unwrap_or_default()
     };
     html! {
-        @if let Some(picture) = cycle::svg(anomaly, place) {
+        @if let Some(picture) = cycle::svg(anomaly, describe_node) {
             figure { (picture) figcaption { "Each transaction must precede the next, and the last the first." } }
         } @else {
             @if anomaly.dependencies.is_empty() { p { (shortened(&anomaly.what, 600)) } }
@@ -344,7 +349,7 @@ fn undecided(facts: &Facts<'_>) -> Markup {
                 p { (badge(Validity::Unknown)) " " strong { (display_name(&check.checker)) } ": "
                     @if check.reason.is_empty() { "the check gave no reason." } @else { (shortened(&check.reason, REASON_LIMIT)) } }
                 ul {
-                    @for partition in check.partitions.iter().filter(|p| p.validity == Validity::Unknown).take(EXPLAINED) {
+                    @for partition in check.partitions.iter().filter(|p| p.validity == Validity::Unknown).take(VIOLATIONS_EXPLAINED) {
                         @let key = crate::violations::key_text(&partition.key);
                         li {
                             @if let Some(key) = &key { a href=(key_fragment(key)) { "key " (shortened(key, 60)) } ": " }

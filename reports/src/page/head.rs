@@ -1,4 +1,4 @@
-//! The head of the page, and the summary that a valid run opens on.
+//! The header of the page, and the summary that comes first for a valid run.
 
 use labrys_checker::observer::RUN_STARTED;
 use labrys_checker::verdict::Validity;
@@ -27,7 +27,7 @@ pub(super) fn header(facts: &Facts<'_>) -> Markup {
                 @for (what, address) in &run.files { div { dt { (display_name(what)) } dd { (file_link(address)) } } }
             }
             @if !scope.is_empty() {
-                // For a violation, the proof matters more.
+                // Collapsed for an invalid run, where the counterexample matters more.
                 details.scope open[validity != Validity::Invalid] {
                     summary { "Assumptions, and what was not checked" }
                     ul { @for (label, sentence) in &scope { li { span.soft { (label.trim()) } " " (sentence) } } }

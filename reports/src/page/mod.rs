@@ -1,7 +1,8 @@
 //! Renders `index.html`, a self-contained page that needs no network and is readable without JavaScript.
 //!
-//! After the verdict, an invalid run opens on its proof and a valid run on a summary of what it exercised. The timeline, the logs and the
-//! details follow. Empty sections are omitted. The scripts in `assets/` draw the interactive timeline from the data of [`crate::columns`].
+//! The verdict comes first, followed by the counterexample of an invalid run or by a summary of what a valid run exercised. Then come
+//! the timeline, the logs and the details. Empty sections are omitted. The scripts in `assets/` draw the interactive timeline from the
+//! data of [`crate::columns`].
 
 mod context;
 mod diagram;

@@ -1,4 +1,4 @@
-//! All sections of the page except the head and the explanation.
+//! All sections of the page except the header and the explanation.
 
 use std::collections::BTreeMap;
 
@@ -177,7 +177,7 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     html! {
         @if !rows.is_empty() {
             (table("Fault coverage by kind", &["kind", "planned", "applied", "took effect", "active for",
-                "operations while active", "not ok", "slow"], &rows))
+                "operations while active", "did not succeed", "slow"], &rows))
         }
     }
 }
@@ -232,7 +232,7 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                     li { (file_link(&file.log.path)) " " span.soft {
                         (plural(file.lines as u64, "line"))
                         @if file.included == 0 && file.lines > 0 { ", not merged: no known timestamps" }
-                        @else if file.is_cut { ", " (count(file.included as u64)) " merged: those near faults and the violation" }
+                        @else if file.is_truncated { ", " (count(file.included as u64)) " merged: those near faults and the violation" }
                     } }
                 } }
                 @if logs.files.is_empty() { p.soft { "The nodes left no logs. These are the events of the nemesis and the observer." } }

@@ -15,7 +15,7 @@ const TEXT_LIMIT: usize = 600;
 /// Maximum number of faults that are listed for each run.
 const FAULTS_LIMIT: usize = 1_000;
 
-/// Renders a page of the local server that compares two runs. Each comes with its path below the server's root.
+/// Renders a page of the local server that compares two runs. Each run is given with its path below the server's root.
 #[must_use]
 pub fn comparison(runs: [(&str, Inputs<'_>); 2]) -> String {
     let facts = runs.map(|(_, inputs)| Facts::of(inputs));

@@ -16,7 +16,7 @@ pub struct Group<'a> {
     pub signature: &'a str,
     /// Positions of the runs.
     pub members: Vec<usize>,
-    /// Number of all runs of that system with those defects.
+    /// Total number of runs of that system with those defects.
     pub out_of: usize,
 }
 

@@ -15,8 +15,9 @@ use crate::summary;
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
 /// Maximum length of a reason or a command, in characters.
 const TEXT_LIMIT: usize = 400;
-/// Maximum number of groups that are listed, and of names within a group.
+/// Maximum number of groups that are listed.
 const GROUPS_LIMIT: usize = 200;
+/// Maximum number of other anomalies or signatures that are listed within a group.
 const NAMES_LIMIT: usize = 6;
 
 /// The pages that the index can link to.

@@ -1,4 +1,4 @@
-//! Renders a run that has no report yet. `assets/live.js` fetches the page again and again, and replaces its `main` element.
+//! Renders a run that has no report yet. `assets/live.js` fetches the page periodically, and replaces its `main` element.
 
 use labrys_checker::verdict::Validity;
 use maud::{Markup, PreEscaped, html};
@@ -11,10 +11,10 @@ use crate::report::ReportError;
 use crate::{Inputs, rate};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/live.js")];
-/// The current rate is the mean over this long.
+/// The window over which the current rate is averaged.
 const RECENT_NS: u64 = 2_000_000_000;
 
-/// Renders a page of the local server. `inputs` has the history so far and the verdict on it, of which only violations are shown.
+/// Renders a page of the local server. `inputs` holds the history so far and its verdict. Only an invalid verdict is shown.
 pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError> {
     let facts = Facts::of(*inputs);
     let is_invalid = inputs.verdict.validity == Validity::Invalid;

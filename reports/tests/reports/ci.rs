@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::support::{self, check, run};
 
-/// A key that is valid without a reason, and invalid with one.
+/// Returns the result for a key: valid if `reason` is empty, otherwise invalid.
 fn key(key: impl Into<Value>, reason: &str) -> PartitionVerdict {
     let broken = Evidence::Broken { what: "100% <stale>".to_owned(), events: vec![2, 4] };
     support::key(key, reason, if reason.is_empty() { vec![] } else { vec![broken] })
@@ -189,7 +189,11 @@ fn sarif_has_a_result_with_a_location_for_each_violation_and_a_notification_for_
     let lines = [0, 1].map(|result| {
         run["results"][result]["locations"][0]["physicalLocation"]["region"]["startLine"].as_u64()
     });
-    assert_eq!(lines, [Some(3), Some(1)], "that of the first event of the evidence, if there is any");
+    assert_eq!(
+        lines,
+        [Some(3), Some(1)],
+        "the line of the first event of the evidence, or 1 without evidence"
+    );
     let message = run["results"][0]["message"]["text"].as_str().unwrap();
     assert!(message.starts_with("runs/a b.edn: Key 3 is not linearizable: #4 read 7"), "{message}");
     assert!(message.contains("report  out/index.html"), "{message}");
@@ -253,7 +257,7 @@ fn junit_escapes_untrusted_text_and_has_unique_names() {
     }
     let cases = xml.split("<testcase ").skip(1);
     let names: BTreeSet<&str> = cases.map(|case| case.split_once('>').unwrap().0).collect();
-    assert_eq!(names.len(), 7, "GitLab ignores a test whose name is there twice: {names:?}");
+    assert_eq!(names.len(), 7, "GitLab ignores a test with a duplicate name: {names:?}");
 }
 
 /// The required and optional properties of each SARIF object that we write. The schema allows no others.

@@ -55,7 +55,7 @@ fn string(value: &Value) -> Option<Value> {
     value.is_string().then(|| poison().into())
 }
 
-/// The recorded run, with an anomaly of transactions besides its stale read.
+/// The recorded run, with a transactional anomaly besides its stale read.
 fn run_with_anomaly() -> Run {
     let mut run = run();
     let anomaly: IsolationAnomaly = serde_json::from_value(json!({

@@ -106,7 +106,7 @@ fn an_empty_history_has_a_report() {
 }
 
 #[test]
-fn a_history_of_nothing_but_faults_has_a_report() {
+fn a_history_with_only_faults_has_a_report() {
     let events = (0..4).map(|index| {
         let action = if index < 2 { "apply" } else { "undo" };
         let value = Value::map(vec![
@@ -146,53 +146,61 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
     let nemesis = Event::new(2, 10_000, Process::nemesis(), EventKind::Info, HOSTILE, fault);
     let observer = Event::new(3, 11_000, Process::observer(), EventKind::Info, "leader", leader);
     let exit = Event::new(4, 12_000, Process::observer(), EventKind::Info, HOSTILE, text());
-    let words = HOSTILE.to_owned();
+    let hostile_text = HOSTILE.to_owned();
     let proof = NonLinearizable {
         headline: String::new(),
         prefix_end: 1,
         operation: 0,
         omitted_steps: 0,
-        longest_linearization: vec![Step { operation: 0, description: words.clone(), state: words.clone() }],
-        state: words.clone(),
-        candidates: vec![Candidate { operation: 0, description: words.clone(), reason: words.clone() }],
+        longest_linearization: vec![Step {
+            operation: 0,
+            description: hostile_text.clone(),
+            state: hostile_text.clone(),
+        }],
+        state: hostile_text.clone(),
+        candidates: vec![Candidate {
+            operation: 0,
+            description: hostile_text.clone(),
+            reason: hostile_text.clone(),
+        }],
         surviving: Surviving {
             configurations: vec![Configuration {
-                state: words.clone(),
+                state: hostile_text.clone(),
                 linearized: vec![0, 77],
                 crashed: vec![0],
                 omitted_crashed: 1,
                 candidates: vec![Candidate {
                     operation: 0,
-                    description: words.clone(),
-                    reason: words.clone(),
+                    description: hostile_text.clone(),
+                    reason: hostile_text.clone(),
                 }],
             }],
             omitted: 1,
             is_all: false,
         },
         minimal: None,
-        cut_short: vec![CutShort { part: ExplanationPart::MinimalHistory, reason: words.clone() }],
+        cut_short: vec![CutShort { part: ExplanationPart::MinimalHistory, reason: hostile_text.clone() }],
     };
-    let broken = Evidence::Broken { what: words.clone(), events: vec![0, 2, 77] };
+    let broken = Evidence::Broken { what: hostile_text.clone(), events: vec![0, 2, 77] };
     let partition = key(HOSTILE, HOSTILE, vec![Evidence::NonLinearizable(proof), broken]);
     let mut check = check(HOSTILE, Validity::Invalid, HOSTILE, vec![partition]);
-    check.statistics = [(words.clone(), HOSTILE.into())].into();
+    check.statistics = [(hostile_text.clone(), HOSTILE.into())].into();
     let description = RunDescription {
-        name: words.clone(),
-        system: words.clone(),
-        workload: words.clone(),
-        defects: vec![words.clone()],
-        nodes: vec![words.clone()],
+        name: hostile_text.clone(),
+        system: hostile_text.clone(),
+        workload: hostile_text.clone(),
+        defects: vec![hostile_text.clone()],
+        nodes: vec![hostile_text.clone()],
         logs: vec![NodeLog {
-            node: words.clone(),
-            path: words.clone(),
-            text: format!("1970-01-01T00:00:00Z {words}"),
+            node: hostile_text.clone(),
+            path: hostile_text.clone(),
+            text: format!("1970-01-01T00:00:00Z {hostile_text}"),
         }],
-        started: words.clone(),
-        command: words.clone(),
-        configuration: vec![(words.clone(), words.clone())],
-        files: vec![(words.clone(), words.clone())],
-        versions: vec![(words.clone(), words)],
+        started: hostile_text.clone(),
+        command: hostile_text.clone(),
+        configuration: vec![(hostile_text.clone(), hostile_text.clone())],
+        files: vec![(hostile_text.clone(), hostile_text.clone())],
+        versions: vec![(hostile_text.clone(), hostile_text)],
         ..RunDescription::default()
     };
     (

@@ -75,7 +75,7 @@ fn a_run_without_faults_says_in_how_many_seconds_operations_succeeded() {
     let events = run.history.events().iter().filter(|event| event.process != Process::nemesis());
     run.history = History::from_validated(events.cloned().collect());
     let text = text(&run.inputs(), None, Colour::Never);
-    assert!(text.contains("  no faults\n  operations succeeded in 2 of 2 s\n\n"), "{text}");
+    assert!(text.contains("  no faults\n  2 of 2 seconds had a successful operation\n\n"), "{text}");
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn missing_leader_changes_are_reported_even_without_terms() {
         one.contains("not exercised: leader changes (if the system has failover, try --nemesis kill:leader"),
         "{one}"
     );
-    assert!(!one.contains("--rate"), "no rate helps without a change: {one}");
+    assert!(!one.contains("--rate"), "a higher rate cannot help without a leader change: {one}");
     assert!(three.contains("  leader changes: 2, reads during a leader change: "), "{three}");
 }
 
@@ -211,7 +211,7 @@ G2-item violates repeatable-read
 }
 
 #[test]
-fn colour_changes_no_word() {
+fn colour_does_not_change_the_text() {
     let run = run();
     let coloured = text(&run.inputs(), None, Colour::Ansi);
     assert!(coloured.contains("\u{1b}[1;31m✗ INVALID\u{1b}[0m"));

@@ -88,7 +88,7 @@ pub fn check(
     }
 }
 
-/// The result for a key: valid without evidence, invalid with it.
+/// The result for a key: valid if `evidence` is empty, otherwise invalid.
 pub fn key(key: impl Into<serde_json::Value>, reason: &str, evidence: Vec<Evidence>) -> PartitionVerdict {
     PartitionVerdict {
         key: key.into(),

@@ -40,7 +40,7 @@ class Verdict:
 
 
 def check(history: History | str | os.PathLike[str], model: str | os.PathLike[str] | None = None, **options: Any) -> Verdict:
-    """Checks a history with a built-in model, with a file, or with the model that its operations imply.
+    """Checks a history with a built-in model, with a model file, or with the model that its operations imply.
 
     `options` are those of `labrys check`, such as `initial="nil"`, `report="report/"` or `all=True`; a list repeats an option. Unless
     the verdict is valid, its text is printed, and pytest shows that with the failed test.
@@ -68,7 +68,7 @@ def check(history: History | str | os.PathLike[str], model: str | os.PathLike[st
 
 
 def _program() -> str:
-    """Prefers the program of the wheel, whose virtual environment need not be active."""
+    """Finds `labrys`, preferring the one installed beside this interpreter, whose virtual environment need not be active."""
     import shutil
 
     found = shutil.which("labrys", path=os.path.dirname(sys.executable)) or shutil.which("labrys")

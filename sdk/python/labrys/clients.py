@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Request:
-    """An operation to execute. `request[name]` is a further field."""
+    """An operation to execute. `request[name]` is an extra field."""
 
     def __init__(self, record: dict[str, Any]) -> None:
         self.f: str = record["f"]
@@ -27,7 +27,7 @@ class Request:
 
 
 class Result:
-    """A result with further fields: `return Result(value, etag=etag)`. The field `node` names the node that answered."""
+    """A result with extra fields: `return Result(value, etag=etag)`. The field `node` names the node that served the operation."""
 
     def __init__(self, value: Any = None, **fields: Any) -> None:
         self.value, self.fields = value, fields
@@ -44,7 +44,7 @@ class Fail(Exception):
 def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> None:
     """Answers each operation with the result of `execute`, until standard input ends.
 
-    An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it is a failure.
+    An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it counts as a failure.
     """
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # Whatever `execute` prints goes to clients.log.

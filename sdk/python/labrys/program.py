@@ -103,7 +103,7 @@ class Op:
         return self._order[1] < other._order[0]
 
     def get(self, name: str, default: Any = None) -> Any:
-        """Returns a further field of the invocation, or else of the completion, or else `default`."""
+        """Returns an extra field of the invocation, or else of the completion, or else `default`."""
         return self.fields[name] if name in self.fields else self.result_fields.get(name, default)
 
     def __contains__(self, name: str) -> bool:
@@ -117,7 +117,7 @@ class Op:
     def __getattr__(self, name: str) -> NoReturn:
         if name in _INCLUDED_BY:
             raise AttributeError(f'add `include = ["{_INCLUDED_BY[name]}"]` to the model')
-        raise AttributeError(f"an operation has no attribute {name!r}; for a further field use op[{name!r}]")
+        raise AttributeError(f"an operation has no attribute {name!r}; for an extra field use op[{name!r}]")
 
     def __repr__(self) -> str:
         key = "" if self.key is None else f" key={self.key!r}"
@@ -142,7 +142,7 @@ class _Hung(BaseException):
 
 
 class _NoOutput:
-    """Replaces `sys.stdout`."""
+    """A replacement for `sys.stdout` that rejects all output."""
 
     def write(self, text: str) -> NoReturn:
         raise _Misuse("it printed to standard output. Use print(..., file=sys.stderr)")
@@ -152,14 +152,14 @@ class _NoOutput:
 
 
 def _yielded(name: str, result: Any) -> Any:
-    """Refuses other iterables: a returned state that is a tuple would be taken for several states."""
+    """Accepts only a generator or a list: a returned state that is a tuple would be mistaken for several states."""
     if type(result) not in (GeneratorType, list):
         raise _Misuse(f"`{name}` must yield, but it returned {result!r}")
     return result
 
 
 def _all_of(name: str, result: Any) -> Iterator[Any]:
-    """Yields what the function yields. A value that it returns besides would be dropped silently."""
+    """Yields what the function yields. Rejects a return value, which would otherwise be dropped silently."""
     returned = yield from _yielded(name, result)
     if returned is not None:
         raise _Misuse(f"`{name}` must yield, but it returned {returned!r}")
@@ -177,7 +177,7 @@ def _is_verdict(state: Any, initial: Any) -> bool:
 
 
 def _operation(op: Any) -> dict[str, Any]:
-    """Converts an operation that a workload yields. Its other entries are further fields."""
+    """Converts an operation that a workload yields. Its other entries are extra fields."""
     if not isinstance(op, dict) or not isinstance(op.get("f"), str):
         raise _Misuse(f'an operation is a dict such as {{"f": "read", "key": 1}}, not {op!r}')
     fields = {name: value for name, value in op.items() if name not in ("f", "key", "value")}
@@ -219,7 +219,7 @@ class _Host:
         except TypeError as error:
             hint = "Use tuple, frozenset and labrys.FrozenDict in place of list, set and dict"
             raise _Misuse(f"the state {state!r} is not hashable ({error}). {hint}") from None
-        # Not only for a new state, because False equals 0.
+        # Check known states too: False equals 0, so it can get the handle of a legitimate state.
         if type(state) in (bool, tuple) and _is_verdict(state, self.file["initial"]):
             hint = "If that is a state, give `initial` the same shape"
             raise _Misuse(f"`step` yielded {state!r}. Yield only the next state, and nothing if the operation is impossible. {hint}")
@@ -317,7 +317,7 @@ def _on_timeout(*_: Any) -> NoReturn:
 
 
 def _exit_with_parent() -> None:
-    """A file that hangs never reads the end of its input, and would outlive a killed Labrys."""
+    """Polls for the death of Labrys. A hung file never sees the end of its input, so this process would otherwise outlive it."""
     parent = os.getppid()
     signal.signal(signal.SIGALRM, lambda *_: os.getppid() == parent or os._exit(1))
     signal.setitimer(signal.ITIMER_REAL, 1, 1)
@@ -337,7 +337,7 @@ def serve(path: str) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Labrys decides what Ctrl-C ends.
     signal.signal(signal.SIGUSR1, _on_timeout)
     _exit_with_parent()
-    gc.set_threshold(100_000)  # Almost everything stays alive.
+    gc.set_threshold(100_000)  # Collect rarely, because almost all objects stay alive.
     host, encode = _Host(path), json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
     for line in sys.stdin.buffer:
         request = json.loads(line.decode())

@@ -34,8 +34,8 @@ class History:
 
     def _record(self, operation: Operation, kind: str, fields: dict[str, Any]) -> None:
         if not _RESERVED.isdisjoint(fields):
-            raise TypeError(f"{sorted(_RESERVED.intersection(fields))} cannot be the names of further fields")
-        # With its value and without an error, a failed cas would be read as a mismatch.
+            raise TypeError(f"{sorted(_RESERVED.intersection(fields))} cannot be the names of extra fields")
+        # A failed cas that has a value but no error would be read as a failed comparison.
         value = None if kind == "fail" and operation._error is None else operation.value
         event = {"process": operation._process, "kind": kind, "f": operation._f, "value": value, **fields}
         if operation._key is not None:
@@ -63,7 +63,7 @@ class _Thread(threading.local):
 
 
 class Operation:
-    """An in-flight operation. Set `value` to record a result other than the argument, and `op[name]` for a further field of it."""
+    """An in-flight operation. Set `value` to record a result other than the argument, and `op[name]` to add an extra field."""
 
     def __init__(self, history: History, f: str, key: Any, value: Any, fields: dict[str, Any]) -> None:
         self._history, self._f, self._key, self.value, self._fields = history, f, key, value, fields

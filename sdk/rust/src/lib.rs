@@ -22,13 +22,13 @@ pub trait Model: Sync {
     /// An operation with its arguments and its result. If an operation can have an unknown outcome, make its result an `Option`.
     type Op: Eq + Hash + Debug + Sync;
 
-    /// Returns the initial state, of each partition if there are any.
+    /// Returns the initial state. If the model has partitions, each starts in this state.
     fn init(&self) -> Self::State;
 
     /// Returns the state after `op`, or `None` if `op` cannot have its result in `state`. Must depend only on its arguments.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// Names the independent part of the object that `op` is on, usually its key. Either all operations have one, or none.
+    /// Names the independent part of the object that `op` acts on, usually its key. Either all operations have a partition, or none.
     fn partition(&self, op: &Self::Op) -> Option<String> {
         let _ = op;
         None
@@ -50,7 +50,7 @@ pub trait Model: Sync {
 /// A false hint can make a correct history invalid or unknown. It cannot make an incorrect one valid, because every linearization is
 /// verified with [`Model::step`] alone.
 pub trait Hints: Model {
-    /// Returns whether `op` changes no state in which it is possible. A write does not qualify, even of the current value.
+    /// Returns whether `op` leaves every state in which it is possible unchanged. A write does not qualify, even of the current value.
     fn is_read_only(&self, op: &Self::Op) -> bool {
         let _ = op;
         false
@@ -159,7 +159,7 @@ impl<'m, M: Model> Checker<'m, M> {
         Checker { time_limit: Some(limit), ..self }
     }
 
-    /// Sets the memory of the search, in bytes, beyond which the verdict is [`Validity::Unknown`].
+    /// Sets the memory limit of the search, in bytes, beyond which the verdict is [`Validity::Unknown`].
     #[must_use]
     pub fn memory_limit(self, bytes: usize) -> Self {
         Checker { memory_limit_bytes: Some(bytes), ..self }

@@ -39,13 +39,13 @@ pub(super) struct Outcome {
     pub node: u32,
     pub sent: Vec<(usize, u32)>,
     /// An invariant violation that the Raft core reported itself.
-    pub broken: Option<String>,
+    pub violation: Option<String>,
 }
 
 /// The part of a node's state that the properties refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct View {
-    pub leads: bool,
+    pub is_leader: bool,
     role: Role,
     pub term: u8,
     pub commit: usize,
@@ -62,7 +62,7 @@ impl fmt::Display for View {
         };
         let log: Vec<String> = self.log.iter().map(u8::to_string).collect();
         let (term, commit) = (self.term, self.commit);
-        write!(formatter, "{role} in term {term}, entries of terms [{}], {commit} committed", log.join(" "))
+        write!(formatter, "{role} in term {term}, log terms [{}], commitIndex {commit}", log.join(" "))
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) struct Cluster {
     by_message: HashMap<Message, u32, FxBuildHasher>,
     outcomes: HashMap<(u32, Stimulus), Rc<Outcome>, FxBuildHasher>,
     /// The initial state of each node.
-    pub first: [u32; MAX_NODES],
+    pub initial: [u32; MAX_NODES],
 }
 
 impl Cluster {
@@ -92,7 +92,7 @@ impl Cluster {
         for node in 0..nodes {
             let config = cluster.config(node as u64 + 1);
             let started = Node::new(config, Recovered::default(), 0).map_err(|error| error.to_string())?;
-            cluster.first[node] = cluster.number(started, 0);
+            cluster.initial[node] = cluster.intern_node(started, 0);
         }
         Ok(cluster)
     }
@@ -127,16 +127,16 @@ impl Cluster {
     }
 
     /// Returns whether `message` is a reply that has no effect on a node in this state or any later one.
-    pub fn is_spent(&mut self, message: u32, node: u32) -> bool {
+    pub fn is_obsolete(&mut self, message: u32, node: u32) -> bool {
         let view = &self.node_states[node as usize].view;
         let Message { term, body, .. } = &self.messages[message as usize];
-        let is_late = term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.leads);
+        let is_late = term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.is_leader);
         match body {
             MessageBody::AppendReply { .. } if is_late => true,
-            // A vote counts only once in its term, and acknowledgements are monotonic.
+            // A duplicate vote or an outdated acknowledgement never counts later either, so it suffices that it has no effect now.
             MessageBody::VoteReply { .. } | MessageBody::AppendReply { outcome: Ok(_), .. } => {
                 let outcome = self.step(node, Stimulus::Receive(message));
-                outcome.node == node && outcome.sent.is_empty() && outcome.broken.is_none()
+                outcome.node == node && outcome.sent.is_empty() && outcome.violation.is_none()
             }
             _ => false,
         }
@@ -171,7 +171,7 @@ impl Cluster {
                 }
             }
         }
-        let (mut sent, mut broken) = (Vec::new(), None);
+        let (mut sent, mut violation) = (Vec::new(), None);
         let mut effects = Vec::new();
         while let Some(input) = inputs.pop_front() {
             node.step(input, &mut effects);
@@ -183,7 +183,7 @@ impl Cluster {
                         inputs.extend(last);
                     }
                     Effect::Send(message) => sent.push(message),
-                    Effect::InvariantBroken { what } => broken = Some(what),
+                    Effect::InvariantBroken { what } => violation = Some(what),
                     // The rest are informational, or concern snapshots, reads and transfers, which do not occur here.
                     _ => {}
                 }
@@ -191,7 +191,7 @@ impl Cluster {
         }
         let sent = sent.into_iter().map(|message| (message.to.0 as usize - 1, self.intern_message(message)));
         let sent = sent.collect();
-        Outcome { node: self.number(node, now_ms), sent, broken }
+        Outcome { node: self.intern_node(node, now_ms), sent, violation }
     }
 
     fn intern_message(&mut self, message: Message) -> u32 {
@@ -202,7 +202,7 @@ impl Cluster {
         })
     }
 
-    fn number(&mut self, node: Node, now_ms: u64) -> u32 {
+    fn intern_node(&mut self, node: Node, now_ms: u64) -> u32 {
         let half = |salt: u64| {
             let mut hasher = DefaultHasher::new();
             (salt, node.status().id).hash(&mut hasher);
@@ -228,13 +228,13 @@ fn recovered(node: &Node) -> Recovered {
 
 fn view_of(node: &Node) -> View {
     let status = node.status();
-    let small = |number: u64| u8::try_from(number).unwrap_or(u8::MAX);
+    let saturating_u8 = |number: u64| u8::try_from(number).unwrap_or(u8::MAX);
     let terms = (1..=status.last_index.0).filter_map(|index| node.term_at(LogIndex(index)));
     View {
-        leads: status.role == Role::Leader,
+        is_leader: status.role == Role::Leader,
         role: status.role,
-        term: small(status.term.0),
+        term: saturating_u8(status.term.0),
         commit: usize::try_from(status.commit.0).unwrap_or(usize::MAX),
-        log: terms.map(|term| small(term.0)).collect(),
+        log: terms.map(|term| saturating_u8(term.0)).collect(),
     }
 }

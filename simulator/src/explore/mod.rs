@@ -6,9 +6,9 @@
 //!
 //! The nodes are [`labrys_store::raft`] cores. In every state:
 //! - Any non-leader may time out. This covers unbounded clock skew and pauses of any length.
-//! - Any in-flight message may be delivered. A link holds one message per direction, and a newer message replaces an undelivered
-//!   one. A message may also never be delivered, which covers partitions of any shape and length. Duplication and reordering
-//!   within a link are not covered.
+//! - Any in-flight message may be delivered. A link holds one message in each direction, and a newer message replaces an undelivered one. A
+//!   message may also never be delivered, which covers partitions of any shape and length. Duplication and reordering within a link are not
+//!   covered.
 //! - A node may restart from its disk, up to [`Bounds::restarts`] times. A step's writes are atomic and durable when it ends;
 //!   torn and unsynced writes are left to the simulator.
 //!
@@ -17,11 +17,10 @@
 //!
 //! # Termination and soundness
 //!
-//! Only a timeout creates a new term, and never one above [`Bounds::highest_term`]. Terms, logs, messages and hence states are
-//! therefore finite. If the search finishes ([`Explored::is_complete`]), the properties hold in *every* reachable state; with a
-//! depth limit, in every state up to that depth. Node states are identified by 128 bits of
-//! [`labrys_store::raft::Node::fingerprint`], so the probability of a collision among n of them (a few thousand) is n²/2¹²⁹.
-//! Cluster states are compared in full.
+//! Only a timeout creates a new term, and no term exceeds [`Bounds::highest_term`]. Terms, logs, messages and hence states are therefore
+//! finite. If the search finishes ([`Explored::is_complete`]), the properties hold in *every* reachable state; with a depth limit, in every
+//! state up to that depth. Node states are identified by 128 bits of [`labrys_store::raft::Node::fingerprint`], so the probability of a
+//! collision among n node states (n is a few thousand) is n²/2¹²⁹. Cluster states are compared in full.
 //!
 //! Two reductions apply. Nodes are symmetric and timeouts do not depend on IDs, so n1 times out first without loss of generality.
 //! And a reply that can never affect its receiver is removed from its link: one from an earlier term, a vote that was already
@@ -30,8 +29,8 @@
 //!
 //! # Complexity
 //!
-//! O(states × actions) lookups. Transitions are memoized per node state (a few thousand), independently of the rest of the
-//! cluster. About 100 bytes per state.
+//! O(states × actions) lookups. Transitions are memoized per node state (there are a few thousand), independently of the rest of the
+//! cluster. Each cluster state takes about 100 bytes.
 
 mod cluster;
 mod properties;
@@ -60,7 +59,7 @@ pub struct Bounds {
     pub highest_term: u64,
     /// Maximum number of steps from the initial state.
     pub depth: usize,
-    /// Maximum number of election timeouts per execution. `None` means limited only by the terms.
+    /// Maximum number of election timeouts per execution. With `None`, only `highest_term` limits them.
     pub timeouts: Option<u8>,
     /// Maximum number of restarts per execution.
     pub restarts: u8,
@@ -118,7 +117,7 @@ pub fn explore(bounds: &Bounds, defects: Defects) -> anyhow::Result<Explored> {
     search(bounds, defects, acts_on_stale_replies(defects))
 }
 
-fn search(bounds: &Bounds, defects: Defects, keeps_spent: bool) -> anyhow::Result<Explored> {
+fn search(bounds: &Bounds, defects: Defects, keeps_obsolete: bool) -> anyhow::Result<Explored> {
     let Bounds { nodes, highest_term, .. } = *bounds;
     ensure!((2..=MAX_NODES).contains(&nodes), "{nodes} nodes cannot be explored: use 2 or 3");
     ensure!(
@@ -127,10 +126,10 @@ fn search(bounds: &Bounds, defects: Defects, keeps_spent: bool) -> anyhow::Resul
     );
     let cluster = Cluster::new(nodes, defects).map_err(anyhow::Error::msg)?;
     let mut first = State::default();
-    first.nodes = cluster.first;
+    first.nodes = cluster.initial;
     let mut known = Visited::default();
     known.insert(first, 0, Action::Restart(0));
-    let mut search = Search { bounds, keeps_spent, cluster, known, transitions: 0 };
+    let mut search = Search { bounds, keeps_obsolete, cluster, known, transitions: 0 };
     if bounds.from_leader {
         search.elect_first();
     }
@@ -207,8 +206,8 @@ type Violated = (String, String);
 
 struct Search<'a> {
     bounds: &'a Bounds,
-    /// Whether spent replies stay on their links.
-    keeps_spent: bool,
+    /// Whether obsolete replies, which can no longer affect their receiver, stay on their links.
+    keeps_obsolete: bool,
     cluster: Cluster,
     known: Visited,
     transitions: u64,
@@ -247,8 +246,9 @@ impl Search<'_> {
         let mut actions = Vec::new();
         for node in nodes.clone() {
             let view = self.cluster.view(state.nodes[node]);
-            let has_more = self.bounds.timeouts.is_none_or(|timeouts| state.timeouts < timeouts);
-            let may_campaign = has_more && !view.leads && u64::from(view.term) < self.bounds.highest_term;
+            let has_timeouts_left = self.bounds.timeouts.is_none_or(|timeouts| state.timeouts < timeouts);
+            let may_campaign =
+                has_timeouts_left && !view.is_leader && u64::from(view.term) < self.bounds.highest_term;
             if may_campaign && (!is_first || node == 0) {
                 actions.push(Action::Timeout(node as u8));
             }
@@ -281,25 +281,25 @@ impl Search<'_> {
         };
         let outcome = self.cluster.step(state.nodes[node], stimulus);
         next.nodes[node] = outcome.node;
-        if let Some(what) = &outcome.broken {
+        if let Some(what) = &outcome.violation {
             return Err(("node-invariants".to_owned(), format!("n{} says: {what}", node + 1)));
         }
         for (to, message) in &outcome.sent {
             next.put_on_link(node, *to, *message);
         }
-        if !self.keeps_spent {
-            self.remove_spent_replies(&mut next, node);
+        if !self.keeps_obsolete {
+            self.remove_obsolete_replies(&mut next, node);
         }
         properties::check(&self.cluster, &mut next, node, self.bounds.nodes)?;
         Ok(next)
     }
 
-    /// Removes spent replies from the links to and from `node`.
-    fn remove_spent_replies(&mut self, state: &mut State, node: usize) {
+    /// Removes obsolete replies from the links to and from `node`.
+    fn remove_obsolete_replies(&mut self, state: &mut State, node: usize) {
         for other in 0..self.bounds.nodes {
             for (from, to) in [(node, other), (other, node)] {
                 let message = state.link(from, to);
-                if message.is_some_and(|message| self.cluster.is_spent(message, state.nodes[to])) {
+                if message.is_some_and(|message| self.cluster.is_obsolete(message, state.nodes[to])) {
                     state.take_from_link(from, to);
                 }
             }
@@ -328,9 +328,9 @@ impl Search<'_> {
             let before = self.cluster.view(state.nodes[node]).clone();
             let outcome = self.cluster.step(state.nodes[node], stimulus);
             let after = self.cluster.view(outcome.node).clone();
-            if !matches!(stimulus, Stimulus::Receive(_)) || (after.leads && !before.leads) {
+            if !matches!(stimulus, Stimulus::Receive(_)) || (after.is_leader && !before.is_leader) {
                 let label =
-                    if after.leads { format!("leads term {}", after.term) } else { stimulus.to_string() };
+                    if after.is_leader { format!("leads term {}", after.term) } else { stimulus.to_string() };
                 trace.marks.push(TracedMark { at_ns, node, label });
             }
             for (to, message) in &outcome.sent {
@@ -358,11 +358,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn removing_spent_replies_loses_no_state() {
+    fn removing_obsolete_replies_loses_no_state() {
         for (nodes, highest_term, restarts) in [(2, 4, 0), (2, 3, 1), (3, 2, 0)] {
             let bounds = Bounds { nodes, highest_term, restarts, ..Bounds::default() };
-            let [with, without] =
-                [false, true].map(|keeps| search(&bounds, Defects::NONE, keeps).expect("good bounds"));
+            let [with, without] = [false, true]
+                .map(|keeps| search(&bounds, Defects::NONE, keeps).expect("the bounds are valid"));
             assert_eq!(
                 (with.node_states, with.messages),
                 (without.node_states, without.messages),

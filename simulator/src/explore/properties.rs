@@ -34,7 +34,7 @@ pub(super) fn check(
 
 /// At most one leader per term (5.2).
 fn elections(state: &mut State, node: usize, view: &View) -> Option<String> {
-    if !view.leads {
+    if !view.is_leader {
         return None;
     }
     let leader = &mut state.leaders[usize::from(view.term) - 1];
@@ -46,17 +46,20 @@ fn elections(state: &mut State, node: usize, view: &View) -> Option<String> {
 /// A leader has every entry that was committed in an earlier term (5.4).
 fn leaders(state: &State, node: usize, view: &View) -> Option<String> {
     let committed = state.committed.iter().enumerate();
-    let earlier = committed.filter(|(_, (term, in_term))| view.leads && *term != 0 && *in_term < view.term);
+    let earlier =
+        committed.filter(|(_, (term, in_term))| view.is_leader && *term != 0 && *in_term < view.term);
     earlier
         .map(|(position, (term, _))| (position, *term))
         .find(|(position, term)| view.log.get(*position) != Some(term))
         .map(|(position, term)| {
-            let has = view
+            let actual = view
                 .log
                 .get(position)
-                .map_or_else(String::new, |has| format!(" (its entry there is of term {has})"));
-            let (node, index, leads) = (node + 1, position + 1, view.term);
-            format!("n{node} leads term {leads} without the committed entry {index} of term {term}{has}")
+                .map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
+            let (node, index, leader_term) = (node + 1, position + 1, view.term);
+            format!(
+                "n{node} leads term {leader_term} without the committed entry {index} of term {term}{actual}"
+            )
         })
 }
 

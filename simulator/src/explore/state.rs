@@ -1,4 +1,4 @@
-//! A compact cluster state. There are millions of them.
+//! A compact representation of the cluster's state. A search stores millions of these.
 
 pub(super) const MAX_NODES: usize = 3;
 /// Maximum number of terms, and hence of entries: each leader appends one.
@@ -10,9 +10,9 @@ pub(super) struct State {
     pub nodes: [u32; MAX_NODES],
     /// The message ID on each link plus 1, or 0 if the link is empty.
     links: [u32; MAX_NODES * MAX_NODES],
-    /// The leader's index plus 1 for each term from 1, or 0 if there was none.
+    /// Indexed by term, starting at term 1: the leader's node index plus 1, or 0 if the term has had no leader.
     pub leaders: [u8; MAX_TERMS],
-    /// For each index from 1: the committed entry's term and the term in which it was committed, or 0 if uncommitted.
+    /// Indexed by log index, starting at 1: the committed entry's term and the term in which it was committed, or zeros if uncommitted.
     pub committed: [(u8, u8); MAX_TERMS],
     pub restarts: u8,
     /// Number of election timeouts so far if they are limited, otherwise 0.

@@ -1,17 +1,17 @@
-//! The commit index never decreases during a process's life, no two nodes commit different entries at the same index, and a
-//! leader commits by counting replicas only for entries of its own term.
+//! The commit index never decreases during a process's life, no two nodes commit different entries at the same index, and a leader commits
+//! an entry by counting its replicas only if the entry is from the leader's own term.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{LogIndex, Status, Term};
 use labrys_store::server::Replica;
 
-/// Checks that a leader that advanced the global commit index committed an entry of its own term. An older entry can still be
-/// overwritten even if a majority has it (Raft paper, figure 8).
+/// Checks that the entry with which a leader advanced the cluster-wide commit index is from its own term. An entry from an earlier term can
+/// be overwritten even after a majority has stored it (Raft paper, figure 8).
 pub(super) fn check_commit_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
-    let (name, Status { commit, term: leads, .. }) = (node + 1, status);
-    let term = replica.raft().term_at(*commit).filter(|term| term != leads)?;
-    Some(format!("n{name} leads term {leads} and commits entry {commit} of term {term}"))
+    let (name, Status { commit, term: leader_term, .. }) = (node + 1, status);
+    let term = replica.raft().term_at(*commit).filter(|term| term != leader_term)?;
+    Some(format!("n{name} leads term {leader_term} and commits entry {commit} of term {term}"))
 }
 
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ impl Commits {
             let what = format!("the commit index of n{} fell from {before} to {commit}", node + 1);
             return (Some(what), None);
         }
-        let mut differs = None;
+        let mut conflict = None;
         for index in before + 1..=commit {
             let term = term_at(LogIndex(index)).map_or(0, |term| term.0);
             let position = usize::try_from(index - 1).unwrap_or(usize::MAX);
@@ -70,14 +70,14 @@ impl Commits {
             match (*known, term) {
                 (0, term) => *known = term,
                 (one, other) if other != 0 && one != other => {
-                    differs.get_or_insert_with(|| {
+                    conflict.get_or_insert_with(|| {
                         format!("n{} commits an entry of term {other} at {index}, where one of term {one} is committed", node + 1)
                     });
                 }
                 _ => {}
             }
         }
-        (None, differs)
+        (None, conflict)
     }
 }
 
@@ -92,10 +92,10 @@ mod tests {
         let all_of_term = |term| move |_| Some(Term(term));
         assert_eq!(commits.stepped(0, LogIndex(5), all_of_term(2)), (None, None));
         assert_eq!(commits.stepped(1, LogIndex(3), all_of_term(2)), (None, None));
-        let (falls, _) = commits.stepped(0, LogIndex(4), all_of_term(2));
-        assert!(falls.is_some_and(|what| what.contains("fell from 5 to 4")));
-        let (_, differs) = commits.stepped(1, LogIndex(5), all_of_term(3));
-        assert!(differs.is_some_and(|what| what.contains("n2 commits an entry of term 3 at 4")));
+        let (decrease, _) = commits.stepped(0, LogIndex(4), all_of_term(2));
+        assert!(decrease.is_some_and(|what| what.contains("fell from 5 to 4")));
+        let (_, conflict) = commits.stepped(1, LogIndex(5), all_of_term(3));
+        assert!(conflict.is_some_and(|what| what.contains("n2 commits an entry of term 3 at 4")));
         commits.restarted(0);
         assert_eq!(
             commits.stepped(0, LogIndex(0), all_of_term(2)),

@@ -53,16 +53,18 @@ impl Disk {
             return Some(format!("n{name} restarts without its durable vote for n{vote} in term {term}"));
         }
         // An in-flight truncation may have reached the disk.
-        let cuts = self.waiting.iter().filter_map(|written| written.last_index);
-        // The node's own snapshot can reach the disk before the entries that it covers. It then conflicts with the entries that
-        // those were about to replace.
-        let mut truncations = self.waiting.iter().filter_map(|written| written.truncate_from);
+        let pending_ends = self.waiting.iter().filter_map(|pending| pending.last_index);
+        // The node's own snapshot can reach the disk before the entries that it covers. If those entries were about to overwrite older
+        // ones, the snapshot conflicts with the log on disk.
+        let mut truncations = self.waiting.iter().filter_map(|pending| pending.truncate_from);
         let conflicts =
             self.conflicting.contains(&now.snapshot) || truncations.any(|from| from <= now.snapshot);
         let replaced = conflicts.then_some(now.snapshot);
-        let least = cuts.chain(replaced).fold(self.last_index, u64::min);
-        (last < least).then(|| {
-            format!("n{name} restarts with entries up to {last}, but entries up to {least} were durable")
+        let min_last_index = pending_ends.chain(replaced).fold(self.last_index, u64::min);
+        (last < min_last_index).then(|| {
+            format!(
+                "n{name} restarts with entries up to {last}, but entries up to {min_last_index} were durable"
+            )
         })
     }
 }
@@ -111,18 +113,19 @@ impl Durability {
         commit: LogIndex,
         before: Option<&Membership>,
     ) -> Option<String> {
-        let has = |id: &&NodeId| {
+        let has_entry = |id: &&NodeId| {
             let disk = self.disks.get(&crate::world::position(**id));
             disk.is_some_and(|disk| disk.last_index >= commit.0)
         };
-        let is_short =
-            |half: &&Vec<NodeId>| !half.is_empty() && half.iter().filter(has).count() * 2 <= half.len();
-        let [half, half_before] = [Some(replica.raft().membership()), before].map(|membership| {
+        let lacks_majority = |voter_set: &&Vec<NodeId>| {
+            !voter_set.is_empty() && voter_set.iter().filter(has_entry).count() * 2 <= voter_set.len()
+        };
+        let [voter_set, voter_set_before] = [Some(replica.raft().membership()), before].map(|membership| {
             let Membership { voters, outgoing, .. } = membership?;
-            [voters, outgoing].into_iter().find(is_short)
+            [voters, outgoing].into_iter().find(lacks_majority)
         });
-        let half = half.filter(|_| before.is_none() || half_before.is_some())?;
-        let (name, count, voters) = (node + 1, half.iter().filter(has).count(), half.len());
+        let voter_set = voter_set.filter(|_| before.is_none() || voter_set_before.is_some())?;
+        let (name, count, voters) = (node + 1, voter_set.iter().filter(has_entry).count(), voter_set.len());
         Some(format!("n{name} commits entry {commit}, which is durable on only {count} of {voters} voters"))
     }
 
@@ -132,24 +135,24 @@ impl Durability {
             .map(|from| from.0.saturating_sub(1))
             .or(batch.reset_after.map(|index| index.0));
         let last_index = batch.entries.last().map(|entry| entry.index.0).or(cut);
-        let written = PendingWrite {
+        let pending = PendingWrite {
             sequence: batch.sequence,
             hard_state: batch.hard_state,
             truncate_from: batch.truncate_from.map(|index| index.0),
             last_index,
             begins_after: batch.reset_after.map(|index| index.0),
         };
-        self.disks.entry(node).or_default().waiting.push_back(written);
+        self.disks.entry(node).or_default().waiting.push_back(pending);
     }
 
     /// Marks all batches up to `sequence` as durable.
     pub fn durable(&mut self, node: usize, sequence: Sequence) {
         let disk = self.disks.entry(node).or_default();
-        while disk.waiting.front().is_some_and(|written| written.sequence <= sequence) {
-            let Some(written) = disk.waiting.pop_front() else { break };
-            disk.hard_state = written.hard_state.unwrap_or(disk.hard_state);
-            disk.last_index = written.last_index.unwrap_or(disk.last_index);
-            disk.begins_after = written.begins_after.unwrap_or(disk.begins_after);
+        while disk.waiting.front().is_some_and(|pending| pending.sequence <= sequence) {
+            let Some(pending) = disk.waiting.pop_front() else { break };
+            disk.hard_state = pending.hard_state.unwrap_or(disk.hard_state);
+            disk.last_index = pending.last_index.unwrap_or(disk.last_index);
+            disk.begins_after = pending.begins_after.unwrap_or(disk.begins_after);
             disk.conflicting.retain(|index| *index > disk.begins_after);
         }
     }
@@ -204,14 +207,14 @@ mod tests {
     #[test]
     fn a_snapshot_that_overtakes_a_pending_truncation_replaces_the_log() {
         let is_missing = |truncate_from: Option<u64>| {
-            let written = PendingWrite {
+            let pending = PendingWrite {
                 sequence: Sequence(2),
                 hard_state: None,
                 truncate_from,
                 last_index: Some(644),
                 begins_after: None,
             };
-            let before = Disk { last_index: 645, waiting: [written].into(), ..Disk::default() };
+            let before = Disk { last_index: 645, waiting: [pending].into(), ..Disk::default() };
             before.missing_from(1, &Disk { snapshot: 643, last_index: 643, ..Disk::default() }).is_some()
         };
         assert_eq!([Some(633), Some(643), Some(644), None].map(is_missing), [false, false, true, true]);
@@ -222,14 +225,14 @@ mod tests {
         let mut oracle = Durability::default();
         oracle.snapshot_conflicts(0, LogIndex(387));
         let sequence = Sequence(1);
-        let written = PendingWrite {
+        let pending = PendingWrite {
             sequence,
             hard_state: None,
             truncate_from: None,
             last_index: Some(500),
             begins_after: Some(387),
         };
-        oracle.disks.entry(0).or_default().waiting.push_back(written);
+        oracle.disks.entry(0).or_default().waiting.push_back(pending);
         oracle.durable(0, sequence);
         let restarted = Disk { snapshot: 387, last_index: 387, ..Disk::default() };
         assert!(oracle.disks[&0].missing_from(1, &restarted).is_some());

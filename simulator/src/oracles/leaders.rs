@@ -9,12 +9,12 @@ use labrys_store::server::Replica;
 /// The last term in which each node was checked as leader.
 #[derive(Debug, Default)]
 pub struct Leaders {
-    led: BTreeMap<usize, u64>,
+    checked_terms: BTreeMap<usize, u64>,
 }
 
 impl Leaders {
     pub(super) fn restarted(&mut self, node: usize) {
-        self.led.remove(&node);
+        self.checked_terms.remove(&node);
     }
 
     /// `committed` is the index and term of the last entry known to be committed.
@@ -25,7 +25,9 @@ impl Leaders {
         status: &Status,
         committed: Option<(u64, u64)>,
     ) -> Option<String> {
-        if status.role != Role::Leader || self.led.insert(node, status.term.0) == Some(status.term.0) {
+        if status.role != Role::Leader
+            || self.checked_terms.insert(node, status.term.0) == Some(status.term.0)
+        {
             return None;
         }
         // A deposed leader that has not noticed yet may lack entries committed in later terms.
@@ -35,10 +37,12 @@ impl Leaders {
         }
         let found = replica.raft().term_at(LogIndex(index));
         (found.map(|found| found.0) != Some(term)).then(|| {
-            let has =
+            let actual =
                 found.map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
-            let (name, leads) = (node + 1, status.term);
-            format!("n{name} leads term {leads} without the committed entry {index} of term {term}{has}")
+            let (name, leader_term) = (node + 1, status.term);
+            format!(
+                "n{name} leads term {leader_term} without the committed entry {index} of term {term}{actual}"
+            )
         })
     }
 }

@@ -38,18 +38,18 @@ impl Logs {
     }
 
     fn appended(&mut self, node: usize, entry: &Entry, previous_term: Option<u64>) -> Option<String> {
-        let content = content_of(entry);
+        let content = payload_hash(entry);
         let key = (entry.index.0, entry.term.0);
         let seen = self.seen.entry(key).or_insert(Seen { content, previous_term, node });
-        let place =
+        let description =
             format!("entry {} of term {} in the logs of n{} and n{}", key.0, key.1, seen.node + 1, node + 1);
         if seen.content != content {
-            return Some(format!("{place} has different payloads"));
+            return Some(format!("{description} has different payloads"));
         }
         match (seen.previous_term, previous_term) {
-            (Some(one), Some(other)) if one != other => {
-                Some(format!("{place} follows an entry of term {one} in one, of term {other} in the other"))
-            }
+            (Some(one), Some(other)) if one != other => Some(format!(
+                "{description} follows an entry of term {one} in one, of term {other} in the other"
+            )),
             (None, Some(_)) => {
                 seen.previous_term = previous_term;
                 None
@@ -60,7 +60,7 @@ impl Logs {
 }
 
 /// Hashes the payload with FNV-1a, which is the same on every machine.
-fn content_of(entry: &Entry) -> u64 {
+fn payload_hash(entry: &Entry) -> u64 {
     let fnv = |kind: u8, bytes: &[u8]| {
         std::iter::once(&kind).chain(bytes).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)

@@ -29,8 +29,8 @@ impl Members {
         batch: &PersistBatch,
     ) -> Option<String> {
         let is_change = |entry: &&Entry| matches!(entry.payload, Payload::Membership(_));
-        let is_cut = batch.reset_after.is_some() || batch.truncate_from.is_some();
-        if !is_cut && !batch.entries.iter().any(|entry| is_change(&entry)) {
+        let truncates = batch.reset_after.is_some() || batch.truncate_from.is_some();
+        if !truncates && !batch.entries.iter().any(|entry| is_change(&entry)) {
             return None;
         }
         let mut broken = None;
@@ -76,6 +76,6 @@ fn broken_rule(
         return Some(format!(" before the change at {index} is committed"));
     }
     let mut members = next.members().into_iter();
-    let again = members.find(|id| *id <= before.last_id && !before.contains(*id))?;
-    Some(format!(" and reuses the ID {again}"))
+    let reused = members.find(|id| *id <= before.last_id && !before.contains(*id))?;
+    Some(format!(" and reuses the ID {reused}"))
 }

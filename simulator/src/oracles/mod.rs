@@ -8,7 +8,7 @@
 //! | leader completeness | `leaders` | `election-no-log-check` |
 //! | state-machine safety | `states` | `nondeterministic-apply` |
 //! | the commit index never falls | `commits` | none (unit test only) |
-//! | a leader commits by counting only entries of its own term | `commits` | `commit-prior-term-by-count` |
+//! | a leader commits only current-term entries by counting replicas | `commits` | `commit-prior-term-by-count` |
 //! | state is durable before it is revealed | `durability` | `follower-acks-before-fsync` |
 //! | durable state survives a restart | `durability` | `hard-state-and-entries-not-atomic` |
 //! | no acknowledged write is lost | `acknowledgements` | `async-replication-ack` |
@@ -46,7 +46,7 @@ pub enum Property {
     StateMachineSafety,
     /// A process's commit index never decreases.
     CommitNeverFalls,
-    /// A leader commits by counting replicas only for entries of its own term (5.4.2).
+    /// A leader commits an entry by counting its replicas only if the entry is from the leader's own term (5.4.2).
     CommitOfOwnTerm,
     /// Terms, votes and acknowledged entries are durable before a message reveals them, and entries are durable on a majority
     /// before they are committed (5.1, 5.2, 5.3).
@@ -141,11 +141,11 @@ impl Oracles {
         let what = self.leaders.stepped(node, replica, &status, self.commits.last());
         self.note(at_ns, Property::LeaderCompleteness, what);
         let committed_before = self.commits.count();
-        let (falls, differs) =
+        let (decrease, conflict) =
             self.commits.stepped(node, status.commit, |index| replica.raft().term_at(index));
-        self.note(at_ns, Property::CommitNeverFalls, falls);
-        self.note(at_ns, Property::StateMachineSafety, differs);
-        // The global commit index advanced, so this leader did the counting.
+        self.note(at_ns, Property::CommitNeverFalls, decrease);
+        self.note(at_ns, Property::StateMachineSafety, conflict);
+        // This leader is the first node to commit this index, so it must have counted the replicas itself.
         if status.role == Role::Leader && status.commit.0 > committed_before {
             let what = commits::check_commit_term(node, replica, &status);
             self.note(at_ns, Property::CommitOfOwnTerm, what);

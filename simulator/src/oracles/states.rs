@@ -26,12 +26,12 @@ impl States {
         for index in before + 1..=status.applied.0 {
             // For entries covered by an installed snapshot, only the last digest is known.
             let Some(digest) = replica.machine().digest(LogIndex(index)) else { continue };
-            let (first, whose) = *self.digests.entry(index).or_insert((digest, node));
+            let (first, first_node) = *self.digests.entry(index).or_insert((digest, node));
             if first != digest && what.is_none() {
                 what = Some(format!(
                     "after entry {index}, the state digest of n{} is {digest:016x}, but that of n{} was {first:016x}",
                     node + 1,
-                    whose + 1
+                    first_node + 1
                 ));
             }
         }

@@ -1,11 +1,11 @@
 //! Scenarios: scripted simulations of examples from the literature, with the expected verdicts for the correct store and a
 //! defective one.
 //!
-//! A scenario is a file, `simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`)
-//! and the expected results. Nothing in it depends on chance. Every latency is fixed (1 ms per message), and elections happen
-//! only when the script asks: by default the election timeout is 10 s, pre-vote and check-quorum are off as in section 5 of the
-//! Raft paper, and `elect n2` advances n2's clock past its timeout. The ordinary checkers and oracles give the verdict. The run
-//! continues after a violation, to show its consequences.
+//! A scenario is a file, `simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`) and the
+//! expected results. A scenario uses no randomness. Every latency is fixed (1 ms per message), and elections happen only when the script
+//! triggers them: by default the election timeout is 10 s, pre-vote and check-quorum are off as in section 5 of the Raft paper, and
+//! `elect n2` advances n2's clock past its timeout. The ordinary checkers and oracles give the verdict. The run continues after a
+//! violation, to show its consequences.
 
 mod runner;
 mod step;
@@ -157,16 +157,16 @@ impl Scenario {
     }
 
     fn config(&self, defects: &[String]) -> Result<TestConfig> {
-        let ours = TestOptions {
+        let overrides = TestOptions {
             name: Some(self.name.clone()),
             nodes: Some(self.nodes()),
             concurrency: Some(Concurrency::Threads(self.clients())),
             nemesis: Some(Vec::new()),
             defect: Some(defects.to_vec()),
-            simulation: Some(exact()),
+            simulation: Some(fixed_latencies()),
             ..TestOptions::default()
         };
-        let usual = TestOptions {
+        let defaults = TestOptions {
             operation_timeout: Some(Duration::from_secs(3)),
             recovery_timeout: Some(Duration::from_secs(120)),
             option: Some(
@@ -176,11 +176,11 @@ impl Scenario {
             ),
             ..TestOptions::default()
         };
-        Ok(ours.or(self.options.clone()).or(usual).resolve(Seed(1))?)
+        Ok(overrides.or(self.options.clone()).or(defaults).resolve(Seed(1))?)
     }
 }
 
-fn exact() -> SimulationOptions {
+fn fixed_latencies() -> SimulationOptions {
     SimulationOptions {
         randomize_store: false,
         message_us: (1_000, 1_000),

@@ -47,10 +47,10 @@ pub(super) struct ScriptRunner {
     cuts: u64,
     intervals: Vec<Interval>,
     steps: Vec<Reported>,
-    /// The node of each client.
+    /// The node that each client is bound to.
     client_nodes: BTreeMap<usize, usize>,
     /// The outcome of each client's last operation.
-    ended: BTreeMap<usize, String>,
+    outcomes: BTreeMap<usize, String>,
     is_settled: bool,
     /// The first expectation that was not met.
     failed_expectation: Option<String>,
@@ -70,9 +70,9 @@ const ELECTION_MS: u64 = 50;
 
 impl ScriptRunner {
     pub fn new(config: &TestConfig, one_entry_per_message: bool) -> Result<ScriptRunner, ConfigError> {
-        let of_node = node_options(config)?;
+        let options_for_node = node_options(config)?;
         let options = |id| {
-            let mut options = of_node(id);
+            let mut options = options_for_node(id);
             if one_entry_per_message {
                 (options.raft.max_batch_entries, options.raft.max_inflight_batches) = (1, 1);
             }
@@ -88,7 +88,7 @@ impl ScriptRunner {
             intervals: Vec::new(),
             steps: Vec::new(),
             client_nodes: BTreeMap::new(),
-            ended: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             is_settled: false,
             failed_expectation: None,
         })
@@ -97,7 +97,7 @@ impl ScriptRunner {
     /// Executes a step and records its result.
     pub fn perform(&mut self, line: String, step: Step) -> Result<(), String> {
         // Advance time slightly: an operation that starts at the instant another ends would be concurrent with it.
-        self.pass(STEP_GAP_NS);
+        self.advance(STEP_GAP_NS);
         let at_ns = self.world.now_ns;
         self.is_settled = step == Step::Settle || (self.is_settled && !changes_faults(&step));
         let happened = self.execute(step)?;
@@ -109,22 +109,22 @@ impl ScriptRunner {
         match step {
             Step::StartAll => {
                 (0..self.world.nodes.len()).for_each(|node| self.world.start(node));
-                self.pass(10 * MILLISECOND);
+                self.advance(10 * MILLISECOND);
             }
             Step::Elect(node) => return Ok(self.elect(node)),
             Step::Timeout(node) => self.time_out(node),
-            Step::Client { client, node, op } => self.ask(client, node, op)?,
+            Step::Client { client, node, op } => self.begin_operation(client, node, op)?,
             Step::WaitFor(client) => return self.wait_for(client),
             Step::Cut(from, to) => self.cut(BTreeSet::from([(from, to)])),
             Step::CutOff(node) => {
                 let others = (0..self.world.nodes.len()).filter(|other| *other != node);
                 self.cut(others.flat_map(|other| [(node, other), (other, node)]).collect());
-                self.begin(node, "cut off");
+                self.begin_interval(node, "cut off");
             }
             Step::Split(one, other) => {
                 let pairs = one.iter().flat_map(|a| other.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
                 self.cut(pairs.collect());
-                one.iter().for_each(|node| self.begin(*node, "apart"));
+                one.iter().for_each(|node| self.begin_interval(*node, "partitioned"));
             }
             Step::Heal => self.heal(),
             Step::Hold(from, to) => {
@@ -132,11 +132,11 @@ impl ScriptRunner {
             }
             Step::Deliver(from, to) => self.world.release_link(from, to),
             Step::Pause(node) => {
-                self.begin(node, "stopped");
+                self.begin_interval(node, "paused");
                 self.world.nodes[node].paused_by.insert(SCRIPT);
             }
             Step::PauseMidway(node) => {
-                self.begin(node, "stopped");
+                self.begin_interval(node, "paused");
                 self.world.pending_faults.entry(node).or_default().push((SCRIPT, ProcessFault::Pause));
             }
             Step::Resume(node) => self.resume(node),
@@ -144,7 +144,7 @@ impl ScriptRunner {
             Step::PowerCut(node) => self.end_process(node, true, "without power"),
             Step::Restart(node) => self.restart(node),
             Step::SlowDisk(node, ms) => {
-                self.begin(node, "slow disk");
+                self.begin_interval(node, "slow disk");
                 self.world.nodes[node].slow_sync_ns = ms * MILLISECOND;
             }
             Step::LoseReply(client) => {
@@ -162,31 +162,35 @@ impl ScriptRunner {
                 self.world.trace.mark(now_ns, node, &format!("clock {percent:+} %"));
             }
             Step::Transfer(from, to) => {
-                self.world.trace.mark(self.world.now_ns, from, &format!("hands over to n{}", to + 1));
+                self.world.trace.mark(self.world.now_ns, from, &format!("transfer to n{} requested", to + 1));
                 self.world.request(from, ClientRequest::Transfer(Some(id_of(to))));
             }
             Step::Remove { member, leader } => {
-                self.world.trace.mark(self.world.now_ns, leader, &format!("shall remove n{}", member + 1));
+                self.world.trace.mark(
+                    self.world.now_ns,
+                    leader,
+                    &format!("removal of n{} requested", member + 1),
+                );
                 self.world.request(leader, ClientRequest::Change(Change::Remove { id: id_of(member) }));
             }
             Step::ExpectLeader(node) => return Ok(self.expect_leader(node)),
-            Step::Advance(ms) => self.pass(ms * MILLISECOND),
+            Step::Advance(ms) => self.advance(ms * MILLISECOND),
             Step::Settle => return Ok(self.settle()),
         }
         Ok(String::new())
     }
 
-    fn pass(&mut self, for_ns: u64) {
+    fn advance(&mut self, for_ns: u64) {
         let until_ns = self.world.now_ns + for_ns;
-        self.pass_until(until_ns, |_| false);
+        self.advance_until(until_ns, |_| false);
     }
 
-    /// Advances the simulation until `holds` is true or the time is `until_ns`. Returns whether it holds.
-    fn pass_until(&mut self, until_ns: u64, holds: impl Fn(&ScriptRunner) -> bool) -> bool {
+    /// Advances the simulation until `condition` holds or the time reaches `until_ns`. Returns whether the condition holds.
+    fn advance_until(&mut self, until_ns: u64, condition: impl Fn(&ScriptRunner) -> bool) -> bool {
         self.world.event_queue.push(until_ns, Event::Schedule);
         loop {
             self.collect();
-            if holds(self) {
+            if condition(self) {
                 return true;
             }
             if self.world.now_ns >= until_ns || !self.world.advance() {
@@ -205,7 +209,7 @@ impl ScriptRunner {
                 EventKind::Fail => format!("refused{error}"),
                 _ => format!("unknown outcome{error}"),
             };
-            self.ended.insert(client, what);
+            self.outcomes.insert(client, what);
         }
     }
 
@@ -222,25 +226,25 @@ impl ScriptRunner {
         let leads = move |runner: &ScriptRunner| runner.world.leads(node);
         let before = self.world.term_of(node);
         let until_ns = self.world.now_ns + ELECTION_MS * MILLISECOND;
-        if self.pass_until(until_ns, |runner| leads(runner) && runner.world.term_of(node) > before) {
+        if self.advance_until(until_ns, |runner| leads(runner) && runner.world.term_of(node) > before) {
             return format!("n{} leads term {}", node + 1, self.world.term_of(node));
         }
         format!("n{} is not elected", node + 1)
     }
 
-    fn ask(&mut self, client: usize, node: usize, op: Op) -> Result<(), String> {
-        let home = *self.client_nodes.entry(client).or_insert(node);
-        if home != node {
+    fn begin_operation(&mut self, client: usize, node: usize, op: Op) -> Result<(), String> {
+        let bound_node = *self.client_nodes.entry(client).or_insert(node);
+        if bound_node != node {
             return Err(format!(
                 "c{} is bound to n{}; use another client for another node",
                 client + 1,
-                home + 1
+                bound_node + 1
             ));
         }
         if self.world.clients[client].in_flight.is_some() {
             return Err(format!("c{} has an operation in flight; wait for it first", client + 1));
         }
-        self.ended.remove(&client);
+        self.outcomes.remove(&client);
         self.world.clients[client].preferred = node;
         let thread = Thread::Client(client);
         let process = self.world.threads.process(thread);
@@ -250,9 +254,9 @@ impl ScriptRunner {
 
     fn wait_for(&mut self, client: usize) -> Result<String, String> {
         let until_ns = self.world.now_ns + OPERATION_WAIT_MS * MILLISECOND;
-        let is_over = move |runner: &ScriptRunner| runner.ended.contains_key(&client);
-        if self.pass_until(until_ns, is_over) {
-            return Ok(self.ended.get(&client).cloned().unwrap_or_default());
+        let is_complete = move |runner: &ScriptRunner| runner.outcomes.contains_key(&client);
+        if self.advance_until(until_ns, is_complete) {
+            return Ok(self.outcomes.get(&client).cloned().unwrap_or_default());
         }
         Err(format!("c{} has no operation to wait for", client + 1))
     }
@@ -262,14 +266,15 @@ impl ScriptRunner {
         self.world.network.cut(self.cuts, links);
     }
 
-    fn begin(&mut self, node: usize, label: &str) {
+    fn begin_interval(&mut self, node: usize, label: &str) {
         let from_ns = self.world.now_ns;
         self.intervals.push(Interval { node, from_ns, to_ns: None, label: label.to_owned() });
     }
 
-    fn end(&mut self, of: impl Fn(&Interval) -> bool) {
+    fn end_intervals(&mut self, is_selected: impl Fn(&Interval) -> bool) {
         let now_ns = self.world.now_ns;
-        let open = self.intervals.iter_mut().filter(|interval| interval.to_ns.is_none() && of(interval));
+        let open =
+            self.intervals.iter_mut().filter(|interval| interval.to_ns.is_none() && is_selected(interval));
         open.for_each(|interval| interval.to_ns = Some(now_ns));
     }
 
@@ -281,29 +286,31 @@ impl ScriptRunner {
         held.into_iter().for_each(|(from, to)| self.world.release_link(from, to));
         self.world.nodes.iter_mut().for_each(|node| node.slow_sync_ns = 0);
         self.world.lost_replies.clear();
-        self.end(|interval| matches!(&*interval.label, "cut off" | "apart" | "slow disk"));
+        self.end_intervals(|interval| matches!(&*interval.label, "cut off" | "partitioned" | "slow disk"));
     }
 
     fn resume(&mut self, node: usize) {
         self.world.pending_faults.remove(&node);
         if self.world.nodes[node].paused_by.remove(&SCRIPT) {
-            self.end(|interval| interval.node == node && interval.label == "stopped");
+            self.end_intervals(|interval| interval.node == node && interval.label == "paused");
             self.world.resume(node);
         }
     }
 
     fn end_process(&mut self, node: usize, loses_power: bool, label: &str) {
         self.resume(node);
-        self.begin(node, label);
+        self.begin_interval(node, label);
         self.world.nodes[node].down_by.insert(SCRIPT);
         self.world.kill(node, loses_power.then(PowerLoss::default));
     }
 
     fn restart(&mut self, node: usize) {
-        self.end(|interval| interval.node == node && matches!(&*interval.label, "down" | "without power"));
+        self.end_intervals(|interval| {
+            interval.node == node && matches!(&*interval.label, "down" | "without power")
+        });
         self.world.nodes[node].down_by.remove(&SCRIPT);
         self.world.start_if_down(node);
-        self.pass(5 * MILLISECOND);
+        self.advance(5 * MILLISECOND);
     }
 
     fn expect_leader(&mut self, node: usize) -> String {
@@ -325,7 +332,7 @@ impl ScriptRunner {
         }
         let timeout_ns = u64::try_from(self.world.config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
         let until_ns = self.world.now_ns.saturating_add(timeout_ns);
-        self.pass_until(until_ns, |runner| runner.world.members_have_converged());
+        self.advance_until(until_ns, |runner| runner.world.members_have_converged());
         self.world.describe_nodes()
     }
 
@@ -337,7 +344,7 @@ impl ScriptRunner {
             self.steps.push(Reported { at_ns, step: "settle".to_owned(), happened });
         }
         let until_ns = self.world.now_ns + 2 * OPERATION_WAIT_MS * MILLISECOND;
-        self.pass_until(until_ns, |runner| {
+        self.advance_until(until_ns, |runner| {
             runner.world.threads.is_idle() && runner.world.members_have_converged()
         });
         let ended = match (self.failed_expectation.take(), self.world.members_have_converged()) {

@@ -4,9 +4,9 @@
 //! | --- | --- |
 //! | `start all` | starts every process |
 //! | `elect n2` | advances n2's clock past its election timeout, and waits for the result |
-//! | `timeout n2` | the same, without waiting |
+//! | `timeout n2` | like `elect`, but does not wait for the result |
 //! | `client c1 at n1: write x 1` | c1, bound to n1, starts an operation (also `read x`, `cas x 1 2`) |
-//! | `wait for c1` | waits until its operation completes |
+//! | `wait for c1` | waits until c1's operation completes |
 //! | `cut n1 -> n2`, `cut off n1`, `cut n1 n2 \| n3` | drops messages on a link, from and to a node, or between two groups |
 //! | `heal` | ends all cuts, holds and slow disks |
 //! | `hold n1 -> n2`, `deliver n1 -> n2` | holds back the messages on a link; releases them |
@@ -76,13 +76,13 @@ impl Step {
             ["start", "all"] => Step::StartAll,
             ["elect", one] => Step::Elect(node(one)?),
             ["timeout", one] => Step::Timeout(node(one)?),
-            ["client", who, "at", whom, ref what @ ..] => {
-                let whom = whom
+            ["client", client_name, "at", node_name, ref what @ ..] => {
+                let node_name = node_name
                     .strip_suffix(':')
                     .ok_or("a colon is missing after the node: client c1 at n1: read x")?;
-                Step::Client { client: client(who)?, node: node(whom)?, op: operation(what)? }
+                Step::Client { client: client(client_name)?, node: node(node_name)?, op: operation(what)? }
             }
-            ["wait", "for", who] => Step::WaitFor(client(who)?),
+            ["wait", "for", client_name] => Step::WaitFor(client(client_name)?),
             ["cut", "off", one] => Step::CutOff(node(one)?),
             ["cut", from, "->", to] => Step::Cut(node(from)?, node(to)?),
             ["cut", ref sides @ ..] if sides.contains(&"|") => {
@@ -105,7 +105,7 @@ impl Step {
             ["power-cut", one] => Step::PowerCut(node(one)?),
             ["restart", one] => Step::Restart(node(one)?),
             ["slow-disk", one, by] => Step::SlowDisk(node(one)?, milliseconds(by)?),
-            ["lose", "the", "reply", "to", who] => Step::LoseReply(client(who)?),
+            ["lose", "the", "reply", "to", client_name] => Step::LoseReply(client(client_name)?),
             ["clock", one, by] => Step::Clock(
                 node(one)?,
                 milliseconds(by.strip_prefix('+').ok_or("clocks only jump ahead: +5s")?)?,
@@ -141,8 +141,8 @@ fn milliseconds(word: &str) -> Result<u64, String> {
 /// Parses a drift such as `-20%` or `+5%`.
 fn percent(word: &str) -> Result<i32, String> {
     let number = word.strip_suffix('%').and_then(|number| number.parse().ok());
-    let possible = number.filter(|percent| (-100..=1000).contains(percent));
-    possible.ok_or_else(|| format!("`{word}` is not a drift. Use e.g. -20% or +5%"))
+    let in_range = number.filter(|percent| (-100..=1000).contains(percent));
+    in_range.ok_or_else(|| format!("`{word}` is not a drift. Use e.g. -20% or +5%"))
 }
 
 fn operation(words: &[&str]) -> Result<Op, String> {

@@ -1,4 +1,4 @@
-//! Defects are found, and nothing else is. The whole of it is `cargo xtask defects --testbed sim`; this is a fast part.
+//! Searches find the defects, and find nothing in the correct store. This is a fast subset of `cargo xtask defects --testbed sim`.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ fn the_correct_store_is_valid_under_the_same_campaigns() {
             continue;
         }
         let result = search(file, 1, budget, false).expect("runs");
-        let alarm = result.found.map(|(config, failure)| (config.seed, failure));
-        assert_eq!((alarm, result.runs), (None, 4), "{}", file.name());
+        let false_positive = result.found.map(|(config, failure)| (config.seed, failure));
+        assert_eq!((false_positive, result.runs), (None, 4), "{}", file.name());
     }
 }

@@ -1,5 +1,5 @@
-//! Exhaustive exploration of tiny clusters: the correct core violates nothing, each defect is found, and `docs/scenarios.md` has the
-//! figures.
+//! Exhaustive exploration of tiny clusters: the correct core violates nothing, each defect is found, and `docs/scenarios.md` quotes the
+//! right numbers.
 
 use std::fs;
 use std::path::Path;
@@ -45,54 +45,58 @@ fn documentation() -> String {
     fs::read_to_string(file).expect("docs/scenarios.md")
 }
 
-fn is_documented(row: &str) {
+fn assert_documented(row: &str) {
     assert!(documentation().lines().any(|line| line == row), "docs/scenarios.md has no row\n{row}");
 }
 
 fn explored(bounds: &Bounds, defects: impl IntoIterator<Item = Defect>) -> Explored {
-    explore(bounds, defects.into_iter().collect::<Defects>()).expect("good bounds")
+    explore(bounds, defects.into_iter().collect::<Defects>()).expect("the bounds are valid")
 }
 
 /// Explores the correct core, and checks the statistics against the documentation.
-fn holds(bounds: &Bounds) {
+fn assert_safe(bounds: &Bounds) {
     let explored = explored(bounds, []);
     assert_eq!(explored.violation, None);
     assert_eq!(explored.is_complete, bounds.depth == usize::MAX);
     let depth = explored.by_depth.len() - 1;
-    let whole = if explored.is_complete { "all" } else { "all up to that depth" };
-    is_documented(&format!("| `{}` | {whole} | {} | {depth} |", options(bounds), grouped(explored.states)));
+    let coverage = if explored.is_complete { "all" } else { "all up to that depth" };
+    assert_documented(&format!(
+        "| `{}` | {coverage} | {} | {depth} |",
+        options(bounds),
+        grouped(explored.states)
+    ));
 }
 
 #[test]
 fn two_nodes_are_safe_in_every_state_up_to_term_4_and_with_restarts_up_to_term_3() {
-    holds(&bounds(2, 4, 0));
-    holds(&bounds(2, 3, 2));
+    assert_safe(&bounds(2, 4, 0));
+    assert_safe(&bounds(2, 3, 2));
 }
 
 #[test]
 fn three_nodes_are_safe_in_every_state_up_to_term_2_also_with_a_restart() {
-    holds(&bounds(3, 2, 0));
-    holds(&bounds(3, 2, 1));
+    assert_safe(&bounds(3, 2, 0));
+    assert_safe(&bounds(3, 2, 1));
 }
 
 #[test]
-fn three_nodes_are_safe_as_deep_as_figure_8_is_found() {
-    holds(&Bounds { depth: 20, ..figure_8() });
+fn three_nodes_are_safe_up_to_the_depth_of_the_figure_8_counterexample() {
+    assert_safe(&Bounds { depth: 20, ..figure_8() });
 }
 
 #[test]
 fn three_nodes_are_safe_in_every_state_up_to_term_3() {
-    holds(&bounds(3, 3, 0));
+    assert_safe(&bounds(3, 3, 0));
 }
 
 /// Checks that `defect` is found as documented. Returns the counterexample, one step per line.
-fn is_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
+fn assert_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
     let explored = explored(bounds, [defect]);
     let found =
         explored.violation.unwrap_or_else(|| panic!("{defect} is not found: {:?}", explored.by_depth));
     assert_eq!(found.property, property, "{}", found.what);
     let (steps, states) = (found.steps.len(), grouped(explored.states));
-    is_documented(&format!("| `{defect}` | `{}` | `{property}` | {steps} | {states} |", options(bounds)));
+    assert_documented(&format!("| `{defect}` | `{}` | `{property}` | {steps} | {states} |", options(bounds)));
     assert_eq!(found.trace.marks.last().map(|mark| mark.at_ns), Some(steps as u64 * 1_000_000));
     let numbered = found.steps.iter().enumerate().map(|(number, step)| format!("{:>4}  {step}", number + 1));
     numbered.collect::<Vec<_>>().join("\n")
@@ -100,18 +104,18 @@ fn is_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
 
 #[test]
 fn figure_8_is_found_on_three_nodes_with_a_shortest_counterexample() {
-    let steps = is_found(&figure_8(), Defect::CommitPriorTermByCount, "leader-completeness");
+    let steps = assert_found(&figure_8(), Defect::CommitPriorTermByCount, "leader-completeness");
     assert!(documentation().contains(&steps), "docs/scenarios.md has a different counterexample:\n{steps}");
 }
 
 #[test]
 fn exploration_finds_the_election_and_commit_defects() {
-    is_found(&bounds(3, 1, 0), Defect::QuorumOffByOne, "election-safety");
-    is_found(&bounds(3, 2, 1), Defect::VoteNotPersisted, "election-safety");
-    is_found(&bounds(3, 2, 0), Defect::StaleVoteCounted, "election-safety");
-    is_found(&bounds(3, 2, 0), Defect::HeartbeatTermRace, "election-safety");
-    is_found(&bounds(3, 2, 0), Defect::ElectionNoLogCheck, "leader-completeness");
-    is_found(&bounds(3, 3, 0), Defect::ElectionCompareLengthOnly, "leader-completeness");
+    assert_found(&bounds(3, 1, 0), Defect::QuorumOffByOne, "election-safety");
+    assert_found(&bounds(3, 2, 1), Defect::VoteNotPersisted, "election-safety");
+    assert_found(&bounds(3, 2, 0), Defect::StaleVoteCounted, "election-safety");
+    assert_found(&bounds(3, 2, 0), Defect::HeartbeatTermRace, "election-safety");
+    assert_found(&bounds(3, 2, 0), Defect::ElectionNoLogCheck, "leader-completeness");
+    assert_found(&bounds(3, 3, 0), Defect::ElectionCompareLengthOnly, "leader-completeness");
 }
 
 #[test]

@@ -14,7 +14,7 @@ const ALL_FAULTS: &str =
     r#"nemesis = ["partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership"]"#;
 
 /// Returns the number of seeds to run: `LABRYS_SIMULATION_SEEDS`, or `default`.
-#[allow(clippy::disallowed_methods, reason = "a test may be told how long to search")]
+#[allow(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 fn seeds(default: u64) -> u64 {
     std::env::var("LABRYS_SIMULATION_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
@@ -25,9 +25,9 @@ fn simulate(toml: &str, seed: u64) -> Simulated {
 }
 
 fn assert_valid(simulated: &Simulated, run: &str) {
-    let complaints: Vec<&str> = simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
+    let reasons: Vec<&str> = simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
     let found = (simulated.verdict.validity, &simulated.ended);
-    assert_eq!(found, (Validity::Valid, &Ended::Completed), "{run}: {complaints:#?}");
+    assert_eq!(found, (Validity::Valid, &Ended::Completed), "{run}: {reasons:#?}");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_correct_store_is_valid_under_each_of_these_kinds_and_they_have_effects() {
 }
 
 #[test]
-fn with_a_short_log_nodes_that_were_away_receive_snapshots() {
+fn with_a_short_log_partitioned_nodes_receive_snapshots() {
     let installed = |short_log: bool| -> u64 {
         let toml = format!(
             "nemesis = [\"partition:leader\"]\n[simulation]\nrandomize-store = false\nshort-log = {short_log}"
@@ -106,7 +106,7 @@ fn with_a_short_log_nodes_that_were_away_receive_snapshots() {
 }
 
 #[test]
-fn faults_wait_for_their_events_and_those_that_were_not_injected_are_reported() {
+fn faults_wait_for_their_triggers_and_skipped_faults_are_reported() {
     let plan = r#"
         require-effect = ["clock"]
         faults = [
@@ -121,7 +121,7 @@ fn faults_wait_for_their_events_and_those_that_were_not_injected_are_reported() 
             let fault = simulated.schedule.iter().find(|fault| fault.resolved.family() == family);
             fault.and_then(|fault| Some((fault.applied_at_ms?, fault.undone_at_ms?)))
         };
-        let (cut, healed) = applied(Family::Partition).expect("it waits for nothing");
+        let (cut, healed) = applied(Family::Partition).expect("the partition has no trigger");
         let (paused, resumed) = applied(Family::Pause).expect("the others elect a leader");
         assert!(
             cut < paused && paused < healed,
@@ -165,7 +165,7 @@ fn every_oracle_detects_a_defect() {
     assert_eq!(table.len() + 2, Property::NAMES.len());
     for (property, defect) in table {
         let found = first_seen(property, &format!("{ALL_FAULTS}\ndefect = [\"{defect}\"]"));
-        assert!(found.is_some(), "{property}: not by {defect} in 50 seeds");
+        assert!(found.is_some(), "{defect} does not violate {property} in 50 seeds");
     }
 }
 
@@ -179,8 +179,8 @@ fn black_box_runs_ignore_internal_violations() {
     assert_eq!((unseen.verdict.validity, unseen.ended), (Validity::Valid, Ended::Completed));
     let names: Vec<&str> = unseen.verdict.checks.iter().map(|check| check.checker.as_str()).collect();
     assert!(names.contains(&"linearizable") && names.contains(&"no-crashes"), "{names:?}");
-    for inside in ["oracles", "one-leader-per-term", "replicas-agree", "node-invariants"] {
-        assert!(!names.contains(&inside), "{names:?}");
+    for internal_check in ["oracles", "one-leader-per-term", "replicas-agree", "node-invariants"] {
+        assert!(!names.contains(&internal_check), "{names:?}");
     }
 }
 
@@ -193,8 +193,12 @@ fn a_cluster_that_makes_no_progress_is_unavailable() {
     let simulated = (0..50).map(|seed| simulate(toml, seed));
     let mut unavailable = simulated.filter(|simulated| matches!(simulated.ended, Ended::Unavailable { .. }));
     let found = unavailable.next().expect("a partial snapshot keeps a node from starting");
-    let check =
-        found.verdict.checks.iter().find(|check| check.checker == "available").expect("its own verdict");
+    let check = found
+        .verdict
+        .checks
+        .iter()
+        .find(|check| check.checker == "available")
+        .expect("the verdict has an `available` check");
     assert_eq!(check.validity, Validity::Invalid);
 }
 

@@ -35,7 +35,7 @@ fn each_scenario_is_named_after_its_file_and_has_two_paragraphs() {
 #[test]
 fn the_correct_store_is_valid_in_every_scenario() {
     for scenario in all() {
-        let scenario_run = scenario.run(&[]).expect("played");
+        let scenario_run = scenario.run(&[]).expect("the scenario runs");
         let found = (scenario_run.simulated.verdict.validity, &scenario_run.seen_by);
         assert_eq!(
             found,
@@ -51,9 +51,9 @@ fn the_correct_store_is_valid_in_every_scenario() {
 fn every_scenario_exposes_its_defects_as_expected() {
     let mut wrong = Vec::new();
     for scenario in all() {
-        assert!(!scenario.defect.is_empty(), "{} shows nothing", scenario.name);
+        assert!(!scenario.defect.is_empty(), "{} exposes no defect", scenario.name);
         for defect in &scenario.defect {
-            let scenario_run = scenario.run(std::slice::from_ref(&defect.name)).expect("played");
+            let scenario_run = scenario.run(std::slice::from_ref(&defect.name)).expect("the scenario runs");
             let found = (scenario_run.simulated.verdict.validity, &scenario_run.seen_by);
             if found != (defect.expected, &defect.seen_by) {
                 wrong.push(format!(
@@ -72,7 +72,8 @@ fn every_scenario_exposes_its_defects_as_expected() {
 #[test]
 fn scenarios_are_deterministic() {
     let play = || {
-        let scenario_run = Scenario::named("figure-8").expect("named").run(&[]).expect("played");
+        let scenario_run =
+            Scenario::named("figure-8").expect("it is built in").run(&[]).expect("the scenario runs");
         (bytes(&scenario_run.simulated), scenario_run.steps, scenario_run.simulated.trace)
     };
     assert_eq!(play(), play());
@@ -80,9 +81,10 @@ fn scenarios_are_deterministic() {
 
 #[test]
 fn drift_beyond_the_bound_breaks_lease_reads_in_the_correct_store() {
-    let (_, text) = SCENARIOS.iter().find(|(name, _)| *name == "lease-and-drift").expect("there");
+    let (_, text) = SCENARIOS.iter().find(|(name, _)| *name == "lease-and-drift").expect("it is built in");
     // The extra drift shifts the last heartbeat, so n2 or n3 is elected without an `elect` step.
     let slower = text.replace("drift n1 -9%", "drift n1 -40%").replace("elect n2", "advance 500ms");
-    let scenario_run = Scenario::parse("slower", &slower).expect("a scenario").run(&[]).expect("played");
+    let scenario_run =
+        Scenario::parse("slower", &slower).expect("a scenario").run(&[]).expect("the scenario runs");
     assert_eq!(scenario_run.seen_by, ["exclusive-lease", "linearizable"], "{}", describe(&scenario_run));
 }

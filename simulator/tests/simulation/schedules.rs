@@ -27,7 +27,7 @@ fn files() -> Vec<(PathBuf, String)> {
 }
 
 #[test]
-fn every_schedule_shows_its_defect_by_the_named_property_and_is_valid_without_it() {
+fn every_schedule_violates_its_named_property_only_with_its_defect() {
     let files = files();
     assert!(files.len() >= 10, "{} files", files.len());
     for (path, text) in files {
@@ -39,7 +39,7 @@ fn every_schedule_shows_its_defect_by_the_named_property_and_is_valid_without_it
         assert!(config.is_simulated() && config.defect == [name], "{name}: {config:?}");
         let steps = config.faults.0.len();
         assert!((1..=MAX_FAULTS).contains(&steps), "{name}: {steps} steps");
-        assert!(text.starts_with("# "), "{name} does not say what happens");
+        assert!(text.starts_with("# "), "{name} does not start with a comment that explains it");
         let defective = simulate(&config).expect(name);
         let failures = Failure::all(&defective.verdict);
         assert!(failures.iter().any(|failure| failure.name == violates), "{name}: {failures:?}");

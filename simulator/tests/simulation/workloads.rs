@@ -11,17 +11,17 @@ const TRANSACTIONS: &str = "key-count = 3\nrate = 300.0\ntime-limit = \"5s\"\nne
 
 fn run(workload: &str, options: &str, seed: u64) -> Verdict {
     let config = config(&format!("workload = \"{workload}\"\nnodes = 3\n{options}"), seed);
-    simulate(&config).expect("it can be simulated").verdict
+    simulate(&config).expect("the simulation runs").verdict
 }
 
-fn by<'a>(checker: &str, verdict: &'a Verdict) -> &'a CheckVerdict {
+fn check_named<'a>(checker: &str, verdict: &'a Verdict) -> &'a CheckVerdict {
     let found = verdict.checks.iter().find(|check| check.checker == checker);
-    found.unwrap_or_else(|| panic!("{checker} has not checked it"))
+    found.unwrap_or_else(|| panic!("the verdict has no check by {checker}"))
 }
 
-/// Returns whether `shows` holds for any of ten seeds.
-fn is_seen(shows: impl FnMut(u64) -> bool) -> bool {
-    (1..=10).any(shows)
+/// Returns whether `condition` holds for any of ten seeds.
+fn holds_for_any_seed(condition: impl FnMut(u64) -> bool) -> bool {
+    (1..=10).any(condition)
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn sessions_expire_consistently_unless_nodes_use_their_own_clocks() {
     }
     let defective = format!("{options}\ndefect = [\"dedup-expiry-clock\"]");
     let fails = |seed| Failure::first_of(&run("register", &defective, seed), Some("state-machine-safety"));
-    assert!(is_seen(|seed| fails(seed).is_some()));
+    assert!(holds_for_any_seed(|seed| fails(seed).is_some()));
 }
 
 #[test]
@@ -54,18 +54,23 @@ fn watches_survive_faults_unless_they_resume_with_a_gap() {
     let run = |seed, more: &str| run("watch", &format!("rate = 300.0\ntime-limit = \"10s\"\n{more}"), seed);
     for (seed, nemesis) in [(1, "none"), (2, "kill"), (3, "pause"), (4, "partition")] {
         let verdict = run(seed, &format!("nemesis = [\"{nemesis}\"]"));
-        assert_eq!(by("linearizable", &verdict).validity, Validity::Valid, "{nemesis}: {:?}", verdict.checks);
+        assert_eq!(
+            check_named("linearizable", &verdict).validity,
+            Validity::Valid,
+            "{nemesis}: {:?}",
+            verdict.checks
+        );
     }
     let verdict = run(1, "nemesis = [\"none\"]\ndefect = [\"watch-gap-on-reconnect\"]");
-    assert_eq!(by("linearizable", &verdict).validity, Validity::Invalid);
+    assert_eq!(check_named("linearizable", &verdict).validity, Validity::Invalid);
 }
 
 #[test]
-fn transactions_of_a_correct_store_satisfy_the_level_that_they_ask_for() {
+fn transactions_of_a_correct_store_satisfy_their_requested_level() {
     for (workload, seed) in [("list-append", 1), ("list-append", 2), ("rw-register", 1), ("rw-register", 2)] {
         for level in ["strict-serializable", "strong-snapshot-isolation"] {
             let verdict = run(workload, &format!("{TRANSACTIONS}\nconsistency = \"{level}\""), seed);
-            let reason = &by("isolation", &verdict).reason;
+            let reason = &check_named("isolation", &verdict).reason;
             assert_eq!(verdict.validity, Validity::Valid, "{workload}, seed {seed}, {level}: {reason}");
         }
     }
@@ -74,9 +79,11 @@ fn transactions_of_a_correct_store_satisfy_the_level_that_they_ask_for() {
 #[test]
 fn with_snapshot_isolation_write_skew_is_possible_and_allowed() {
     let options = format!("{TRANSACTIONS}\nconsistency = \"strong-snapshot-isolation\"");
-    assert!(is_seen(|seed| {
+    assert!(holds_for_any_seed(|seed| {
         let verdict = run("list-append", &options, seed);
-        by("isolation", &verdict).statistics["not"].as_array().is_some_and(|levels| !levels.is_empty())
+        check_named("isolation", &verdict).statistics["not"]
+            .as_array()
+            .is_some_and(|levels| !levels.is_empty())
     }));
 }
 
@@ -91,11 +98,13 @@ fn each_transaction_defect_is_visible_to_clients() {
         ("write-skew", "write-skew", "txn-commit-skips-read-check"),
     ] {
         let options = format!("{TRANSACTIONS}\ndefect = [\"{defect}\"]");
-        let is_found = |seed| by(checker, &run(workload, &options, seed)).validity == Validity::Invalid;
-        assert!(is_seen(is_found), "{defect}, {workload}");
+        let is_found =
+            |seed| check_named(checker, &run(workload, &options, seed)).validity == Validity::Invalid;
+        assert!(holds_for_any_seed(is_found), "{defect}, {workload}");
     }
     for (workload, checker) in [("bank", "bank"), ("write-skew", "write-skew"), ("ids", "unique-ids")] {
-        let is_valid = |seed| by(checker, &run(workload, TRANSACTIONS, seed)).validity == Validity::Valid;
+        let is_valid =
+            |seed| check_named(checker, &run(workload, TRANSACTIONS, seed)).validity == Validity::Valid;
         assert!((1..=3).all(is_valid), "{workload}");
     }
 }
@@ -106,8 +115,8 @@ fn session_guarantees_hold_unless_followers_serve_local_reads() {
                    option = [\"clients=own-node\"]";
     let checked = |seed, defect: &str| {
         let verdict = run("sessions", &format!("{options}\n{defect}"), seed);
-        by("session-guarantees", &verdict).validity
+        check_named("session-guarantees", &verdict).validity
     };
     assert!((1..=3).all(|seed| checked(seed, "") == Validity::Valid));
-    assert!(is_seen(|seed| checked(seed, "defect = [\"follower-read\"]") == Validity::Invalid));
+    assert!(holds_for_any_seed(|seed| checked(seed, "defect = [\"follower-read\"]") == Validity::Invalid));
 }

@@ -1,4 +1,4 @@
-//! Finds the histories in the named files and directories, and tells whether some could be the parts of one history.
+//! Finds the histories in the named files and directories, and detects files that could be parts of a single history.
 //!
 //! Every file in a directory is checked as a history, unless it is known to be something else.
 
@@ -13,7 +13,7 @@ use labrys_history::{Format, History, Process};
 /// Extensions of files that are never histories.
 const NOT_HISTORIES: [&str; 9] = ["html", "md", "pdf", "png", "sarif", "svg", "toml", "xml", "gif"];
 
-/// What Jepsen and Maelstrom write beside `history.edn`: other forms of it, parts of it, results and logs.
+/// Files that Jepsen and Maelstrom write beside `history.edn`: copies in other formats, per-key histories, results and logs.
 const JEPSEN_FILES: [&str; 11] = [
     "elle",
     "history.fressian",
@@ -31,7 +31,7 @@ const JEPSEN_FILES: [&str; 11] = [
 /// A file that holds a history.
 pub struct Found {
     pub path: PathBuf,
-    /// Whether it is in the directory of a run, and therefore complete.
+    /// Whether the file is in a run directory, and therefore holds a complete history.
     pub is_of_run: bool,
 }
 
@@ -88,7 +88,7 @@ fn entries(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 fn is_not_history(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default();
     [".git", ".gitignore", ".gitkeep", ".DS_Store", ".io-points.jsonl"].iter().any(|known| name == *known)
-        // A series lists the runs that have no directory. If there are any, they cannot be checked.
+        // `runs.json` lists runs without a directory. Those cannot be checked, so the file is skipped only if the list is empty.
         || name == "runs.json" && path.metadata().is_ok_and(|file| file.len() <= "[]\n".len() as u64)
         || !path.is_dir()
             && path.extension().is_some_and(|extension| {
@@ -96,7 +96,7 @@ fn is_not_history(path: &Path) -> bool {
             })
 }
 
-/// Jepsen also makes a directory for the logs of each node.
+/// Returns whether `path` is one of `JEPSEN_FILES`, or a directory in which Jepsen keeps the logs of a node.
 fn is_jepsen_output(path: &Path) -> bool {
     let is_log = |path: &PathBuf| {
         path.extension()
@@ -116,10 +116,10 @@ pub fn stored_spec(history: &Path) -> anyhow::Result<CheckSpec> {
     run_of(history).map_or_else(|| Ok(CheckSpec::default()), |run| run.read_spec())
 }
 
-/// What tells whether a file could be part of a larger history.
+/// The clients, indices and times that a file covers. Used to decide whether it could be part of a larger history.
 pub struct Extent {
     pub format: Option<Format>,
-    /// The path without digits, which rotated logs and the logs of numbered clients share.
+    /// The path with its digits removed. Rotated logs, and the logs of numbered clients, have the same pattern.
     pattern: String,
     processes: BTreeSet<Process>,
     indices: (u64, u64),
@@ -142,7 +142,7 @@ impl Extent {
         })
     }
 
-    /// Two files are separate histories if one client works in both at the same time.
+    /// Returns whether the two files could be parts of one history. They cannot if a client is active in both at the same time.
     pub fn can_join(&self, other: &Extent) -> bool {
         let are_disjoint = |a: (u64, u64), b: (u64, u64)| a.1 <= b.0 || b.1 <= a.0;
         let is_one_client_each = self.processes.len() == 1 && other.processes.len() == 1;

@@ -27,7 +27,7 @@ use files::Extent;
 pub use options::Arguments;
 use options::Files;
 
-/// Reading gets at least this long, so that a tiny time limit still tests the checker.
+/// Minimum time allowed for reading, so that a tiny time limit expires in the checker and not in the reader.
 const MIN_READING_TIME: Duration = Duration::from_secs(2);
 
 /// The result for one history. It has either a verdict or an error.
@@ -47,7 +47,7 @@ pub(super) struct Row {
     milliseconds: f64,
     #[serde(skip)]
     code: u8,
-    /// Its section of the page of counterexamples.
+    /// This history's section of the `--counterexamples` page.
     #[serde(skip)]
     counterexample: Option<String>,
 }
@@ -115,7 +115,7 @@ fn check_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
     if rows.len() > 1 {
         print!("{}", table(&rows));
     }
-    // This comes last, so that a page that cannot be written does not cost the verdicts.
+    // This comes last, so that the verdicts are printed even if the page cannot be written.
     if let Some(page) =
         arguments.counterexamples.as_ref().filter(|_| rows.iter().any(|row| row.verdict.is_some()))
     {
@@ -217,7 +217,7 @@ fn check_and_show(
         shown.map_err(Failure::environment)
     });
     if let Err(failure) = shown {
-        let message = exit::in_words(&failure.error);
+        let message = exit::error_chain(&failure.error);
         eprintln!("labrys: {message}");
         pipeline.add(Suite::failed(&row.file, &message));
         row.code = failure.code;
@@ -267,12 +267,12 @@ fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     })
 }
 
-/// Reads a history within the limits of `spec`. If one is exceeded, the result is unknown, as it is for a search.
+/// Reads a history within the limits of `spec`. If a limit is exceeded, the result is unknown, as it is for a search.
 fn read(paths: &[PathBuf], spec: &CheckSpec) -> Result<ReadReport, Failure> {
     let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
     let files = paths.to_vec();
-    // The parsers recurse, and are tested with the stack of a main thread.
+    // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
         let _ = sender.send(read_joined(&files.iter().map(PathBuf::as_path).collect::<Vec<_>>(), &options));
     })?;
@@ -353,7 +353,8 @@ fn show(
     Ok(())
 }
 
-/// Returns whether the verdict is unknown only because some function never succeeded. If nothing did, the test is broken and must not pass.
+/// Returns whether the verdict is unknown only because some function never succeeded. Returns false if no operation succeeded at all,
+/// because such a test is broken and must not pass.
 fn is_only_vacuous(history: &History, verdict: &Verdict) -> bool {
     let not_valid = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
     not_valid.map(|check| &check.checker).eq([Statistics::NAME])

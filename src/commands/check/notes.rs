@@ -1,4 +1,4 @@
-//! Notes on the consistency levels that were not asked for: which ones hold, and which ones do not.
+//! Notes on the consistency levels that were not requested: which ones hold, and which ones do not.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use labrys_history::History;
 /// The budget of all checks for one note.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
 const MEMORY_LIMIT_BYTES: usize = 256 << 20;
-/// With more events, a note that needs several checks is not worth the wait.
+/// Longer histories get no note that needs several checks, because those would take too long.
 const MAX_EVENTS: usize = 50_000;
 
 pub fn notes(history: &History, verdict: &Verdict) -> Vec<String> {
@@ -23,7 +23,7 @@ pub fn notes(history: &History, verdict: &Verdict) -> Vec<String> {
     }
     if let Some(check) = find(Sessions::NAME).filter(|check| check.validity == Validity::Valid) {
         let stronger = names(check, "holds")
-            .filter(|holds| check.statistics.get("guarantee").is_some_and(|asked| asked != holds));
+            .filter(|holds| check.statistics.get("guarantee").is_some_and(|requested| requested != holds));
         notes.extend(stronger.map(|holds| format!("the operations satisfy {holds}")));
     }
     if find(Linearizable::NAME).is_some_and(|check| check.validity == Validity::Invalid) {
@@ -59,17 +59,18 @@ fn on_isolation(check: &CheckVerdict, spec: &CheckSpec) -> Option<String> {
     })
 }
 
-/// Names the strongest isolation levels that hold, if the requested one does not. Anomalies alone do not show that, so each is checked.
+/// Names the strongest isolation levels that hold, if the requested one does not. The absence of anomalies does not prove a level, so each
+/// level is checked.
 fn satisfied_levels(history: &History, check: &CheckVerdict, spec: &CheckSpec) -> Option<String> {
     if check.validity != Validity::Invalid || history.events().len() > MAX_EVENTS {
         return None;
     }
-    let (asked, started) = (Level::named(check.statistics.get("level")?.as_str()?)?, Instant::now());
+    let (requested, started) = (Level::named(check.statistics.get("level")?.as_str()?)?, Instant::now());
     let (mut satisfied, mut undecided) = (Levels::default(), Levels::default());
-    // Stronger levels come first, because those that they include need no check.
+    // Stronger levels come first, because the weaker levels that they imply then need no check.
     for level in Vec::from_iter(Level::all()).into_iter().rev() {
         let mut anomalies = check.evidence.iter().filter(|found| matches!(found, Evidence::Anomaly(_)));
-        if level.included().contains(asked)
+        if level.included().contains(requested)
             || anomalies.any(|found| level.is_violated_by(found))
             || satisfied.contains(level)
         {

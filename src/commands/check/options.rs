@@ -1,4 +1,4 @@
-//! The options of `labrys check`, and the specification that they give.
+//! The options of `labrys check`, and the `CheckSpec` that is built from them.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -24,7 +24,7 @@ use crate::pipeline::PipelineFiles;
 const EXAMPLES: &str = "\
 Examples:
   labrys check history.edn                                    detect the model from the operations
-  labrys check labrys-runs/latest                             check a run again, as it was checked
+  labrys check labrys-runs/latest                             check a run again, with the options that it used
   labrys check store/ --model cas-register --initial 0        check every history below a directory
   labrys check history.jsonl --model versioned.py             use your own model
   labrys check transactions.edn --consistency snapshot-isolation
@@ -35,7 +35,7 @@ Exit codes, the worst of all files: 0 valid, 2 unknown, 1 invalid, 254 a file or
 /// Lists the formats, standard names, models and levels.
 fn reference() -> String {
     fn list(rows: impl Iterator<Item = (&'static str, &'static str)>) -> String {
-        rows.map(|(name, description)| format!("  {name:21}{description}\n")).collect()
+        rows.map(|(name, description)| crate::help::list_row(name, 21, description)).collect()
     }
     fn names(rows: impl Iterator<Item = &'static [&'static str]>) -> String {
         let row = |names: &[&str]| {
@@ -92,18 +92,18 @@ pub struct Arguments {
     /// Histories, directories of histories or of runs, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub paths: Vec<PathBuf>,
-    /// Model that defines the correct results; --help lists them. Or a file with your own model or checker, see docs/models.md
+    /// Built-in model to check against (listed at the end of --help), or a file with your own model or checker (docs/models.md)
     /// [default: detected from the operations]
     #[arg(long, value_name = "NAME|FILE", value_parser = model)]
     pub model: Option<String>,
     #[arg(skip)]
     loaded: OnceLock<Model>,
-    /// State before the first operation, in EDN: nil, 0, "text", {:x 0} by key, @FILE with such a value, or `unknown` for any state
-    /// that explains the results [default: nil; the verdict is unknown if the results suggest another]
+    /// State before the first operation: an EDN value such as nil, 0 or "text"; a map from keys to values such as {:x 0}; @FILE to read it
+    /// from a file; or `unknown` to allow any state [default: nil. If the results suggest another initial state, the verdict is unknown]
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = initial)]
     initial: Option<String>,
     /// Isolation level of transactions, e.g. snapshot-isolation, or guarantee for single reads and writes, e.g. causal
-    /// [default: strict-serializable, linearizable]
+    /// [default: strict-serializable for transactions, otherwise linearizable]
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<String>,
     /// Write a report with a timeline into this directory; only for a single history
@@ -118,8 +118,8 @@ pub struct Arguments {
     /// Memory for reading and checking one history, in MiB [default: half of the machine's memory]
     #[arg(long, value_name = "MIB", hide_short_help = true)]
     memory_limit: Option<u64>,
-    /// Property of single keys that reveals the order of their values in rw-register: nothing, writes-follow-reads, sequential-keys or
-    /// linearizable-keys [default: writes-follow-reads]
+    /// Guarantee of your system for single keys, from which rw-register infers each key's version order: nothing, writes-follow-reads,
+    /// sequential-keys or linearizable-keys [default: writes-follow-reads]
     #[arg(long, value_name = "PROPERTY", hide_short_help = true)]
     assume: Option<String>,
     /// Accept a history in which some function never succeeded; otherwise its verdict is unknown
@@ -128,7 +128,7 @@ pub struct Arguments {
     /// Check every key, even after one is invalid
     #[arg(long, hide_short_help = true)]
     pub all: bool,
-    /// Print the beginning and the end of a linearization of each valid key; with --json, all of it as indices of invocations
+    /// Print the beginning and the end of a linearization of each valid key; with --json, the complete order as invocation indices
     #[arg(long, hide_short_help = true)]
     pub linearization: bool,
     /// Write a Markdown page with a minimal counterexample for each invalid history
@@ -141,28 +141,30 @@ pub struct Arguments {
     /// Format of the files, see the list below [default: detected from the content]
     #[arg(long, value_name = "FORMAT", value_parser = format_named, hide_short_help = true)]
     format: Option<Format>,
-    /// Whether the files are separate histories, or the parts of one, such as the logs of its clients [default: both, if they could be parts]
+    /// Whether the files are separate histories, or parts of one, such as per-client logs. If they could be either, and the two verdicts
+    /// disagree, the result is unknown [default: check both ways]
     #[arg(long, value_name = "separate|joined", hide_possible_values = true, hide_short_help = true)]
     pub files: Option<Files>,
-    /// Meaning of a read of nil: the key is absent, or it matches any state, as in Knossos [default: absent; both for a Jepsen history
-    /// that does not start empty]
+    /// Meaning of a read of nil: the key is absent, or the read matches any state, as in Knossos. A Jepsen history that does not start
+    /// empty is checked both ways by default; if the verdicts disagree, the result is unknown [default: absent]
     #[arg(long, value_name = "absent|any", hide_possible_values = true, hide_short_help = true,
         value_parser = PossibleValuesParser::new(["absent", "any"]).map(|name| if name == "any" { NilRead::Any } else { NilRead::Absent }))]
     nil_read: Option<NilRead>,
-    /// Whether "1" differs from 1 and "" from nil (exact) or not (loose) [default: both, if the file has both spellings]
+    /// Whether "1" differs from 1, and "" from nil (exact), or equals it (loose). If the file has both spellings, and the two verdicts
+    /// disagree, the result is unknown [default: check both ways]
     #[arg(long, value_name = "exact|loose", hide_possible_values = true, hide_short_help = true,
         value_parser = PossibleValuesParser::new(["exact", "loose"]).map(|name| if name == "loose" { Compare::Loose } else { Compare::Exact }))]
     compare: Option<Compare>,
     /// Longest time without a successful operation; a longer outage makes the history invalid
     #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
     max_outage: Option<u64>,
-    /// Largest share of the history, in percent, that outages of 500 ms or more may take
+    /// Maximum percentage of the history's duration that is spent in outages of 500 ms or more
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
     max_outage_percent: Option<u8>,
     /// Longest time from the end of a fault to the next successful operation
     #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
     max_recovery: Option<u64>,
-    /// Smallest share of the operations, in percent, that must succeed. A failed cas, acquire or release does not count
+    /// Minimum percentage of operations that must succeed. A failed cas, acquire or release does not count
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
     min_success_percent: Option<u8>,
 }

@@ -1,9 +1,9 @@
 //! Tracks which state is durable, and withholds the messages that depend on it.
 //!
-//! All of Raft's write-ordering rules are here. A message is sent only after its term and the vote in that term are
-//! durable (paper, Figure 2: "updated on stable storage before responding to RPCs"), and acknowledgements are computed
-//! only from the durable end of the log. The leader's appends do not wait for its disk (thesis 10.2.1), but it counts
-//! itself towards a quorum only up to that durable end.
+//! All of Raft's write-ordering rules are here. A message is sent only after its term and the vote in that term are durable (paper, Figure
+//! 2: "updated on stable storage before responding to RPCs"), and acknowledgements are computed only from the durable end of the log. The
+//! leader's appends do not wait for its disk (thesis 10.2.1), but it counts itself towards a quorum only up to the durable end of its own
+//! log.
 //!
 //! # Bounds
 //!
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Sends a pre-vote message immediately: it promises nothing.
+    /// Sends a pre-vote message immediately. It makes no promise, so it does not have to wait for the disk.
     pub(crate) fn send_pre_vote(&mut self, to: NodeId, term: Term, body: MessageBody) {
         self.effects.push(Effect::Send(Message { from: self.config.id, to, term, body }));
     }

@@ -40,8 +40,8 @@ impl Node {
     /// Steps down if no majority has replied within an election timeout: another leader may have been elected.
     fn check_quorum(&mut self) {
         let silent_ms = self.now_ms - self.majority_contact_ms();
-        let checks = self.config.check_quorum && !self.config.defects.has(Defect::NoCheckQuorum);
-        if checks && silent_ms >= self.config.election_timeout_ms {
+        let is_enabled = self.config.check_quorum && !self.config.defects.has(Defect::NoCheckQuorum);
+        if is_enabled && silent_ms >= self.config.election_timeout_ms {
             self.become_follower(self.hard_state.term, None);
         }
     }
@@ -50,7 +50,7 @@ impl Node {
     fn campaign(&mut self) {
         let has_no_vote = self.was_removed || !self.is_electable();
         if has_no_vote && !self.config.defects.has(Defect::RemovedNodeDisrupts) {
-            // Learners, removed nodes and joining nodes only forget their leader.
+            // Learners, removed nodes and joining nodes do not campaign. They only forget their leader.
             self.reset_election_deadline();
             return self.become_follower(self.hard_state.term, None);
         }
@@ -180,10 +180,10 @@ impl Node {
         }
     }
 
-    /// Restarts the election timer: one timeout, plus jitter, plus the handicap. The jitter range starts at a quarter
-    /// of the timeout and doubles with each failed campaign, up to the paper's full timeout.
+    /// Restarts the election timer: one timeout, plus jitter, plus `election_handicap` timeouts. The jitter range starts at a quarter of
+    /// the timeout and doubles with each failed campaign, up to the paper's full timeout.
     ///
-    /// The upper bound affects only timing. Leases and check-quorum rely on the lower bound (see `lease`).
+    /// The upper bound of the wait affects only timing. Leases and check-quorum rely on its lower bound of one timeout (see `lease`).
     pub(crate) fn reset_election_deadline(&mut self) {
         let timeout_ms = self.config.election_timeout_ms;
         let doubled = 1_u64.checked_shl(self.failed_campaigns).unwrap_or(u64::MAX);
@@ -200,8 +200,8 @@ impl Node {
             return;
         }
         let interval_ms = self.config.heartbeat_interval_ms;
-        let least_ms = interval_ms.div_ceil(2);
-        let wait_ms = least_ms + self.jitter_within(least_ms);
+        let min_wait_ms = interval_ms.div_ceil(2);
+        let wait_ms = min_wait_ms + self.jitter_within(min_wait_ms);
         let soon_ms = self.now_ms.saturating_add(wait_ms);
         self.election_deadline_ms = self.election_deadline_ms.min(soon_ms);
     }
@@ -213,8 +213,8 @@ impl Node {
         is_leader || self.leader_contact_ms.is_some_and(is_recent)
     }
 
-    /// Returns whether to ignore a vote request because there is a live leader (thesis 4.2.3). This keeps partitioned
-    /// and removed nodes from deposing the leader, and makes leases safe. Leadership transfers are exempt.
+    /// Returns whether this node should ignore a vote request because there is a live leader (thesis 4.2.3). This keeps partitioned and
+    /// removed nodes from deposing the leader, and makes leases safe. Leadership transfers are exempt.
     pub(crate) fn ignores_vote(&self, from: NodeId, term: Term, is_transfer: bool) -> bool {
         let is_new = term > self.hard_state.term
             || (term == self.hard_state.term && self.hard_state.voted_for.is_none());
@@ -247,8 +247,8 @@ impl Node {
     /// Sends `Removed` and returns true if a committed configuration has removed candidate `from`. Its request can then
     /// be dropped: ids are never reused, and its vote and log are not needed (see `is_electable`).
     ///
-    /// With pre-vote and check-quorum a removed node is harmless (thesis 4.2.3), but it would campaign forever if it
-    /// was partitioned for as long as the leader tried to notify it.
+    /// With pre-vote and check-quorum a removed node is harmless (thesis 4.2.3), but without this reply it would campaign forever if a
+    /// partition had made it miss the leader's notifications.
     pub(crate) fn notify_if_removed(&mut self, from: NodeId) -> bool {
         let committed = self.configurations.at(self.commit);
         let is_removed = !committed.is_empty() && from <= committed.last_id && !committed.contains(from);
@@ -283,9 +283,9 @@ impl Node {
 
     /// Returns whether this node is a pre-candidate that `rival` outranks, by log and then by id.
     ///
-    /// To avoid a split vote, the lower-ranked of two pre-candidates withdraws when it hears of the other. The paper's
-    /// authors tried ranking and abandoned it (5.2, last paragraph), but their scheme denied votes. This one denies
-    /// none, and a node that withdrew needlessly retries soon.
+    /// To avoid a split vote, the lower-ranked of two pre-candidates withdraws when it hears of the other. The paper's authors tried
+    /// ranking and abandoned it (5.2, last paragraph), but their scheme denied votes. This scheme never denies a vote, and a node that
+    /// withdrew needlessly retries soon.
     fn is_outranked_by(&self, rival: NodeId, last_index: LogIndex, last_term: Term) -> bool {
         let own = (self.log.last_term(), self.log.last_index(), self.config.id);
         matches!(self.role_state, RoleState::PreCandidate { .. }) && (last_term, last_index, rival) > own
@@ -309,9 +309,9 @@ impl Node {
     }
 
     pub(crate) fn on_vote(&mut self, from: NodeId, last_index: LogIndex, last_term: Term) {
-        let is_free = self.hard_state.voted_for.is_none_or(|candidate| candidate == from);
+        let can_vote_for_sender = self.hard_state.voted_for.is_none_or(|candidate| candidate == from);
         // A node without a configuration must not vote: its disk may have been wiped, along with an earlier vote.
-        let may_vote = is_free && !self.membership().is_empty();
+        let may_vote = can_vote_for_sender && !self.membership().is_empty();
         let granted = may_vote && self.is_up_to_date(last_index, last_term);
         if granted {
             if self.hard_state.voted_for.is_none() {

@@ -68,7 +68,7 @@ impl Node {
             halted,
         } = self;
         assert!(effects.is_empty(), "effects must be drained at the end of each step");
-        // All ages are compared with the election timeout; only this defect looks further back.
+        // All ages are compared with one election timeout, except under this defect, whose lease lasts four.
         let timeouts = if config.defects.has(Defect::LeaseReadClockSkew) { 4 } else { 1 };
         let clock =
             Clock { now_ms: *now_ms, horizon_ms: config.election_timeout_ms.saturating_mul(timeouts) };

@@ -2,8 +2,8 @@
 //!
 //! Source: paper, Figure 2 (AppendEntries RPC, receiver implementation).
 //!
-//! Acknowledgements are never queued. One is computed from the match index and the durable index whenever either
-//! advances. A slow disk therefore delays acknowledgements, but neither delays heartbeat replies nor grows memory.
+//! Acknowledgements are never queued. Each is computed afresh from the match index and the durable index whenever either advances. A slow
+//! disk therefore delays acknowledgements, but neither delays heartbeat replies nor grows memory.
 //!
 //! Complexity: O(entries of the message) per append, O(log length) per rejection.
 
@@ -83,7 +83,7 @@ impl Node {
         self.acceptance.round = self.acceptance.round.max(round);
     }
 
-    /// Strips already compacted entries from an append. They are committed, so they match.
+    /// Strips already compacted entries from an append. They are committed, so they are known to match the leader's.
     fn without_compacted(&self, previous: Previous, mut entries: Vec<Entry>) -> (Previous, Vec<Entry>) {
         let base = self.log.base_index();
         if previous.index >= base {
@@ -128,7 +128,7 @@ impl Node {
         Ok(())
     }
 
-    /// Rejects an append, with a hint where the logs may match.
+    /// Rejects an append, with a hint of the last index at which the logs may match.
     fn reject_append(&mut self, leader: NodeId, previous: Previous, round: u64) {
         let below = previous.index.min(self.log.last_index());
         let hint_index = self.log.last_at_or_below(below, previous.term);

@@ -68,8 +68,8 @@ impl Node {
         let reads = &mut self.follower_reads;
         let timeout_ms = self.config.heartbeat_interval_ms;
         let is_lost = reads.sent_ms.is_some_and(|sent_ms| self.now_ms - sent_ms >= timeout_ms);
-        let has_open = reads.waiting.back().is_some_and(|read| read.index.is_none());
-        if !has_open || (reads.sent_ms.is_some() && !is_lost) {
+        let needs_index = reads.waiting.back().is_some_and(|read| read.index.is_none());
+        if !needs_index || (reads.sent_ms.is_some() && !is_lost) {
             return;
         }
         reads.request += 1;
@@ -103,8 +103,8 @@ impl Node {
         }
     }
 
-    /// Refuses all pending reads after a leader change. Those without an index will never get one, and a removed node
-    /// may never apply the index of the others.
+    /// Refuses all pending reads after a leader change. Reads that have no read index yet will never get one. The others could wait forever
+    /// too, because a removed node may never apply their index.
     fn refuse_reads_of_another_leader(&mut self) {
         let current = self.leader.map(|leader| (self.hard_state.term, leader));
         if self.follower_reads.leader.is_none() || self.follower_reads.leader == current {

@@ -69,7 +69,7 @@ impl Node {
         }
         let term = self.hard_state.term;
         match &mut self.incoming {
-            // A leader never reverts to an older snapshot, so this message is stale. A new leader may have an older
+            // A leader never reverts to an older snapshot, so within one term this message is stale. Only a new leader may send an older
             // one.
             Some(newer) if newer.term == term && newer.snapshot.index() > index => return Ok(()),
             Some(same) if same.snapshot == snapshot => same.term = term,

@@ -1,17 +1,17 @@
 //! Leader leases (thesis 6.4.1).
 //!
-//! A voter that hears from a leader ignores vote requests for an election timeout of its own clock. If a majority has
-//! answered a round that began at `s` on the leader's clock, each of them heard from the leader at `s` or later. So
-//! until `s + election timeout / drift bound` no other leader can be elected, and nothing can be committed without this
-//! leader. The argument requires that:
+//! A voter that hears from a leader ignores vote requests for an election timeout of its own clock. If a majority has replied to a
+//! heartbeat round that began at `s` on the leader's clock, each of them heard from the leader at `s` or later. So until
+//! `s + election timeout / drift bound` no other leader can be elected, and nothing can be committed without this leader. The argument
+//! requires that:
 //!
 //! - clock rates differ by at most the bound. Clocks are monotonic, so wall-clock jumps do not matter;
 //! - a voter counts from a clock reading taken *after* the message arrived (see [`crate::Input::Tick`]), and the leader
 //!   from one taken before it was sent (the last tick);
 //! - the lease is shortened by 1 ms, because readings are rounded down to whole milliseconds;
 //! - a restarted voter keeps its promise by not voting for an election timeout (`Node::new`);
-//! - no candidate is exempt. The target of a leadership transfer is, and `TimeoutNow` may be delayed, so a transfer
-//!   ends the lease for the rest of the term (`transfer`);
+//! - no candidate is exempt from the voters' promise. The target of a leadership transfer is exempt, and `TimeoutNow` may be delayed, so a
+//!   transfer ends the lease for the rest of the term (`transfer`);
 //! - the driver checks the lease again after reading the state machine (see [`crate::Effect::ReadReady`]).
 //!
 //! A read that would have to wait for the state machine falls back to ReadIndex.
@@ -100,6 +100,6 @@ mod tests {
         lease.confirmed(2);
         assert_eq!((lease.confirmed_start_ms, lease.begun.len()), (Some(30), 1));
         lease.confirmed(1);
-        assert_eq!(lease.confirmed_start_ms, Some(30), "it never goes back");
+        assert_eq!(lease.confirmed_start_ms, Some(30), "the lease start never moves backwards");
     }
 }

@@ -164,7 +164,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the configuration after `change`. `reuses_ids` is a defect that allows an id to be reused.
+    /// Returns the configuration after `change`. `reuses_ids` enables the defect that allows an id to be reused.
     pub(crate) fn changed(&self, change: &Change, reuses_ids: bool) -> Result<Membership, ChangeRefusal> {
         match change {
             Change::AddLearner { id, address } => self.with_learner(*id, address, reuses_ids),
@@ -258,7 +258,7 @@ impl Membership {
 }
 
 impl fmt::Display for Membership {
-    /// Formats as `voters 1 2 3`, followed by the non-empty ones of `outgoing`, `learners` and `learners next`.
+    /// Formats as `voters 1 2 3`, followed by the `outgoing`, `learners` and `learners next` lists unless they are empty.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
             ("voters", &self.voters),
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(changed(&membership, add(6)), Ok("voters 1 2 5, learners 6".to_owned()));
         let six = membership.changed(&add(6), false).unwrap();
         let without = six.changed(&Change::Remove { id: NodeId(6) }, false).unwrap();
-        assert_eq!((without.last_id, without.addresses.len()), (NodeId(6), 0), "its id is gone for good");
+        assert_eq!((without.last_id, without.addresses.len()), (NodeId(6), 0), "a removed id stays used");
     }
 
     #[test]

@@ -25,7 +25,7 @@ use crate::types::{
     Snapshot, Status, Term, Token,
 };
 
-/// Indexes from here on are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
+/// Indexes at or above this limit are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
 pub(crate) const INDEX_LIMIT: LogIndex = LogIndex(1 << 62);
 
 /// The Raft state machine of one server. See the crate documentation.

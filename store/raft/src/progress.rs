@@ -2,22 +2,22 @@
 //!
 //! There are three states:
 //!
-//! - *Probing*: the match index is unknown, after an election, a rejection or a silence. The leader sends one empty
-//!   append at a time until a reply establishes it.
+//! - *Probing*: the match index is unknown, after an election, a rejection or an election timeout without replies. The leader sends one
+//!   empty append at a time until a reply establishes it.
 //! - *Streaming*: the leader pipelines entries, up to a window of unacknowledged messages.
-//! - *Installing*: the follower needs compacted entries and is sent a snapshot (`snapshot_transfer`), until it
-//!   acknowledges any index that the log still has. That may come from an earlier leader's snapshot; etcd-io/raft pull
-//!   request 110 shows the stall caused by insisting on this one.
+//! - *Installing*: the follower needs compacted entries and is sent a snapshot (`snapshot_transfer`), until it acknowledges any index that
+//!   the log still has. The acknowledged index may come from an earlier leader's snapshot. Waiting for this particular snapshot instead can
+//!   stall replication (etcd-io/raft pull request 110).
 //!
 //! There is no retransmission timer. Each heartbeat names the entry before the next one to send, so a follower that
 //! missed a message rejects it, and the leader probes again.
 //!
 //! # Followers that lose acknowledged entries
 //!
-//! Raft forbids this, but a wiped or replaced disk causes it. A rejection at or below `matched` is either delayed or
-//! proof of such a loss, and its round tells which. The leader never sends an append from before `matched`, so a
-//! rejection from a later round than the one in which `matched` was learned means that the follower's log has shrunk.
-//! (A stale-term rejection carries round 0 and proves nothing.)
+//! Raft assumes that this never happens, but a wiped or replaced disk causes it. A rejection at or below `matched` is either delayed or
+//! proof of such a loss, and its heartbeat round tells which. The leader never sends an append from before `matched`, so a rejection from a
+//! later round than the one in which `matched` was learned means that the follower's log has shrunk. (A stale-term rejection carries round
+//! 0 and proves nothing.)
 //!
 //! The leader then resets `matched`, which would otherwise count a missing copy towards a quorum and make the follower
 //! reject every append. It also distrusts all acknowledgements up to the current round.
@@ -41,7 +41,7 @@ pub(crate) struct Progress {
     pub(crate) next: LogIndex,
     /// Time of the follower's last reply in this term.
     pub(crate) contact_ms: u64,
-    /// The newest round that the follower has answered.
+    /// The newest round that the follower has replied to.
     pub(crate) answered_round: u64,
     /// The leader's round when `matched` last advanced.
     matched_in_round: u64,
@@ -52,7 +52,7 @@ pub(crate) struct Progress {
     is_catching_up: bool,
 }
 
-/// The rounds in which a reply was requested and is handled.
+/// The heartbeat rounds that decide whether a reply is current.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rounds {
     /// The round that the reply echoes.
@@ -63,9 +63,9 @@ pub(crate) struct Rounds {
 
 #[derive(Clone, Debug, Hash)]
 enum State {
-    /// `ask` is false while a probe is in flight.
+    /// `probe_due` is false while a probe is in flight.
     Probing {
-        ask: bool,
+        probe_due: bool,
     },
     /// The last index of each in-flight message, oldest first.
     Streaming {
@@ -77,7 +77,7 @@ enum State {
 impl Progress {
     /// Returns the initial state, which probes just before `next`.
     pub(crate) fn probing(next: LogIndex, now_ms: u64) -> Progress {
-        let state = State::Probing { ask: true };
+        let state = State::Probing { probe_due: true };
         Progress {
             matched: LogIndex(0),
             next,
@@ -97,7 +97,7 @@ impl Progress {
     /// Returns whether to probe without waiting for a heartbeat, and marks the probe as sent.
     pub(crate) fn take_probe(&mut self) -> bool {
         match &mut self.state {
-            State::Probing { ask } => std::mem::take(ask),
+            State::Probing { probe_due } => std::mem::take(probe_due),
             State::Streaming { .. } | State::Installing(_) => false,
         }
     }
@@ -130,11 +130,11 @@ impl Progress {
     /// unreadable.
     pub(crate) fn install_if_needed(&mut self, snapshot: &Snapshot, log: &Log) {
         let is_missing = log.term_at(LogIndex(self.next.0 - 1)).is_none();
-        let is_free = match &self.state {
+        let may_start = match &self.state {
             State::Installing(transfer) => transfer.is_replaced_by(snapshot),
             State::Probing { .. } | State::Streaming { .. } => true,
         };
-        if is_missing && is_free {
+        if is_missing && may_start {
             self.state = State::Installing(Transfer::new(snapshot.clone()));
         }
     }
@@ -250,7 +250,7 @@ impl Progress {
 
     fn probe_after(&mut self, index: LogIndex) {
         self.next = index.next();
-        self.state = State::Probing { ask: true };
+        self.state = State::Probing { probe_due: true };
     }
 }
 
@@ -286,7 +286,7 @@ mod tests {
             assert_eq!((progress.matched, progress.next), (LogIndex(0), LogIndex(1)));
             assert!(
                 !progress.accepted(LogIndex(5), in_round(6, 7), &log),
-                "this may be from before the loss"
+                "this acknowledgement may predate the loss"
             );
             assert!(progress.accepted(LogIndex(2), in_round(7, 7), &log));
             assert_eq!(progress.matched, LogIndex(2));

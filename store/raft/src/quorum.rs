@@ -64,7 +64,7 @@ mod tests {
             assert!(agree(&membership, &(1..=needed).collect::<Vec<_>>()), "{needed} of {count}");
             assert!(!agree(&membership, &(1..needed).collect::<Vec<_>>()), "fewer than {needed} of {count}");
         }
-        assert!(!agree(&Membership::default(), &[1, 2, 3]), "nobody is never a quorum");
+        assert!(!agree(&Membership::default(), &[1, 2, 3]), "an empty configuration has no quorum");
     }
 
     #[test]

@@ -2,11 +2,10 @@
 //!
 //! Each read records two numbers:
 //!
-//! 1. Its read index: the commit index, but at least the index of this leader's no-op entry. Until that is committed,
-//!    the leader does not know what earlier leaders committed.
-//! 2. A heartbeat *round* that begins after the read arrived. Every append carries the newest round, and every reply
-//!    echoes it. Once a majority has answered that round or a later one, no newer leader can have committed anything
-//!    before the read arrived.
+//! 1. Its read index: the commit index, but at least the index of this leader's no-op entry. Until the no-op is committed, the leader does
+//!    not know what earlier leaders committed.
+//! 2. A heartbeat *round* that begins after the read arrived. Every append carries the newest round, and every reply echoes it. Once a
+//!    majority has replied to that round or a later one, no newer leader can have committed anything before the read arrived.
 //!
 //! The read is served once its round is confirmed and its index is applied.
 //!
@@ -153,7 +152,7 @@ impl Node {
         Some(leadership.round + 1)
     }
 
-    /// Records the newest round that a majority has answered.
+    /// Records the newest round that a majority has replied to.
     pub(crate) fn confirm_reads(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let own = leadership.round;

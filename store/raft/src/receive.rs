@@ -9,7 +9,7 @@ use crate::membership::Membership;
 use crate::node::{Halted, INDEX_LIMIT, Node};
 use crate::types::{AppendRejection, Entry, LogIndex, Message, MessageBody, NodeId, Payload, Term, Wanted};
 
-/// Terms from here on are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
+/// Terms at or above this limit are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
 const TERM_LIMIT: Term = Term(1 << 62);
 /// The most that one message can raise a node's term. Reaching `TERM_LIMIT` takes 2^38 messages.
 const MAX_TERM_STEP: u64 = 1 << 24;
@@ -83,18 +83,18 @@ impl Node {
 
     /// Handles a message whose term is beyond `max_term`. The message itself is dropped.
     ///
-    /// Adopting its term would let one forged message exhaust the terms, after which no election is possible. Always ignoring it
-    /// would strand a node that really is that far behind. So the node advances to `max_term`, which is always safe in Raft, and
-    /// catches up over the sender's retries. A non-member is ignored while there is a live leader: it can be a legitimate
-    /// leader only of a node that is joining or lagging, and such a node hears from no other.
+    /// Adopting its term would let one forged message exhaust the terms, after which no election is possible. Always ignoring it would
+    /// strand a node that really is that far behind. So the node advances to `max_term`, which is always safe in Raft, and catches up over
+    /// the sender's retries. A sender that is not a member is ignored while this node has a live leader. Such a sender can be the
+    /// legitimate leader only if this node is joining or lagging, and then this node has no other leader.
     fn on_distant_term(&mut self, from: NodeId, max_term: Term) {
         if self.membership().contains(from) || !self.has_live_leader() {
             self.adopt_term(max_term);
         }
     }
 
-    /// Rejects a request with a stale term. The reply carries the current term, which the sender may go on to win, so
-    /// it must not echo the old round: that would confirm the new leadership's round of the same number.
+    /// Rejects a request with a stale term. The reply must not echo the request's heartbeat round: it carries the current term, which the
+    /// sender may go on to win, and would then wrongly confirm the round with the same number in that new term.
     fn reject_stale(&mut self, from: NodeId, body: &MessageBody) {
         match body {
             MessageBody::Vote { .. } => self.send(from, MessageBody::VoteReply { granted: false }),
@@ -114,8 +114,8 @@ impl Node {
     /// Returns whether a correct node could have sent `message`. The sender need not be a known member: a configuration
     /// that has not arrived yet may include it (thesis 4.2.2). Only members' votes and acknowledgements count.
     fn is_well_formed(&self, message: &Message) -> bool {
-        let is_another = message.from != self.config.id && message.from.0 != 0;
-        if !is_another || message.to != self.config.id || message.term >= TERM_LIMIT {
+        let has_valid_sender = message.from != self.config.id && message.from.0 != 0;
+        if !has_valid_sender || message.to != self.config.id || message.term >= TERM_LIMIT {
             return false;
         }
         match &message.body {
@@ -140,7 +140,7 @@ impl Node {
                 let is_in_range = snapshot.index() < INDEX_LIMIT && snapshot.term() <= message.term;
                 is_in_range
                     && Chunk::is_well_formed(snapshot, *offset, data)
-                    && is_configuration(&snapshot.point.membership)
+                    && is_valid_configuration(&snapshot.point.membership)
             }
             MessageBody::ReadIndexReply { index, .. } => *index < INDEX_LIMIT,
             _ => true,
@@ -150,11 +150,11 @@ impl Node {
 
 fn has_valid_payload(entry: &Entry) -> bool {
     match &entry.payload {
-        Payload::Membership(membership) => is_configuration(membership),
+        Payload::Membership(membership) => is_valid_configuration(membership),
         Payload::Noop | Payload::Command(_) => true,
     }
 }
 
-fn is_configuration(membership: &Membership) -> bool {
+fn is_valid_configuration(membership: &Membership) -> bool {
     !membership.is_empty() && membership.check().is_ok()
 }

@@ -4,9 +4,9 @@
 //! - The leader must have committed an entry in its term. Otherwise consecutive leaders could use configurations with
 //!   disjoint majorities (Ongaro, raft-dev, 2015).
 //! - A learner is promoted only when it has all committed entries (thesis 4.2.1).
-//! - Whichever node leads when a joint configuration commits leaves it (thesis 4.3).
-//! - A leader that loses its vote keeps leading, without counting itself, until the change commits. Then it steps down
-//!   (thesis 4.2.2).
+//! - Once a joint configuration commits, the current leader leaves it, even if an earlier leader entered it (thesis 4.3).
+//! - A leader that is removed or demoted keeps leading, without counting itself, until the change commits. Then it steps down (thesis
+//!   4.2.2).
 //!
 //! Complexity: O(members) per change, O(1) per step otherwise.
 
@@ -66,8 +66,9 @@ impl Node {
     fn has_caught_up(&self, leadership: &Leadership, id: NodeId) -> Result<(), ChangeRefusal> {
         let progress = leadership.progress_of(id);
         let is_current = |matched| matched >= self.commit;
-        let answers = |contact_ms| self.now_ms - contact_ms < self.config.election_timeout_ms;
-        if progress.is_some_and(|progress| is_current(progress.matched) && answers(progress.contact_ms)) {
+        let is_responsive = |contact_ms| self.now_ms - contact_ms < self.config.election_timeout_ms;
+        if progress.is_some_and(|progress| is_current(progress.matched) && is_responsive(progress.contact_ms))
+        {
             return Ok(());
         }
         let matched = progress.map_or(LogIndex(0), |progress| progress.matched);
@@ -102,7 +103,7 @@ impl Node {
         leadership.set_members(&members, index, next, (self.now_ms, self.config.election_timeout_ms));
     }
 
-    /// Leaves a committed joint configuration, or steps down if a committed configuration has taken this leader's vote.
+    /// Leaves a committed joint configuration, or steps down if a committed configuration no longer has this leader as a voter.
     pub(crate) fn continue_change(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let is_committed = self.configurations.newest_index() <= self.commit;
@@ -119,8 +120,8 @@ impl Node {
     /// Appends the configuration that completes a joint change.
     fn leave_joint(&mut self) {
         let entered_in = self.log.term_at(self.configurations.current_index());
-        let is_own = entered_in == Some(self.hard_state.term);
-        if self.config.defects.has(Defect::JointExitLost) && !is_own {
+        let entered_in_own_term = entered_in == Some(self.hard_state.term);
+        if self.config.defects.has(Defect::JointExitLost) && !entered_in_own_term {
             return;
         }
         let index = self.append_membership(self.membership().after_joint());

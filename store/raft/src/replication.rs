@@ -3,7 +3,7 @@
 //! Sources: paper, Figure 2 ("Rules for servers, leaders"), 5.3 and 5.4.2; thesis 10.2 for pipelining and for writing
 //! to the leader's disk in parallel with replication.
 //!
-//! Complexity: O(n) per proposal and per answer, n the number of members; O(1) amortised per entry and follower.
+//! Complexity: O(n) per proposal and per reply, n the number of members; O(1) amortised per entry and follower.
 
 use std::hash::{Hash, Hasher};
 
@@ -22,11 +22,11 @@ struct Leaving {
     index: LogIndex,
     /// The leader stops notifying it at this time.
     until_ms: u64,
-    /// A reply to this round proves that the node knows.
+    /// A reply to this round proves that the node knows of its removal.
     notified_in_round: Option<u64>,
 }
 
-/// How long a leader tries to notify a removed node. After that, the node is told when it requests votes.
+/// How long a leader tries to notify a removed node, in election timeouts. After that, the node is told when it requests votes.
 const REMOVAL_NOTICE_ELECTION_TIMEOUTS: u64 = 10;
 
 /// Leader-only state.
@@ -84,8 +84,8 @@ impl Leadership {
 
     /// Drops the removed nodes that have been notified or have timed out. Called before a round begins.
     ///
-    /// A node is notified once it knows that its removal is committed: it has answered a round that began after it
-    /// acknowledged that entry and the entry was committed.
+    /// A node is notified once it knows that its removal is committed: it has replied to a round that began after the removal entry was
+    /// both acknowledged by the node and committed.
     fn drop_notified(&mut self, now_ms: u64, commit: LogIndex) {
         let next_round = self.round + 1;
         for mut leaving in std::mem::take(&mut self.leaving) {
@@ -287,7 +287,7 @@ impl Node {
         }
     }
 
-    /// Returns when a quorum was last heard from. The leader counts as heard now.
+    /// Returns the latest time by which a quorum had been heard from. The leader itself counts as heard from now.
     pub(crate) fn majority_contact_ms(&self) -> u64 {
         let RoleState::Leader(leadership) = &self.role_state else { return self.now_ms };
         let contact_ms = |id| leadership.progress_of(id).map_or(0, |progress| progress.contact_ms);

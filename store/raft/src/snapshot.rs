@@ -9,9 +9,9 @@
 //! node may therefore install any snapshot that is ahead of its commit index, whichever leader or term it came from. It
 //! loses only conflicting entries, which were never committed.
 //!
-//! The snapshot becomes durable first, then the log is reset in one batch, then the state machine is restored. A node
-//! that crashes in between finds a durable snapshot and a short or conflicting log, and finishes at startup
-//! (`Log::recovered`). Everything that it has acknowledged is in one or the other.
+//! The snapshot becomes durable first, then the log is reset in one batch, then the state machine is restored. A node that crashes in
+//! between finds a durable snapshot and a short or conflicting log, and finishes at startup (`Log::recovered`). Everything that it has
+//! acknowledged is in either the snapshot or the log.
 //!
 //! # Retained entries
 //!
@@ -33,7 +33,7 @@ const MAX_KEPT_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum payload bytes retained for followers that catch up from a snapshot. A slower follower is sent a newer
 /// snapshot.
 const MAX_HELD_BYTES: u64 = 256 * 1024 * 1024;
-/// The same limit in entries, which may be empty.
+/// Maximum number of entries retained for such followers. The byte limit alone is not enough, because entries may be empty.
 const MAX_HELD_ENTRIES: u64 = 1024 * 1024;
 
 impl Node {
@@ -114,7 +114,7 @@ impl Node {
         self.commit = index;
         self.update_membership();
         self.delivered = index;
-        // The snapshot hides the outcome of these proposals.
+        // These proposals are covered by the snapshot, so their outcome is unknown.
         while let Some(proposal) = pop_front_if(&mut self.pending, |proposal| proposal.index <= index) {
             self.refuse(proposal.token, RefusalReason::LeadershipLost);
         }
@@ -122,7 +122,8 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the lowest index after which the log may be retained for followers that catch up from a snapshot.
+    /// Returns how far back the log may be retained for followers that catch up from a snapshot: the entries after this index fit the
+    /// limits.
     fn lowest_held_index(&self) -> LogIndex {
         let last = self.log.last_index();
         let by_count = LogIndex(last.0.saturating_sub(MAX_HELD_ENTRIES));

@@ -22,8 +22,8 @@ pub(crate) struct Transfer {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Phase {
-    /// The follower's offset is unknown. `ask` is false while a probe is in flight.
-    Probing { ask: bool },
+    /// The follower's offset is unknown. `probe_due` is false while a probe is in flight.
+    Probing { probe_due: bool },
     /// The next chunk can be read.
     Ready,
     /// The driver is reading the next chunk.
@@ -36,13 +36,13 @@ enum Phase {
 
 impl Transfer {
     pub(crate) fn new(snapshot: Snapshot) -> Transfer {
-        Transfer { snapshot, offset: 0, phase: Phase::Probing { ask: true } }
+        Transfer { snapshot, offset: 0, phase: Phase::Probing { probe_due: true } }
     }
 
     /// Returns whether to probe without waiting for a heartbeat, and marks the probe as sent.
     pub(crate) fn take_probe(&mut self) -> bool {
         match &mut self.phase {
-            Phase::Probing { ask } => std::mem::take(ask),
+            Phase::Probing { probe_due } => std::mem::take(probe_due),
             _ => false,
         }
     }
@@ -99,19 +99,19 @@ mod tests {
     use crate::membership::Membership;
     use crate::types::{LogIndex, SnapshotPoint, Term};
 
-    fn of_100_bytes() -> Transfer {
+    fn transfer_of_100_bytes() -> Transfer {
         let point = SnapshotPoint { index: LogIndex(7), term: Term(1), membership: Membership::default() };
         Transfer::new(Snapshot { point, length_bytes: 100, checksum: 0 })
     }
 
     #[test]
     fn transfer_probes_first_and_resumes_at_the_followers_offset() {
-        let mut transfer = of_100_bytes();
+        let mut transfer = transfer_of_100_bytes();
         assert_eq!((transfer.take_probe(), transfer.take_probe()), (true, false));
-        assert_eq!(transfer.take_read(40), None, "nothing is read for a follower that does not answer");
+        assert_eq!(transfer.take_read(40), None, "nothing is read for a follower that does not reply");
         transfer.answered(Wanted::From(80), 1);
         assert_eq!((transfer.offset, transfer.take_read(40)), (80, Some(20)));
-        assert_eq!(transfer.take_read(40), None, "it is being read");
+        assert_eq!(transfer.take_read(40), None, "the chunk is already being read");
         assert!(!transfer.has_read(60, 20, 1), "not the requested offset");
         assert!(!transfer.has_read(80, 21, 1), "beyond the end of the snapshot");
         assert!(transfer.has_read(80, 20, 1));
@@ -119,15 +119,15 @@ mod tests {
 
     #[test]
     fn unreadable_snapshot_is_replaced_by_a_newer_one() {
-        let mut transfer = of_100_bytes();
+        let mut transfer = transfer_of_100_bytes();
         let newer = |index| {
-            let mut snapshot = of_100_bytes().snapshot;
+            let mut snapshot = transfer_of_100_bytes().snapshot;
             snapshot.point.index = LogIndex(index);
             snapshot
         };
         transfer.answered(Wanted::From(0), 1);
         assert_eq!(transfer.take_read(40), Some(40));
-        assert!(!transfer.is_replaced_by(&newer(9)), "it may still be read");
+        assert!(!transfer.is_replaced_by(&newer(9)), "the snapshot is still readable");
         transfer.abandon();
         transfer.answered(Wanted::From(0), 5);
         assert_eq!(transfer.take_read(40), None);
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn chunk_is_resent_only_if_a_later_probe_finds_it_missing() {
-        let mut transfer = of_100_bytes();
+        let mut transfer = transfer_of_100_bytes();
         transfer.answered(Wanted::From(0), 1);
         assert_eq!(transfer.take_read(40), Some(40));
         assert!(transfer.has_read(0, 40, 3));
@@ -145,7 +145,7 @@ mod tests {
             assert_eq!(transfer.take_read(40), None, "a probe of round {late} may have overtaken the chunk");
         }
         transfer.answered(Wanted::Nothing, 4);
-        assert_eq!(transfer.take_read(40), None, "it is being written");
+        assert_eq!(transfer.take_read(40), None, "the follower is still writing the chunk");
         transfer.answered(Wanted::From(0), 4);
         assert_eq!(transfer.take_read(40), Some(40));
         assert!(transfer.has_read(0, 40, 4));

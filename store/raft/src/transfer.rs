@@ -4,7 +4,7 @@
 //! accept the target's request despite their live leader. The transfer succeeds if the target wins, and fails if
 //! leadership is lost otherwise. If nothing happens within an election timeout, the leader resumes serving.
 //!
-//! A transfer affects only availability, with one exception: the target is exempt from the promise behind the leader's
+//! A transfer affects only availability, with one exception: voters grant the target their vote despite their promise to the leader's
 //! lease, so starting a transfer ends the lease (see `lease`).
 //!
 //! Complexity: O(members) to choose a target, O(1) per step otherwise.
@@ -75,12 +75,12 @@ impl Node {
     fn best_successor(&self) -> Option<NodeId> {
         let RoleState::Leader(leadership) = &self.role_state else { return None };
         let others = self.membership().voters.iter().filter(|id| **id != self.config.id);
-        let answers = others.filter_map(|id| {
+        let responsive = others.filter_map(|id| {
             let progress = leadership.progress_of(*id)?;
             let silent_ms = self.now_ms - progress.contact_ms;
             (silent_ms < self.config.election_timeout_ms).then_some((progress.matched, *id))
         });
-        answers.max_by_key(|(matched, id)| (*matched, std::cmp::Reverse(*id))).map(|(_, id)| id)
+        responsive.max_by_key(|(matched, id)| (*matched, std::cmp::Reverse(*id))).map(|(_, id)| id)
     }
 
     /// Returns the target of the transfer in progress, during which nothing is appended.
@@ -102,10 +102,10 @@ impl Node {
             (_, Some(_)) if is_later => self.end_transfer(Err(RefusalReason::LeadershipLost)),
             (RoleState::Leader(leadership), _) if self.now_ms < transfer.deadline_ms => {
                 let target = transfer.target;
-                let has_all = leadership
+                let is_caught_up = leadership
                     .progress_of(target)
                     .is_some_and(|progress| progress.matched == self.log.last_index());
-                if has_all && !transfer.notified {
+                if is_caught_up && !transfer.notified {
                     self.transfer.iter_mut().for_each(|transfer| transfer.notified = true);
                     self.send(target, MessageBody::TimeoutNow);
                 }
@@ -139,8 +139,7 @@ impl Node {
         }
     }
 
-    /// Steps down after losing the vote, and asks a successor to campaign so that the cluster need not wait for a
-    /// timeout.
+    /// Steps down after being removed or demoted, and asks a successor to campaign so that the cluster need not wait for a timeout.
     pub(crate) fn step_down_to_successor(&mut self) {
         if let Some(successor) = self.best_successor() {
             self.send(successor, MessageBody::TimeoutNow);

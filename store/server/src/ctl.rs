@@ -159,7 +159,7 @@ pub enum CtlError {
     Node(#[from] StatusError),
     #[error(transparent)]
     Watch(#[from] WatchEnd),
-    #[error("cannot print the answer: {0}")]
+    #[error("cannot print the reply: {0}")]
     Output(#[from] std::io::Error),
 }
 
@@ -187,7 +187,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
     let single_attempt = || ClientOptions { attempt_timeout_ms: timeout_ms, ..ClientOptions::default() };
     let node_at = |address: &str| StatusClient::with_security(address, &security);
     let mut node = node_at(&endpoints[0])?;
-    let answer = match verb {
+    let output = match verb {
         Verb::Get { key, read_mode } => {
             let mut client = connect(ClientOptions { read_mode, ..ClientOptions::default() })?;
             let reading = client.read(Query::Get { key: key.into(), revision: None }, timeout).await?;
@@ -218,11 +218,11 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
             None => {
                 let status = node.status(None, timeout).await?;
                 let leader = status.leader_address.as_deref().filter(|_| !only).map(node_at);
-                let of_leader = match leader.transpose()? {
+                let leader_status = match leader.transpose()? {
                     Some(mut leader) => leader.status(None, timeout).await.ok(),
                     None => None,
                 };
-                members(&of_leader.unwrap_or(status))
+                members(&leader_status.unwrap_or(status))
             }
         },
         Verb::TransferLeader { id } => {
@@ -236,7 +236,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
             json!({ "failpoints": points.iter().map(failpoint).collect::<Vec<_>>() })
         }
     };
-    writeln!(std::io::stdout(), "{answer}")?;
+    writeln!(std::io::stdout(), "{output}")?;
     Ok(())
 }
 

@@ -37,7 +37,7 @@ pub enum Exit {
     DidNotHappen = 11,
     /// `ctl`: the outcome of the operation is unknown.
     MayHaveHappened = 12,
-    /// A failpoint exited, or injected the fatal error.
+    /// A failpoint made the process exit, or injected the error that stopped it.
     Failpoint = 14,
 }
 

@@ -1,10 +1,10 @@
 //! JSON logging to stderr. Each line has `timestamp` (RFC 3339, UTC), `level`, `target`, `message` and the event's
 //! fields. Tools may rely on the lines that have an `event` field:
 //!
-//! | `event` | further fields | when |
+//! | `event` | extra fields | when |
 //! | --- | --- | --- |
 //! | `starting` | `node`, `version`, `data_dir`, `defects` (comma-separated) | the process has read its flags |
-//! | `listening` | `node`, `address`, `snapshot`, `entries`, `term`, `startup_ms` | the node serves |
+//! | `listening` | `node`, `address`, `snapshot`, `entries`, `term`, `startup_ms` | the node is ready to serve requests |
 //! | `clock_faults` | `node`, `file` (with `--clock-file`) | clock fault injection is enabled |
 //! | `clock_order` | `file`, `error` | the clock file is invalid, or its acknowledgement cannot be written |
 //! | `failpoints` | `node` | failpoints are enabled |

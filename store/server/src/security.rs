@@ -6,7 +6,8 @@
 //! - Token: each call carries `authorization: Bearer TOKEN` (RFC 6750, section 2.1), which the node checks before it
 //!   reads the request. Without TLS, the token is visible on the network.
 //!
-//! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no roles: each may make every other call.
+//! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no roles: any admitted client may make every
+//! call except delivering Raft messages.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -90,13 +91,13 @@ impl Security {
             file: file.clone().unwrap_or_default(),
             problem,
         };
-        let fits = |config| Endpoint::from_static("https://localhost").tls_config(config).map(drop);
+        let validate = |config| Endpoint::from_static("https://localhost").tls_config(config).map(drop);
         if let Some(ca) = &ca {
-            fits(ClientTlsConfig::new().ca_certificate(ca.clone()))
+            validate(ClientTlsConfig::new().ca_certificate(ca.clone()))
                 .map_err(|error| invalid("tls-ca", &files.tls_ca, chain(&error)))?;
         }
         if let Some(identity) = &identity {
-            fits(ClientTlsConfig::new().identity(identity.clone()))
+            validate(ClientTlsConfig::new().identity(identity.clone()))
                 .map_err(|error| invalid("tls-certificate", &files.tls_certificate, chain(&error)))?;
         }
         let peer_verifier = ca.as_ref().map(server_verifier).transpose();
@@ -141,7 +142,7 @@ impl Security {
         Ok(request)
     }
 
-    /// Rejects Raft traffic from a caller that lacks a peer's credentials, as far as any are configured.
+    /// Rejects Raft traffic from a caller that lacks the peer credentials, if any are configured.
     ///
     /// The call must carry the peer token. Under TLS, `certificates` must also be a chain that this node would accept from the server
     /// at the caller's `address`: valid for that host, and not restricted to client authentication.
@@ -186,7 +187,7 @@ impl Token {
         let value = format!("Bearer {secret}").parse::<MetadataValue<Ascii>>().ok().filter(|_| is_word);
         let problem = "a token must be one word of visible ASCII characters".to_owned();
         let mut value = value.ok_or_else(|| SecurityError { flag, file: file.to_owned(), problem })?;
-        // Keeps it out of debug output and HPACK tables.
+        // Keeps the token out of debug output and HPACK tables.
         value.set_sensitive(true);
         Ok(Token(Some((header, value))))
     }
@@ -218,12 +219,12 @@ impl Interceptor for Token {
     }
 }
 
-/// Reads the file given for `flag`, and checks that it contains `mark`.
-fn read(flag: &'static str, file: Option<&Path>, mark: &str) -> Result<Option<String>, SecurityError> {
+/// Reads the file given for `flag`, and checks that it contains `marker`.
+fn read(flag: &'static str, file: Option<&Path>, marker: &str) -> Result<Option<String>, SecurityError> {
     let Some(file) = file else { return Ok(None) };
     let problem = match std::fs::read_to_string(file) {
-        Ok(text) if text.contains(mark) => return Ok(Some(text)),
-        Ok(_) => format!("it does not contain `{mark}`"),
+        Ok(text) if text.contains(marker) => return Ok(Some(text)),
+        Ok(_) => format!("it does not contain `{marker}`"),
         Err(error) => error.to_string(),
     };
     Err(SecurityError { flag, file: file.to_owned(), problem })

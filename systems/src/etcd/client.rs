@@ -26,8 +26,8 @@ impl Client {
     /// Returns the value of `key`, or `None` if it does not exist. A serializable read is served locally and may be stale.
     pub async fn get(&mut self, key: Bytes, serializable: bool) -> Result<Option<Bytes>, Status> {
         let request = RangeRequest { key, serializable };
-        let answer: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-        Ok(answer.kvs.into_iter().next().map(|found| found.value))
+        let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
+        Ok(response.kvs.into_iter().next().map(|found| found.value))
     }
 
     /// Sets the value of a key.
@@ -43,8 +43,8 @@ impl Client {
         new: Bytes,
     ) -> Result<bool, Status> {
         let request = TxnRequest::compare_and_set(key, expected, new);
-        let answer: TxnResponse = self.call("/etcdserverpb.KV/Txn", request).await?;
-        Ok(answer.succeeded)
+        let response: TxnResponse = self.call("/etcdserverpb.KV/Txn", request).await?;
+        Ok(response.succeeded)
     }
 
     pub(super) async fn status(&mut self) -> Result<StatusResponse, Status> {
@@ -63,8 +63,8 @@ impl Client {
     {
         self.0.ready().await.map_err(|error| Status::unknown(with_cause(&error)))?;
         let codec = ProstCodec::<Q, A>::default();
-        let answer = self.0.unary(Request::new(request), PathAndQuery::from_static(method), codec).await;
-        answer.map(Response::into_inner)
+        let response = self.0.unary(Request::new(request), PathAndQuery::from_static(method), codec).await;
+        response.map(Response::into_inner)
     }
 }
 
@@ -195,11 +195,11 @@ mod tests {
             b"\n\x01k8\x01"
         );
 
-        let answer: &[u8] =
+        let response: &[u8] =
             b"\n\x08\x08\x01\x10\x02\x18\x03 \x04\x12\x0c\n\x01k\x10\x01\x18\x02 \x01*\x017 \x01";
-        assert_eq!(RangeResponse::decode(answer).unwrap().kvs[0].value, "7");
-        let answer: &[u8] = b"\n\x08\x08\x01\x10\x02\x18\x03 \x04\x12\x013 \x050\x068\x07";
-        let status = StatusResponse::decode(answer).unwrap();
+        assert_eq!(RangeResponse::decode(response).unwrap().kvs[0].value, "7");
+        let response: &[u8] = b"\n\x08\x08\x01\x10\x02\x18\x03 \x04\x12\x013 \x050\x068\x07";
+        let status = StatusResponse::decode(response).unwrap();
         let header = status.header.unwrap();
         assert_eq!((header.member_id, header.revision, status.leader, status.raft_term), (2, 3, 5, 6));
     }

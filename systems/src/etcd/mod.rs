@@ -68,7 +68,7 @@ impl RegisterProtocol for Etcd {
     }
 
     async fn perform(&self, client: &mut Client, key: &str, op: &RegisterOp) -> Result<Response, String> {
-        self.ask(client, Bytes::copy_from_slice(key.as_bytes()), op).await.or_else(|status| {
+        self.request(client, Bytes::copy_from_slice(key.as_bytes()), op).await.or_else(|status| {
             let detail = format!("{:?}: {}", status.code(), status.message());
             if is_definite(&status) { Ok(Response::Refused(detail)) } else { Err(detail) }
         })
@@ -92,7 +92,7 @@ fn is_definite(status: &Status) -> bool {
 }
 
 impl Etcd {
-    async fn ask(&self, client: &mut Client, key: Bytes, op: &RegisterOp) -> Result<Response, Status> {
+    async fn request(&self, client: &mut Client, key: Bytes, op: &RegisterOp) -> Result<Response, Status> {
         Ok(match op {
             RegisterOp::Read => {
                 let found = client.get(key, self.reads == Reads::Serializable).await?;
@@ -125,17 +125,17 @@ struct Source {
 #[async_trait]
 impl StatusSource for Source {
     async fn status(&mut self, digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
-        let asked = tokio::time::timeout(timeout, self.ask(digest_at)).await;
-        let answer = asked.unwrap_or_else(|_| Err(format!("{} does not answer", self.address)));
-        if answer.is_err() {
+        let timed = tokio::time::timeout(timeout, self.request(digest_at)).await;
+        let result = timed.unwrap_or_else(|_| Err(format!("{} did not respond", self.address)));
+        if result.is_err() {
             self.client = None;
         }
-        answer
+        result
     }
 }
 
 impl Source {
-    async fn ask(&mut self, digest_at: Option<u64>) -> Result<NodeStatus, String> {
+    async fn request(&mut self, digest_at: Option<u64>) -> Result<NodeStatus, String> {
         let failed = |status: Status| format!("{}: {}", self.address, status.message());
         let client = match &mut self.client {
             Some(client) => client,

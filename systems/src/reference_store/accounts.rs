@@ -46,12 +46,12 @@ mod tests {
         let read = Op::new("read", Value::map(initial)).on_key(Value::Int(0));
         let transfer = Op::new("transfer", Value::fields(fields)).on_key(Value::Int(0));
         let mut store = Store::new(Defects::NONE);
-        let ways = [TransactionMode::OneShot, TransactionMode::Interactive(Isolation::Serializable)];
-        for (moved, way) in [3, 6].into_iter().zip(ways) {
-            assert_eq!(store.run(transfer.clone(), way), Outcome::Ok(transfer.value.clone()));
+        let modes = [TransactionMode::OneShot, TransactionMode::Interactive(Isolation::Serializable)];
+        for (moved, mode) in [3, 6].into_iter().zip(modes) {
+            assert_eq!(store.run(transfer.clone(), mode), Outcome::Ok(transfer.value.clone()));
             let now = vec![entry("a", Value::Int(10 - moved)), entry("b", Value::Int(10 + moved))];
-            for way in ways {
-                assert_eq!(store.run(read.clone(), way), Outcome::Ok(Value::map(now.clone())));
+            for mode in modes {
+                assert_eq!(store.run(read.clone(), mode), Outcome::Ok(Value::map(now.clone())));
             }
         }
     }

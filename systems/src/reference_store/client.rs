@@ -9,7 +9,7 @@
 //! | f | call | `ok` with | `fail :lease-unknown` if |
 //! | --- | --- | --- | --- |
 //! | `grant` | grant a lease | the lease ID and its TTL | never; `fail :too-many-leases` if there are too many |
-//! | `put` | put with a lease | the argument | the lease has ended or never existed |
+//! | `put` | put with a lease | the argument | the lease has expired, was revoked, or never existed |
 //! | `keep-alive` | renew a lease | the argument | likewise |
 //! | `revoke` | revoke a lease | the argument | likewise |
 //!
@@ -203,8 +203,8 @@ impl Execution {
     }
 
     /// Records the reply to the last request and returns the next step.
-    pub fn on_reply(&mut self, answer: Result<Success, ClientError>) -> Next {
-        match answer {
+    pub fn on_reply(&mut self, reply: Result<Success, ClientError>) -> Next {
+        match reply {
             Ok(success) => {
                 self.replies.push(success);
                 self.next_step()

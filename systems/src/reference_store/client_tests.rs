@@ -46,7 +46,7 @@ fn library_errors_map_to_the_documented_outcomes() {
             other => panic!("{name}: {other}"),
         }
     }
-    let of_this_client = [
+    let client_errors = [
         ":precondition-failed",
         ":conflict",
         ":snapshot-lost",
@@ -60,8 +60,8 @@ fn library_errors_map_to_the_documented_outcomes() {
         ":unsupported-operation",
         ":unsupported-value",
     ];
-    assert_eq!(rows.len(), AttemptError::ALL.len() + of_this_client.len(), "the table has an extra row");
-    assert!(of_this_client.iter().all(|name| rows.contains(&((*name).to_owned(), true))));
+    assert_eq!(rows.len(), AttemptError::ALL.len() + client_errors.len(), "the table has an extra row");
+    assert!(client_errors.iter().all(|name| rows.contains(&((*name).to_owned(), true))));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn additions_are_steps_of_the_store() {
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(run("read", Value::Int(0), 1), "0", "nothing is there yet");
+    assert_eq!(run("read", Value::Int(0), 1), "0", "the key does not exist yet");
     for number in [1, 2] {
         assert_eq!(run("add", Value::Int(number), 0), number.to_string());
         assert_eq!(run("increment", Value::Int(number), 1), number.to_string());
@@ -182,12 +182,12 @@ async fn unsent_operations_fail() {
 
 #[tokio::test]
 async fn an_invalid_address_is_an_open_error() {
-    let error = sessions_of("nowhere", 1).open(7, 0).await.err().expect("it has no port");
+    let error = sessions_of("nowhere", 1).open(7, 0).await.err().expect("the address has no port");
     assert!(error.to_string().contains("nowhere"), "{error}");
 }
 
 #[tokio::test]
-async fn a_write_to_a_node_that_does_not_answer_is_info_and_a_read_is_fail() {
+async fn a_write_to_a_node_that_does_not_reply_is_info_and_a_read_is_fail() {
     let silent = node(Vec::new()).await;
     for (op, expected) in [(Op::new("write", Value::Int(1)), "info "), (Op::new("read", Value::Nil), "fail ")]
     {

@@ -13,17 +13,17 @@ use super::client::{Next, encode, key_of};
 /// Returns the next step of a lock operation, given the store's replies so far.
 pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
     let name = key_of(op);
-    let ask = |operation| Next::Send(Request::Write(operation));
+    let send = |operation| Next::Send(Request::Write(operation));
     let fail = |error: &str| Next::Done(Outcome::Fail { error: Value::keyword(error) });
-    let replies = replies.iter().filter_map(|answer| match answer {
+    let replies = replies.iter().filter_map(|reply| match reply {
         Success::Written(written) => Some(&written.done),
         _ => None,
     });
     let replies: Vec<&Done> = replies.collect();
     match (lock_op, &replies[..]) {
-        (LockOp::Acquire { ttl_ms }, []) => ask(Operation::GrantLease { ttl_ms }),
+        (LockOp::Acquire { ttl_ms }, []) => send(Operation::GrantLease { ttl_ms }),
         (LockOp::Acquire { .. }, [Done::LeaseGranted { lease }]) => {
-            ask(Operation::AcquireLock { name, lease: *lease })
+            send(Operation::AcquireLock { name, lease: *lease })
         }
         (LockOp::Acquire { .. }, [_, Done::LockAcquired { token }]) => {
             Next::Done(Outcome::Ok(Value::Int(token.0.cast_signed())))
@@ -36,11 +36,11 @@ pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
             Ok(value) => {
                 let conditions = vec![Condition::LockHeld { name: name.clone(), token: LockToken(token) }];
                 let then = vec![Step::Put { key: name, value, lease: None }];
-                ask(Operation::Transaction(Transaction { conditions, then, otherwise: Vec::new() }))
+                send(Operation::Transaction(Transaction { conditions, then, otherwise: Vec::new() }))
             }
             Err(unsent) => Next::Done(unsent),
         },
-        (LockOp::Release { token }, []) => ask(Operation::ReleaseLock { name, token: LockToken(token) }),
+        (LockOp::Release { token }, []) => send(Operation::ReleaseLock { name, token: LockToken(token) }),
         (_, [Done::Transaction { held: true, .. } | Done::LockReleased]) => {
             Next::Done(Outcome::Ok(op.value.clone()))
         }

@@ -196,8 +196,8 @@ enum Line {
 /// Extracts leadership and invariant-violation events from the log of `node`, in order. O(length of the log).
 fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
     let lines = log.split(|byte| *byte == b'\n');
-    let matters = |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
-    let parsed = lines.filter(matters).filter_map(|line| serde_json::from_slice::<Line>(line).ok());
+    let is_relevant = |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
+    let parsed = lines.filter(is_relevant).filter_map(|line| serde_json::from_slice::<Line>(line).ok());
     let node = || node.to_owned();
     let observation = |line| match line {
         Line::Leader { term } => Observation::Leader { node: node(), term },
@@ -261,9 +261,11 @@ mod tests {
 
     #[test]
     fn the_description_knows_the_failpoints_and_read_modes_of_the_store() {
-        let commands =
-            description().commands(&Default::default()).expect("valid commands").expect("there are some");
-        let failpoints = commands.failpoints.expect("there are some");
+        let commands = description()
+            .commands(&Default::default())
+            .expect("valid commands")
+            .expect("the description defines them");
+        let failpoints = commands.failpoints.expect("the description defines them");
         let places: Vec<&str> = Point::ALL.iter().map(|point| point.name()).collect();
         assert_eq!(failpoints.places, places);
         for action in &failpoints.actions {

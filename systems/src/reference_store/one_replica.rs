@@ -22,7 +22,7 @@ impl Store {
         Store { machine: Machine::new(MachineOptions::default(), defects), requests: 0 }
     }
 
-    fn answer(&mut self, request: Request) -> Success {
+    fn serve(&mut self, request: Request) -> Success {
         self.requests += 1;
         let operation = match request {
             Request::Read(query) => return Success::Read(self.machine.read(&query)),
@@ -45,12 +45,16 @@ impl Store {
         for _ in 0..max_steps {
             next = match next {
                 Next::Done(_) => return next,
-                Next::Send(request) => execution.on_reply(Ok(self.answer(request))),
+                Next::Send(request) => execution.on_reply(Ok(self.serve(request))),
                 Next::Watch(mut watching) => {
                     let changes =
                         self.machine.changes(watching.from, &watching.range, usize::MAX, usize::MAX);
                     let ChangeBatch { revisions, through } = changes.expect("nothing is compacted");
-                    Next::Done(watching.receive(revisions, through).expect("it has everything"))
+                    Next::Done(
+                        watching
+                            .receive(revisions, through)
+                            .expect("the watch has reached the latest revision"),
+                    )
                 }
             };
         }

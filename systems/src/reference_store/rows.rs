@@ -19,7 +19,7 @@ use super::transactions::TransactionMode;
 pub(super) fn next(op: &Op, row: i64, transactions: TransactionMode, replies: &[Success]) -> Next {
     let fail = |error: &str| Next::Done(Outcome::Fail { error: Value::keyword(error) });
     let key = String::from_utf8_lossy(&key_of(op)).into_owned();
-    // `0` comes after `/`.
+    // `0` follows `/` in ASCII, so this range holds exactly the keys with the prefix `KEY/`.
     let range = RangeQuery {
         start: Bytes::from(format!("{key}/")),
         end: Some(Bytes::from(format!("{key}0"))),

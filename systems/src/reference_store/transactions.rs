@@ -105,7 +105,7 @@ pub(super) fn run(
     }
 }
 
-fn ask<T>(request: Request) -> ControlFlow<Next, T> {
+fn send<T>(request: Request) -> ControlFlow<Next, T> {
     ControlFlow::Break(Next::Send(request))
 }
 
@@ -115,11 +115,11 @@ fn refused<T>(reason: &str) -> ControlFlow<Next, T> {
 }
 
 fn one_shot(accesses: Vec<Access>, replies: &[Success]) -> ControlFlow<Next, Vec<Value>> {
-    let Some(answer) = replies.first() else {
+    let Some(reply) = replies.first() else {
         let then = accesses.into_iter().map(Access::into_step).collect();
-        return ask(Request::Write(Operation::Transaction(Transaction { then, ..Transaction::default() })));
+        return send(Request::Write(Operation::Transaction(Transaction { then, ..Transaction::default() })));
     };
-    let Success::Written(Written { done: Done::Transaction { results, .. }, .. }) = answer else {
+    let Success::Written(Written { done: Done::Transaction { results, .. }, .. }) = reply else {
         return refused("aborted");
     };
     let read = |result: &StepResult| match result {
@@ -136,7 +136,7 @@ fn interactive(
 ) -> ControlFlow<Next, Vec<Value>> {
     let mut replies = replies.iter();
     let Some(Success::Read(Reading { revision: snapshot, .. })) = replies.next() else {
-        return ask(Request::Read(Query::Revision));
+        return send(Request::Read(Query::Revision));
     };
     // The transaction's view of the keys that it has accessed, and its write set.
     let mut values: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
@@ -145,7 +145,7 @@ fn interactive(
     for Access { key, change } in accesses {
         if !matches!(change, Some(Change::Put(_))) && !values.contains_key(&key) {
             let value = match replies.next() {
-                None => return ask(Request::Read(Query::Get { key, revision: Some(*snapshot) })),
+                None => return send(Request::Read(Query::Get { key, revision: Some(*snapshot) })),
                 Some(Success::Read(Reading { found: Found::Value(record), .. })) => {
                     record.as_ref().map(|record| record.value.clone())
                 }
@@ -173,7 +173,7 @@ fn interactive(
         return ControlFlow::Continue(seen);
     }
     match replies.next() {
-        None => ask(Request::Write(Operation::Commit(commit(*snapshot, isolation, values, &changed)))),
+        None => send(Request::Write(Operation::Commit(commit(*snapshot, isolation, values, &changed)))),
         Some(Success::Written(Written { done: Done::Committed, .. })) => ControlFlow::Continue(seen),
         Some(_) => refused("conflict"),
     }

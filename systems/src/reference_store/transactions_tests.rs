@@ -53,7 +53,9 @@ fn an_interactive_transaction_that_only_reads_sees_one_state_and_needs_no_commit
     let (mut execution, next) = Execution::begin(transaction(&[read(1), read(2), read(1)]), INTERACTIVE);
     let next = store.drive(&mut execution, next, 2);
     run(&mut store, &[append(1, 2), append(2, 2)], TransactionMode::OneShot);
-    let Next::Done(outcome) = store.drive(&mut execution, next, 100) else { panic!("it ends") };
+    let Next::Done(outcome) = store.drive(&mut execution, next, 100) else {
+        panic!("the transaction did not complete")
+    };
     assert_eq!(seen(outcome), ["[1]", "[1]", "[1]"]);
     assert_eq!(store.requests, 4, "the revision, two keys, and the other transaction");
 }

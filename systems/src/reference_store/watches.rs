@@ -30,10 +30,10 @@ pub struct PendingWatch {
 }
 
 impl PendingWatch {
-    /// Watches `key` after `position`, the position of the last of `known` changes.
+    /// Watches `key` for changes after `position`. Earlier polls have delivered `known` changes, the last of them at `position`.
     fn new(key: Bytes, record: &Record, known: u64, position: &Value) -> PendingWatch {
-        let behind = |position: i64| Revision(position.cast_unsigned()).next();
-        let from = position.as_int().map_or(record.created, behind);
+        let revision_after = |position: i64| Revision(position.cast_unsigned()).next();
+        let from = position.as_int().map_or(record.created, revision_after);
         let end = Some(Bytes::from([&key[..], b"\0"].concat()));
         let range = RangeQuery { start: key, end, limit: 0 };
         PendingWatch { range, from, until: record.modified, known, changes: Vec::new() }
@@ -66,10 +66,10 @@ pub(super) fn next(op: &Op, watch_op: WatchOp, replies: &[Success]) -> Next {
             Ok(value) => Next::Send(Request::Write(Operation::put(key, value))),
             Err(unsent) => Next::Done(unsent),
         },
-        (WatchOp::Send(_), Some(answer)) => Next::Done(outcome_of(op, answer)),
+        (WatchOp::Send(_), Some(reply)) => Next::Done(outcome_of(op, reply)),
         (WatchOp::Poll { .. }, None) => Next::Send(Request::Read(Query::Get { key, revision: None })),
-        (WatchOp::Poll { known, position }, Some(answer)) => {
-            let watching = match answer {
+        (WatchOp::Poll { known, position }, Some(reply)) => {
+            let watching = match reply {
                 Success::Read(Reading { found: Found::Value(Some(record)), .. }) => {
                     Some(PendingWatch::new(key, record, known, &position))
                 }
@@ -153,9 +153,9 @@ mod tests {
             assert!(matches!(store.run(other, TRANSACTIONS), Outcome::Ok(_)));
         }
         assert_eq!(run(&mut store, "poll", Value::Nil), "[[0 \"#1\" 1] [1 \"#2\" 3]]");
-        let place = |known, revision| Value::vector(vec![Value::Int(known), Value::Int(revision)]);
-        assert_eq!(run(&mut store, "poll", place(1, 1)), "[[1 \"#2\" 3]]");
-        assert_eq!(run(&mut store, "poll", place(2, 3)), "[]");
+        let cursor = |known, revision| Value::vector(vec![Value::Int(known), Value::Int(revision)]);
+        assert_eq!(run(&mut store, "poll", cursor(1, 1)), "[[1 \"#2\" 3]]");
+        assert_eq!(run(&mut store, "poll", cursor(2, 3)), "[]");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! [`Agents`] broadcasts each fault to all agents in parallel and merges their reports. Each agent applies the part
 //! that concerns its own node; a link fault concerns both ends.
 //!
-//! A local journal records the run's machines and the faults that may be applied, for `labrys heal` and for people. The
+//! A local journal records the run's machines and the faults that may be applied, for `labrys heal` and for debugging. The
 //! state needed to undo a fault is in each agent's own journal.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,7 @@ pub struct Agents {
 /// One agent's response to a nemesis request.
 type AgentResult = Result<Vec<FaultReport>, AgentFailure>;
 
-/// An error response, or a missing one.
+/// An agent responded with an error, or did not respond.
 struct AgentFailure {
     failure: Failure,
     /// Whether the fault may have been applied on the node regardless.
@@ -48,7 +48,7 @@ impl Agents {
         Ok(Agents { agents, journal, applied: BTreeMap::new() })
     }
 
-    /// Adds evidence from nodes whose agent died: its successor has already undone the fault there.
+    /// Adds evidence from nodes whose agent died. On those nodes, the restarted agent has already undone the fault.
     fn add_early_ends(&self, nodes: &BTreeSet<String>, report: &mut FaultReport) {
         for (node, agent) in self.agents.iter().filter(|(node, _)| nodes.contains(*node)) {
             let Some((known, earlier)) = agent.ended_early(report.fault_id) else { continue };
@@ -87,7 +87,7 @@ impl Agents {
                     (node.clone(), threads.spawn(broadcast))
                 })
                 .collect();
-            let panicked = || Err(unknown("the request thread panicked".to_owned()));
+            let panicked = || Err(unknown_outcome("the request thread panicked".to_owned()));
             requests
                 .into_iter()
                 .map(|(node, thread)| (node, thread.join().unwrap_or_else(|_| panicked())))
@@ -213,14 +213,14 @@ impl FaultLink for Agents {
 fn parse_response(
     node: &str,
     step: Step,
-    answer: Result<Response, super::connection::CallError>,
+    response: Result<Response, super::connection::CallError>,
 ) -> AgentResult {
-    match answer {
+    match response {
         Ok(Response::Nemesis(outcome)) => outcome.map_err(|failure| {
             let may_be_applied = !failure.left_behind.is_empty();
             AgentFailure { failure, may_be_applied }
         }),
-        Ok(other) => Err(unknown(format!("unexpected response: {other:?}"))),
+        Ok(other) => Err(unknown_outcome(format!("unexpected response: {other:?}"))),
         Err(call_error) => {
             let detail = call_error.to_string();
             let failure = NodeFailure { node: node.to_owned(), step, detail: detail.clone() };
@@ -233,16 +233,16 @@ fn parse_response(
     }
 }
 
-fn unknown(message: String) -> AgentFailure {
-    AgentFailure { failure: plain(message), may_be_applied: true }
+fn unknown_outcome(message: String) -> AgentFailure {
+    AgentFailure { failure: failure_without_faults(message), may_be_applied: true }
 }
 
-fn plain(message: String) -> Failure {
+fn failure_without_faults(message: String) -> Failure {
     Failure { message, faults: Vec::new(), left_behind: Vec::new() }
 }
 
 fn refused(message: String) -> ClientError {
-    ClientError::Refused(plain(message))
+    ClientError::Refused(failure_without_faults(message))
 }
 
 /// Merges the nodes' reports into one, and lists the errors by node.

@@ -33,8 +33,8 @@ pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     relayed.context("relaying the connection")
 }
 
-/// Relays until the agent closes the connection and its final output is flushed. That output may be dropped: our parent
-/// may keep our output open without reading it, and that must not keep us alive.
+/// Relays until the agent closes the connection and its final output is flushed. Gives up on that output after `FLUSH_TIMEOUT`: the
+/// parent process may keep the pipe open without reading it, which must not keep this process alive.
 fn relay(
     stream: UnixStream,
     input: impl Read + Send + 'static,
@@ -176,7 +176,7 @@ mod tests {
     fn final_output_is_flushed_before_the_connection_closes() {
         let (ours, agents) = UnixStream::pair().expect("a pair");
         let (input, mut harness) = UnixStream::pair().expect("a pair");
-        let output = input.try_clone().expect("the same");
+        let output = input.try_clone().expect("the socket is cloned");
         let relaying = std::thread::spawn(move || relay(ours, input, output));
         harness.write_all(b"question\n").expect("written");
         let mut received = [0; 9];
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(&received, b"question\n");
         (&agents).write_all(b"answer").expect("written");
         drop(agents);
-        relaying.join().expect("no panic").expect("carried");
+        relaying.join().expect("no panic").expect("the relay succeeds");
         let mut message = [0; 6];
         harness.read_exact(&mut message).expect("read");
         assert_eq!(&message, b"answer");

@@ -1,12 +1,12 @@
 //! Cleans up a machine: stops the daemon, undoes faults, kills leftover processes, and reports anything that remains.
 //!
-//! The daemon is stopped first. Faults on the daemon itself (kill, clock, disk) then need no undo, which would restart
-//! or repair a process that is about to be stopped, and would fail on a full disk. Side effects of faults (a cgroup, a
-//! copy of the data) are removed, and nothing is started. An externally managed process is the exception: it is resumed
-//! or restarted, and left running.
+//! The daemon is stopped first. Faults on the daemon itself (kill, clock, disk) then need not be undone. Undoing them would restart
+//! or repair a process that is about to be stopped, and would fail on a full disk. Side effects of faults (a cgroup, a copy of the
+//! data) are removed, and nothing is started. An externally managed process is the exception: it is resumed or restarted, and left
+//! running.
 //!
-//! The machine's clock is restored from its saved state. A fault-injecting disk is a process and a mount, and is
-//! removed with them. None of this needs to write a file.
+//! The machine's clock is restored from its saved state. A fault-injecting disk is a process and a mount, so it is removed together
+//! with the other processes and mounts. None of this needs to write a file.
 
 use std::io::{BufReader, Write};
 use std::path::Path;
@@ -188,10 +188,10 @@ pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
 fn stop_agent(directory: &Path, force: bool) -> Result<CleanupReport> {
     let Some(mut stream) = attach::connect(directory)? else { return Ok(CleanupReport::default()) };
     stream.set_read_timeout(Some(EXIT_TIMEOUT)).context("asking the agent to exit")?;
-    let sent = line(&ToAgent::End { force }).and_then(|line| stream.write_all(line.as_bytes()));
-    let answered = sent.and_then(|()| read_line(&mut BufReader::new(&stream), MAXIMUM_LINE_BYTES));
-    match answered.ok().flatten().and_then(|answer| serde_json::from_str(&answer).ok()) {
-        Some(FromAgent::Ended(report)) => Ok(report),
+    let sent = line(&ToAgent::Heal { force }).and_then(|line| stream.write_all(line.as_bytes()));
+    let reply_line = sent.and_then(|()| read_line(&mut BufReader::new(&stream), MAXIMUM_LINE_BYTES));
+    match reply_line.ok().flatten().and_then(|text| serde_json::from_str(&text).ok()) {
+        Some(FromAgent::Healed(report)) => Ok(report),
         Some(FromAgent::Refused { reason }) => bail!("{}: {reason}", directory.display()),
         // The agent is stopped, or has exited in the meantime.
         _ => {

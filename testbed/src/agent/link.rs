@@ -20,7 +20,7 @@ pub(super) struct Link {
     latest: Mutex<Latest>,
     changed: Condvar,
     /// Tracks responses that are being computed or are still queued.
-    pub answers: Gate,
+    pub responses: Gate,
 }
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl Link {
     pub fn take_over(&self, number: u64, stream: &UnixStream, welcome: &FromAgent) -> std::io::Result<bool> {
         let (queue, message) = channel();
         // Cannot fail: the receiver is still in scope.
-        let _ = queue.send((line(welcome)?, self.answers.enter()));
+        let _ = queue.send((line(welcome)?, self.responses.enter()));
         let (ours, written) = (stream.try_clone()?, stream.try_clone()?);
         let mut latest = lock(&self.latest);
         if number <= latest.number {
@@ -87,7 +87,7 @@ impl Link {
         let Ok(text) = line(what) else { return };
         if let Some(line) = &lock(&self.latest).line {
             // The writer thread has exited if an earlier write failed.
-            let _ = line.queue.send((text, self.answers.enter()));
+            let _ = line.queue.send((text, self.responses.enter()));
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
             })
         }
         HostWork::StartDaemon(spec) => json(host.start_daemon(&spec)?),
-        HostWork::Daemon => json(host.daemon()?),
+        HostWork::FindDaemon => json(host.daemon()?),
         HostWork::ProcessState(process) => json(host.process_state(process)?),
         HostWork::Signal { process, signal } => {
             host.signal(process, signal)?;

@@ -1,6 +1,7 @@
 //! The protocol between the harness and an agent: JSON Lines over any byte stream.
-//! A request is executed at most once per agent *incarnation*. After a reconnect the harness resends all unanswered
-//! requests, and the agent answers those it has already executed from its cache. `received` in a heartbeat lets the
+//!
+//! A request is executed at most once per *incarnation*, that is, per agent process. After a reconnect the harness resends all unanswered
+//! requests, and the agent replies from its cache to those that it has already executed. `received` in a heartbeat lets the
 //! agent discard cached responses; it rejects those requests if they arrive again.
 //!
 //! Neither end buffers a line longer than [`MAXIMUM_LINE_BYTES`].
@@ -23,7 +24,7 @@ pub const MAXIMUM_LINE_BYTES: u64 = 16 << 20;
 /// The handshake, which the agent also stores in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentSetup {
-    /// The version of Labrys. The harness uploads its own executable, so a mismatch is an error.
+    /// The version of Labrys. Both ends run the same version, because the harness uploads its own executable.
     pub version: String,
     pub run_tag: RunTag,
     pub node: String,
@@ -32,7 +33,7 @@ pub struct AgentSetup {
     pub directory: PathBuf,
     /// The agent cleans up and exits after this long without a heartbeat.
     pub silence_ms: u64,
-    /// Whether clock faults change the machine's clock rather than the system's own.
+    /// Whether clock faults change the machine's clock rather than only the clock that the daemon sees.
     #[serde(default)]
     pub real_clock: bool,
     /// The node's process, if it is managed externally. The agent may pause and kill it, but leaves it running at the
@@ -45,8 +46,9 @@ pub struct AgentSetup {
 pub enum ToAgent {
     // The first message of a normal connection.
     Hello(AgentSetup),
-    // The first message of a connection that only asks the agent to clean up and exit.
-    End { force: bool },
+    // The only message of a connection from `labrys heal`: clean up and exit. Unless `force` is set, the agent refuses while its
+    // harness is connected.
+    Heal { force: bool },
     // Acknowledges the responses to all requests up to `received`.
     Heartbeat { received: u64 },
     Request { id: u64, work: Work },
@@ -57,8 +59,8 @@ pub enum ToAgent {
 pub enum Work {
     Nemesis(Request),
     Host(HostWork),
-    // Clean up and exit.
-    Finish { remove: bool },
+    // Sent by the harness at the end of the run: clean up and exit. With `remove`, also delete the node's directory.
+    ShutDown { remove: bool },
 }
 
 /// The operations of [`labrys_nemesis::Host`], plus file listing.
@@ -68,7 +70,7 @@ pub enum HostWork {
     // `within_ms` overrides the default command timeout.
     Run { program: String, args: Vec<String>, within_ms: Option<u64> },
     StartDaemon(DaemonSpec),
-    Daemon,
+    FindDaemon,
     ProcessState(ProcessIdentity),
     Signal { process: ProcessIdentity, signal: Signal },
     // Returns a chunk of a file as [`Bytes`]. A short chunk means end of file.
@@ -97,7 +99,8 @@ pub enum FromAgent {
     Refused { reason: String },
     Heartbeat,
     Response { id: u64, answer: Response },
-    Ended(CleanupReport),
+    // The response to `ToAgent::Heal`.
+    Healed(CleanupReport),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +109,8 @@ pub enum Response {
     Nemesis(Outcome),
     // The return value of the [`labrys_nemesis::Host`] method, or the result documented on [`HostWork`].
     Host(Result<serde_json::Value, HostFailure>),
-    Finished(CleanupReport),
+    // The response to `Work::ShutDown`.
+    CleanedUp(CleanupReport),
 }
 
 /// The result of cleaning up a machine, by an agent or by [`super::heal`].
@@ -145,7 +149,8 @@ impl From<HostError> for HostFailure {
 }
 
 impl HostFailure {
-    pub fn on(self, host: &str) -> HostError {
+    /// Converts the failure back into the error of the host named `host`.
+    pub fn into_host_error(self, host: &str) -> HostError {
         let host = host.to_owned();
         match self {
             HostFailure::Command { command, detail } => HostError::Command { host, command, detail },
@@ -197,17 +202,17 @@ pub fn read_line(reader: &mut (impl BufRead + ?Sized), max_bytes: u64) -> std::i
     }
 }
 
-/// A reader that calls `note` whenever data arrives, so that a long line on a slow connection does not cause a timeout.
+/// A reader that calls `on_activity` whenever data arrives, so that a long line on a slow connection does not cause a timeout.
 pub struct ActivityReader<R, F> {
     pub reader: R,
-    pub note: F,
+    pub on_activity: F,
 }
 
 impl<R: Read, F: Fn()> Read for ActivityReader<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let length = self.reader.read(buffer)?;
         if length > 0 {
-            (self.note)();
+            (self.on_activity)();
         }
         Ok(length)
     }
@@ -233,8 +238,8 @@ mod tests {
 
     #[test]
     fn messages_round_trip_in_the_documented_format() {
-        let request = ToAgent::Request { id: 1, work: Work::Host(HostWork::Daemon) };
-        assert_eq!(line(&request).unwrap(), "{\"request\":{\"id\":1,\"work\":{\"host\":\"daemon\"}}}\n");
+        let request = ToAgent::Request { id: 1, work: Work::Host(HostWork::FindDaemon) };
+        assert_eq!(line(&request).unwrap(), "{\"request\":{\"id\":1,\"work\":{\"host\":\"find-daemon\"}}}\n");
         assert_eq!(line(&FromAgent::Heartbeat).unwrap(), "\"heartbeat\"\n");
         let content = serde_json::to_value(Bytes(vec![0, 255, 10])).unwrap();
         let response = FromAgent::Response { id: 1, answer: Response::Host(Ok(content)) };
@@ -251,8 +256,8 @@ mod tests {
             source: kind.into(),
         };
         for kind in [ErrorKind::NotFound, ErrorKind::PermissionDenied] {
-            let there = HostFailure::from(error(kind)).on("n1");
-            let HostError::File { host, source, .. } = &there else { panic!("{there:?}") };
+            let received = HostFailure::from(error(kind)).into_host_error("n1");
+            let HostError::File { host, source, .. } = &received else { panic!("{received:?}") };
             assert_eq!(
                 (host.as_str(), source.kind() == ErrorKind::NotFound),
                 ("n1", kind == ErrorKind::NotFound)

@@ -21,7 +21,7 @@ const WRITE_CHUNK_BYTES: usize = 64 << 10;
 impl AgentConnection {
     /// Returns the files below a remote directory, relative to it, with their sizes in bytes.
     pub fn list_files(&self, directory: &Path) -> Result<BTreeMap<PathBuf, u64>, HostError> {
-        self.ask("list files", HostWork::ListFiles { path: directory.to_owned() })
+        self.call_host("list files", HostWork::ListFiles { path: directory.to_owned() })
     }
 
     /// Downloads a file, which may still be growing, up to the first end of file. Returns the number of bytes.
@@ -30,7 +30,7 @@ impl AgentConnection {
             |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
         let made = to.parent().map_or(Ok(()), std::fs::create_dir_all);
         let mut file = made.and_then(|()| std::fs::File::create(to)).map_err(failed)?;
-        self.read_chunks(path, |part| std::io::Write::write_all(&mut file, part).map_err(failed))
+        self.read_chunks(path, |chunk| std::io::Write::write_all(&mut file, chunk).map_err(failed))
     }
 
     /// Passes the file to `take` in chunks. Returns the number of bytes.
@@ -42,10 +42,10 @@ impl AgentConnection {
         let mut offset = 0_u64;
         loop {
             let work = HostWork::ReadFile { path: path.to_owned(), offset, limit: READ_CHUNK_BYTES as u64 };
-            let Bytes(part) = self.ask("read a file", work)?;
-            take(&part)?;
-            offset += part.len() as u64;
-            if part.len() < READ_CHUNK_BYTES {
+            let Bytes(chunk) = self.call_host("read a file", work)?;
+            take(&chunk)?;
+            offset += chunk.len() as u64;
+            if chunk.len() < READ_CHUNK_BYTES {
                 return Ok(offset);
             }
         }
@@ -53,16 +53,16 @@ impl AgentConnection {
 
     fn run_command(&self, within_ms: Option<u64>, program: &str, args: &[&str]) -> Result<String, HostError> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        self.ask("run a command", HostWork::Run { program: program.to_owned(), args, within_ms })
+        self.call_host("run a command", HostWork::Run { program: program.to_owned(), args, within_ms })
     }
 
-    fn ask<T: DeserializeOwned>(&self, what: &str, work: HostWork) -> Result<T, HostError> {
+    fn call_host<T: DeserializeOwned>(&self, what: &str, work: HostWork) -> Result<T, HostError> {
         let detail = match self.call(Work::Host(work)) {
-            Ok(Response::Host(Ok(answer))) => match serde_json::from_value(answer) {
-                Ok(answer) => return Ok(answer),
+            Ok(Response::Host(Ok(value))) => match serde_json::from_value(value) {
+                Ok(value) => return Ok(value),
                 Err(error) => format!("malformed response from the agent: {error}"),
             },
-            Ok(Response::Host(Err(failure))) => return Err(failure.on(self.name())),
+            Ok(Response::Host(Err(failure))) => return Err(failure.into_host_error(self.name())),
             Ok(other) => format!("unexpected response from the agent: {other:?}"),
             Err(call_error) => call_error.to_string(),
         };
@@ -90,25 +90,25 @@ impl Host for AgentConnection {
     }
 
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
-        self.ask("start the daemon", HostWork::StartDaemon(spec.clone()))
+        self.call_host("start the daemon", HostWork::StartDaemon(spec.clone()))
     }
 
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
-        self.ask("find the daemon", HostWork::Daemon)
+        self.call_host("find the daemon", HostWork::FindDaemon)
     }
 
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError> {
-        self.ask("read the process state", HostWork::ProcessState(process))
+        self.call_host("read the process state", HostWork::ProcessState(process))
     }
 
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
-        self.ask("send a signal", HostWork::Signal { process, signal })
+        self.call_host("send a signal", HostWork::Signal { process, signal })
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
         let mut content = Vec::new();
-        self.read_chunks(path, |part| {
-            content.extend_from_slice(part);
+        self.read_chunks(path, |chunk| {
+            content.extend_from_slice(chunk);
             Ok(())
         })?;
         Ok(content)
@@ -117,11 +117,14 @@ impl Host for AgentConnection {
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
         // The first chunk creates the file, so it is sent even if it is empty.
         let (first, rest) = content.split_at(content.len().min(WRITE_CHUNK_BYTES));
-        let parts =
-            std::iter::once((false, first)).chain(rest.chunks(WRITE_CHUNK_BYTES).map(|part| (true, part)));
-        for (append, part) in parts {
-            let content = Bytes(part.to_vec());
-            self.ask::<()>("write a file", HostWork::WriteFile { path: path.to_owned(), append, content })?;
+        let chunks =
+            std::iter::once((false, first)).chain(rest.chunks(WRITE_CHUNK_BYTES).map(|chunk| (true, chunk)));
+        for (append, chunk) in chunks {
+            let content = Bytes(chunk.to_vec());
+            self.call_host::<()>(
+                "write a file",
+                HostWork::WriteFile { path: path.to_owned(), append, content },
+            )?;
         }
         Ok(())
     }

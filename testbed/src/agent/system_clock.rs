@@ -62,8 +62,7 @@ impl Machine for ThisMachine {
             match systemctl(&["is-active", "--quiet", service]) {
                 Ok(true) => running.push((*service).to_owned()),
                 Ok(false) => {}
-                // Without systemd, no service can be found. One that runs anyway shows up later, by correcting the
-                // clock.
+                // Without systemd, no service can be found. If one is running anyway, verification fails later, when it corrects the clock.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break,
                 Err(error) => return Err(error),
             }
@@ -115,10 +114,14 @@ mod tests {
 
     #[test]
     fn the_raw_clock_advances_and_the_tick_is_in_range() {
-        let (first, second) = (ThisMachine.read().expect("it says"), ThisMachine.read().expect("it says"));
+        let (first, second) =
+            (ThisMachine.read().expect("the call succeeds"), ThisMachine.read().expect("the call succeeds"));
         assert!(second.raw_ns > first.raw_ns);
-        // Only read: `modes` 0.
-        assert!((9_000..=11_000).contains(&ThisMachine.tick_us().expect("it says")));
-        assert_eq!(ThisMachine.boot_id().expect("it says"), ThisMachine.boot_id().expect("it says"));
+        // This only reads the tick: `modes` is 0.
+        assert!((9_000..=11_000).contains(&ThisMachine.tick_us().expect("the call succeeds")));
+        assert_eq!(
+            ThisMachine.boot_id().expect("the call succeeds"),
+            ThisMachine.boot_id().expect("the call succeeds")
+        );
     }
 }

@@ -56,8 +56,8 @@ const MODULES: &[(&str, &str, &str, &str)] = &[
 struct ScriptOutput<'a> {
     login: &'a Login,
     text: &'a str,
-    asked_at: SystemTime,
-    answered_at: SystemTime,
+    started_at: SystemTime,
+    finished_at: SystemTime,
     /// `real-clock` in hosts.toml.
     uses_real_clock: bool,
 }
@@ -82,7 +82,7 @@ fn script(inventory: &Inventory, port: u16) -> String {
     // The format of /proc/net/tcp: address:PORT in hexadecimal digits, and 0A for listening.
     let listening = format!(":{port:04X} [0-9A-F:]* 0A ");
     let modules = modules_script();
-    let keepers = TIME_SERVICES.join(" ");
+    let time_services = TIME_SERVICES.join(" ");
     format!(
         "PATH=$PATH:/usr/sbin:/sbin; s=SUDO; echo \"machine $(uname -s) $(uname -m)\"; \
          echo \"user $(id -un)\"; echo \"root $($s id -u 2>&1 | tail -n 1)\"; echo \"now $(date +%s%N)\"; \
@@ -93,7 +93,7 @@ fn script(inventory: &Inventory, port: u16) -> String {
          else echo \"unwritable $e\" | head -n 1; fi; \
          if cat /proc/net/tcp /proc/net/tcp6 2> /dev/null | grep -q '{listening}'; then echo 'port taken {port}'; else echo 'port free {port}'; fi; \
          echo \"capabilities $($s sed -n 's/^CapEff:[[:space:]]*//p' /proc/self/status 2> /dev/null)\"; \
-         k=; for u in {keepers}; do systemctl is-active --quiet $u 2> /dev/null && k=\"$k $u\"; done; echo \"keepers${{k:- none}}\"; \
+         k=; for u in {time_services}; do systemctl is-active --quiet $u 2> /dev/null && k=\"$k $u\"; done; echo \"keepers${{k:- none}}\"; \
          if [ -c /dev/fuse ]; then echo 'fuse there'; fi; echo 'end .'"
     )
 }
@@ -111,11 +111,11 @@ fn modules_script() -> String {
 
 fn examine(login: &Login, script: &str, uses_real_clock: bool) -> Vec<Probe> {
     let script = script.replace("s=SUDO", if login.sudo { "s='sudo -n --'" } else { "s=" });
-    let asked_at = SystemTime::now();
+    let started_at = SystemTime::now();
     let mut command = Command::new(SSH);
-    let answered = command.args(arguments(login, &script)).stdin(Stdio::null()).output();
-    let answered_at = SystemTime::now();
-    let (text, connection) = match answered {
+    let ssh_result = command.args(arguments(login, &script)).stdin(Stdio::null()).output();
+    let finished_at = SystemTime::now();
+    let (text, connection) = match ssh_result {
         Err(error) => {
             (String::new(), Err(missing(format!("ssh: {error}"), "sudo apt-get install openssh-client")))
         }
@@ -130,17 +130,17 @@ fn examine(login: &Login, script: &str, uses_real_clock: bool) -> Vec<Probe> {
             (text, result)
         }
     };
-    let answer = ScriptOutput { login, text: &text, asked_at, answered_at, uses_real_clock };
-    probes(connection, &answer)
+    let script_output = ScriptOutput { login, text: &text, started_at, finished_at, uses_real_clock };
+    probes(connection, &script_output)
 }
 
-fn probes(connection: ProbeResult, answer: &ScriptOutput<'_>) -> Vec<Probe> {
-    let named = |name: &str| format!("{}: {name}", answer.login.name);
+fn probes(connection: ProbeResult, script_output: &ScriptOutput<'_>) -> Vec<Probe> {
+    let named = |name: &str| format!("{}: {name}", script_output.login.name);
     let is_connected = connection.is_ok();
     let mut probes = vec![probe(&named("ssh"), "everything", true, connection)];
     for (name, purpose, required, read) in REQUIREMENTS {
         let result = if is_connected {
-            read(answer)
+            read(script_output)
         } else {
             Err(not_tested("needs the connection, which failed (see above)"))
         };
@@ -149,8 +149,8 @@ fn probes(connection: ProbeResult, answer: &ScriptOutput<'_>) -> Vec<Probe> {
     probes
 }
 
-fn platform(answer: &ScriptOutput<'_>) -> ProbeResult {
-    let machine = answer.field("machine").unwrap_or("unknown");
+fn platform(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    let machine = script_output.field("machine").unwrap_or("unknown");
     let ours = format!("Linux {}", std::env::consts::ARCH);
     if machine == ours {
         return Ok(machine.to_owned());
@@ -159,16 +159,16 @@ fn platform(answer: &ScriptOutput<'_>) -> ProbeResult {
     Err(missing(format!("{machine}, but this labrys was built for {ours}"), fix))
 }
 
-fn programs(answer: &ScriptOutput<'_>) -> ProbeResult {
-    match answer.field("lacks") {
+fn programs(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    match script_output.field("lacks") {
         None => Ok("sha256sum, head, cut and mv".to_owned()),
         Some(program) => Err(missing(format!("`{program}` is missing"), "install coreutils on the machine")),
     }
 }
 
-fn root(answer: &ScriptOutput<'_>) -> ProbeResult {
-    let user = answer.field("user").unwrap_or("unknown");
-    match (answer.field("root"), answer.login.sudo) {
+fn root(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    let user = script_output.field("user").unwrap_or("unknown");
+    match (script_output.field("root"), script_output.login.sudo) {
         (Some("0"), true) => Ok(format!("{user} can use sudo without a password")),
         (Some("0"), false) => Ok(format!("logged in as {user}")),
         (_, false) => Err(missing(
@@ -176,7 +176,7 @@ fn root(answer: &ScriptOutput<'_>) -> ProbeResult {
             "set `sudo = true` or `user = \"root\"` in hosts.toml",
         )),
         (stderr, true) => Err(missing(
-            format!("sudo -n: {}", stderr.unwrap_or("no answer")),
+            format!("sudo -n: {}", stderr.unwrap_or("no output")),
             format!(
                 "allow sudo without a password: `{user} ALL=(ALL) NOPASSWD: ALL` in /etc/sudoers.d/labrys on the machine"
             ),
@@ -184,21 +184,21 @@ fn root(answer: &ScriptOutput<'_>) -> ProbeResult {
     }
 }
 
-fn iptables(answer: &ScriptOutput<'_>) -> ProbeResult {
-    match answer.field("iptables:") {
-        None if answer.field("iptables").is_some() => Ok("created a chain and removed it".to_owned()),
+fn iptables(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    match script_output.field("iptables:") {
+        None if script_output.field("iptables").is_some() => Ok("created a chain and removed it".to_owned()),
         error => Err(missing(
-            error.unwrap_or("no answer"),
+            error.unwrap_or("no output"),
             "sudo apt-get install iptables on the machine. Root is needed (see above)",
         )),
     }
 }
 
-fn modules(answer: &ScriptOutput<'_>) -> ProbeResult {
-    if answer.field("iptables").is_none() {
+fn modules(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    if script_output.field("iptables").is_none() {
         return Err(not_tested("needs iptables, which is missing (see above)"));
     }
-    match answer.field("modules") {
+    match script_output.field("modules") {
         Some("all") => Ok("all required modules are available".to_owned()),
         Some(absent) => {
             let words = absent.split_ascii_whitespace().map(|name| {
@@ -208,58 +208,61 @@ fn modules(answer: &ScriptOutput<'_>) -> ProbeResult {
             let detail = format!("missing in the kernel: {}", words.collect::<Vec<_>>().join(", "));
             Err(degraded(detail, "sudo modprobe MODULE on the machine, or leave these faults out"))
         }
-        None => Err(missing("no answer", "")),
+        None => Err(missing("no output", "")),
     }
 }
 
-fn clock(answer: &ScriptOutput<'_>) -> ProbeResult {
+fn clock(script_output: &ScriptOutput<'_>) -> ProbeResult {
     let ns = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as i128;
-    let there = answer.field("now").and_then(|now| now.parse::<i128>().ok());
-    let Some(there) = there else { return Err(degraded("`date` does not print nanoseconds", "")) };
+    let remote_ns = script_output.field("now").and_then(|now| now.parse::<i128>().ok());
+    let Some(remote_ns) = remote_ns else { return Err(degraded("`date` does not print nanoseconds", "")) };
     // The machine read its clock between these two times.
-    let off_ns = (there - ns(answer.answered_at)).max(ns(answer.asked_at) - there).max(0);
+    let off_ns =
+        (remote_ns - ns(script_output.finished_at)).max(ns(script_output.started_at) - remote_ns).max(0);
     let off_ms = off_ns / 1_000_000;
     if off_ms <= MAX_CLOCK_SKEW.as_millis() as i128 {
         return Ok("agrees with this machine's clock".to_owned());
     }
-    let direction = if there > ns(answer.answered_at) { "ahead of" } else { "behind" };
+    let direction = if remote_ns > ns(script_output.finished_at) { "ahead of" } else { "behind" };
     Err(degraded(
         format!("at least {off_ms} ms {direction} this machine's clock"),
         "run an NTP client on the machine",
     ))
 }
 
-/// Whether the clock can be changed. The probe does not change it.
-fn real_clock(answer: &ScriptOutput<'_>) -> ProbeResult {
+/// Checks whether the machine's clock can be changed, without changing it.
+fn real_clock(script_output: &ScriptOutput<'_>) -> ProbeResult {
     const CAP_SYS_TIME: u64 = 1 << 25;
-    if !answer.uses_real_clock {
+    if !script_output.uses_real_clock {
         return Ok("not used: clock faults do not change the machine's clock".to_owned());
     }
-    let capabilities = answer.field("capabilities").and_then(|text| u64::from_str_radix(text, 16).ok());
+    let capabilities =
+        script_output.field("capabilities").and_then(|text| u64::from_str_radix(text, 16).ok());
     if capabilities.is_none_or(|all| all & CAP_SYS_TIME == 0) {
         return Err(missing(
             "the user on the machine may not set the clock (CAP_SYS_TIME is missing)",
             "set `sudo = true` or `user = \"root\"` in hosts.toml. In a container, remove `real-clock`: the clock is the host's",
         ));
     }
-    match answer.field("keepers") {
+    match script_output.field("keepers") {
         Some("none") | None => Ok("may be set; no known time service is running".to_owned()),
-        Some(keepers) => Ok(format!("may be set; stopped during clock faults: {keepers}")),
+        Some(time_services) => Ok(format!("may be set; stopped during clock faults: {time_services}")),
     }
 }
 
-fn disk_space(answer: &ScriptOutput<'_>) -> ProbeResult {
+fn disk_space(script_output: &ScriptOutput<'_>) -> ProbeResult {
     const FIX: &str = "free disk space on the machine, or set another `directory` in hosts.toml";
-    let Some(free_mib) = answer.field("free").and_then(|free| free.parse::<u64>().ok()).map(|kib| kib >> 10)
+    let Some(free_mib) =
+        script_output.field("free").and_then(|free| free.parse::<u64>().ok()).map(|kib| kib >> 10)
     else {
-        let why = answer.field("unwritable").unwrap_or("no answer");
+        let why = script_output.field("unwritable").unwrap_or("no output");
         return Err(missing(format!("the directory is not writable: {why}"), FIX));
     };
     enough(free_mib, (256, 1024), format!("{free_mib} MiB free"), FIX)
 }
 
-fn port(answer: &ScriptOutput<'_>) -> ProbeResult {
-    let (state, port) = answer.field("port").and_then(|line| line.split_once(' ')).unwrap_or_default();
+fn port(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    let (state, port) = script_output.field("port").and_then(|line| line.split_once(' ')).unwrap_or_default();
     if state == "free" {
         return Ok(format!("{port} is free"));
     }
@@ -271,8 +274,8 @@ fn port(answer: &ScriptOutput<'_>) -> ProbeResult {
     ))
 }
 
-fn fuse(answer: &ScriptOutput<'_>) -> ProbeResult {
-    match answer.field("fuse") {
+fn fuse(script_output: &ScriptOutput<'_>) -> ProbeResult {
+    match script_output.field("fuse") {
         Some(_) => Ok("/dev/fuse exists".to_owned()),
         None => Err(missing("/dev/fuse is missing", "sudo modprobe fuse on the machine")),
     }
@@ -285,18 +288,19 @@ mod tests {
 
     const COMPLETE: &str = "machine Linux ARCHITECTURE\nuser u\nroot 0\nnow 5000000000\ncapabilities 000001ffffffffff\nkeepers chrony\niptables works\nmodules all\nfree 4194304\nport free 7000\nfuse there\nend .\n";
 
-    fn answered(text: &str, connection: ProbeResult) -> Vec<Probe> {
+    fn probes_from(text: &str, connection: ProbeResult) -> Vec<Probe> {
         let login =
             Login { name: "n1".to_owned(), target: "10.0.0.1".to_owned(), sudo: true, ..Login::default() };
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-        let (asked_at, answered_at) = (at(4), at(6));
-        let answer = ScriptOutput { login: &login, text, asked_at, answered_at, uses_real_clock: true };
-        probes(connection, &answer)
+        let (started_at, finished_at) = (at(4), at(6));
+        let script_output =
+            ScriptOutput { login: &login, text, started_at, finished_at, uses_real_clock: true };
+        probes(connection, &script_output)
     }
 
     fn probes_of(text: &str) -> Vec<Probe> {
         let text = text.replace("ARCHITECTURE", std::env::consts::ARCH);
-        answered(&text, Ok("connected".to_owned()))
+        probes_from(&text, Ok("connected".to_owned()))
     }
 
     #[test]
@@ -356,7 +360,7 @@ mod tests {
 
     #[test]
     fn requirements_of_an_unreachable_machine_are_not_tested() {
-        let probes = answered("", Err(missing("n1: no", "")));
+        let probes = probes_from("", Err(missing("n1: no", "")));
         assert!(probes[1..].iter().all(|probe| probe.status == ProbeStatus::NotTested));
         assert!(!Diagnosis { probes }.can_run_tests());
     }

@@ -38,19 +38,19 @@ const DEFAULT_DIRECTORY: &str = "/var/tmp/labrys";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Inventory {
-    /// The login user. Default: ssh's.
+    /// The login user. By default, ssh chooses it.
     pub user: Option<String>,
-    /// The private key. Default: ssh's.
+    /// The private key. By default, ssh chooses it.
     pub key: Option<PathBuf>,
-    /// The ssh port. Default: ssh's.
+    /// The ssh port. By default, ssh chooses it.
     pub port: Option<u16>,
     /// Whether the agent is started with `sudo -n`.
     pub sudo: Option<bool>,
-    /// The known-hosts file. Default: ssh's. Machines that are not in it are rejected.
+    /// The known-hosts file; by default, the one that ssh uses. Machines that are not in it are rejected.
     pub known_hosts: Option<PathBuf>,
     /// Labrys's working directory on the machines.
     pub directory: Option<PathBuf>,
-    /// Whether clock faults change the machines' clocks rather than the system's own.
+    /// Whether clock faults change the machines' clocks rather than only the clocks that the daemons see.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub real_clock: bool,
     /// Whether faults may be injected into a cluster that Labrys did not start.
@@ -174,7 +174,7 @@ pub(super) fn is_shell_safe(path: &str) -> bool {
     path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+".contains(&byte))
 }
 
-/// Reads the file at the given path. Rejects an empty inventory, which would mean that none was given.
+/// Reads the file at the given path. Rejects an inventory without machines, which could not be told apart from no inventory.
 impl FromStr for Inventory {
     type Err = String;
 

@@ -43,8 +43,8 @@ pub use upload::Upload;
 /// The subdirectory of a node's directory that receives the files of the system description.
 pub const SYSTEM_DIRECTORY: &str = "system";
 
-/// Idle timeout while a machine is healed. An agent may wait for its harness, for in-flight actions and for slow undos;
-/// it is then killed, and the cleanup runs again without it.
+/// Idle timeout while a machine is healed. It is long because the agent may wait for its harness, for in-flight actions and for slow
+/// undos. If that takes too long, the agent is killed and the cleanup runs again without it.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The serializable description of the testbed, stored in the nemesis journal for `labrys heal`.
@@ -134,7 +134,7 @@ impl SshTestbed {
         Ok(SshTestbed { config: SshTestbedConfig { inventory, nodes }, hosts, labrys, program })
     }
 
-    /// Checks that the `process` command finds every node's process. Without one, faults would have no effect.
+    /// Checks that the `process` command finds every node's process. Faults would have no effect on a node whose process is not found.
     pub(super) fn find_processes(&self) -> Result<()> {
         let Some(process) = &self.config.inventory.process else { return Ok(()) };
         let find = |host: &AgentConnection| match host.daemon() {
@@ -196,15 +196,15 @@ impl SshTestbed {
 
 fn stop_agents(hosts: &[AgentConnection], remove: bool) -> Vec<String> {
     let end = |host: &AgentConnection| {
-        let answer = host.call(Work::Finish { remove });
+        let response = host.call(Work::ShutDown { remove });
         host.close();
         let name = host.name();
-        match answer {
-            Ok(Response::Finished(CleanupReport { left, .. })) if left.is_empty() => Ok(()),
-            Ok(Response::Finished(CleanupReport { left, .. })) => {
+        match response {
+            Ok(Response::CleanedUp(CleanupReport { left, .. })) if left.is_empty() => Ok(()),
+            Ok(Response::CleanedUp(CleanupReport { left, .. })) => {
                 Err(format!("{name} is not clean: {}", left.join("; ")))
             }
-            Ok(other) => Err(format!("the agent of {name} answered {other:?}")),
+            Ok(other) => Err(format!("unexpected response from the agent of {name}: {other:?}")),
             Err(error) => Err(format!("the agent of {name}: {error}")),
         }
     };
@@ -272,7 +272,7 @@ pub fn heal_machines(
         let read = reader.take(MAXIMUM_LINE_BYTES).read_to_string(&mut text);
         drop(writer);
         match serde_json::from_str(&text) {
-            Ok(ending) => Ok(ending),
+            Ok(report) => Ok(report),
             Err(_) => Err(silent(read.err().map_or_else(close_reason, |error| error.to_string()))),
         }
     };

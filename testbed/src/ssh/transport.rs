@@ -19,9 +19,9 @@ use crate::process::lock;
 /// How much of the end of ssh's standard error is kept.
 const STDERR_TAIL_BYTES: usize = 16 * 1024;
 
-/// Limits on the remote shell's output before it executes the program, including any login banner: in total, and per
-/// line.
+/// Maximum output of the remote shell before it executes the program, including any login banner.
 const GREETING_BYTES: usize = 1 << 20;
+/// Maximum length of one line of that output.
 const GREETING_LINE_BYTES: u64 = 64 << 10;
 
 /// Time to wait for ssh's standard error after it exits. A child of ssh may keep the pipe open.
@@ -101,7 +101,7 @@ impl SshTransport {
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
-                ["machine", system, processor] => self.check_machine(system, processor)?,
+                ["machine", system, architecture] => self.check_machine(system, architecture)?,
                 ["need", name] => self.send(name, connection, watchdog)?,
                 ["corrupt", name] => {
                     return Err(self.fatal_error(&format!("{name} was corrupted during the upload")));
@@ -113,14 +113,14 @@ impl SshTransport {
         }
     }
 
-    fn check_machine(&self, system: &str, processor: &str) -> Result<(), ConnectError> {
+    fn check_machine(&self, system: &str, architecture: &str) -> Result<(), ConnectError> {
         let ours = std::env::consts::ARCH;
-        if system == "Linux" && processor == ours {
+        if system == "Linux" && architecture == ours {
             return Ok(());
         }
         Err(self.fatal_error(&format!(
-            "the machine runs {system} on {processor}, but this labrys is for Linux on {ours}. Run a labrys that was built for {processor}, from a machine \
-             of that kind"
+            "the machine runs {system} on {architecture}, but this labrys is for Linux on {ours}. Run a labrys that was built for \
+             {architecture}, from a machine of that kind"
         )))
     }
 

@@ -42,8 +42,8 @@ pub(super) fn files_below(directory: &Path) -> Result<Vec<UploadFile>> {
 
 fn read(directory: &Path, path: &Path, left_bytes: &mut u64) -> Result<UploadFile> {
     use std::os::unix::fs::PermissionsExt;
-    let place = || path.display().to_string();
-    let metadata = std::fs::metadata(path).with_context(place)?;
+    let path_text = || path.display().to_string();
+    let metadata = std::fs::metadata(path).with_context(path_text)?;
     *left_bytes = left_bytes.checked_sub(metadata.len()).with_context(|| {
         format!(
             "{} has more than {MAX_MIB} MiB. The whole directory of a system description is uploaded to remote machines. Put \
@@ -52,7 +52,7 @@ fn read(directory: &Path, path: &Path, left_bytes: &mut u64) -> Result<UploadFil
         )
     })?;
     let is_executable = metadata.permissions().mode() & 0o111 != 0;
-    let content = std::fs::read(path).with_context(place)?;
+    let content = std::fs::read(path).with_context(path_text)?;
     let relative = path.strip_prefix(directory).unwrap_or(path).to_owned();
     Ok(UploadFile { path: relative, content, is_executable })
 }
@@ -89,7 +89,7 @@ mod tests {
     fn an_oversized_directory_is_rejected() {
         let directory = tempfile::tempdir().expect("a directory");
         let large = std::fs::File::create(directory.path().join("large")).expect("a file");
-        large.set_len((MAX_MIB << 20) + 1).expect("a hole");
+        large.set_len((MAX_MIB << 20) + 1).expect("a sparse file");
         let problem = files_below(directory.path()).err().map(|error| error.to_string()).unwrap_or_default();
         assert!(problem.contains("has more than 64 MiB"), "{problem}");
     }

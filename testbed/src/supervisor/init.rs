@@ -72,8 +72,9 @@ fn die_with_supervisor(report_to: &UnixStream) -> bool {
     }
     // `getppid` returns 0 for a parent outside the PID namespace, so probe the socket instead.
     let mut stream = report_to;
-    let lives = matches!(stream.read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock);
-    lives && report_to.set_nonblocking(false).is_ok()
+    let is_supervisor_alive =
+        matches!(stream.read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock);
+    is_supervisor_alive && report_to.set_nonblocking(false).is_ok()
 }
 
 fn set_up_namespaces(config: &InitConfig) -> Result<(), SetUpError> {

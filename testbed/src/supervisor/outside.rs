@@ -18,10 +18,10 @@ use super::error::{NoNamespaces, diagnose, sysctl};
 use super::init::{self, InitConfig};
 use super::{Entered, Marker, Namespaces, namespaces};
 
-/// Failures here are environment errors, never violations.
+/// The exit code for a failure of the supervisor or init. Such a failure is a problem of the environment, never a violation.
 const ENVIRONMENT_FAILED: u8 = 255;
 
-/// Init only mounts, spawns and waits.
+/// Init's stack size. A small stack suffices, because init only mounts, spawns and waits.
 const INIT_STACK_BYTES: usize = 1 << 20;
 
 /// Init's final message to the supervisor, as JSON.

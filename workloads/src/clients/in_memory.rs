@@ -159,15 +159,15 @@ impl State {
     fn apply_to_lock(&mut self, op: &Op, lock_op: LockOp) -> Outcome {
         let fail = |error: &str| Outcome::Fail { error: Value::keyword(error) };
         let holder = self.locks.get(&op.key).copied();
-        let compares = self.breakage != Breakage::SetsWithoutComparing;
+        let checks_preconditions = self.breakage != Breakage::SetsWithoutComparing;
         match lock_op {
-            LockOp::Acquire { .. } if holder.is_some() && compares => fail(HELD),
+            LockOp::Acquire { .. } if holder.is_some() && checks_preconditions => fail(HELD),
             LockOp::Acquire { .. } => {
                 self.last_id += 1;
                 self.locks.insert(op.key.clone(), self.last_id);
                 Outcome::Ok(Value::Int(self.last_id.cast_signed()))
             }
-            LockOp::Write { token, .. } if holder != Some(token) && compares => fail(NOT_HOLDER),
+            LockOp::Write { token, .. } if holder != Some(token) && checks_preconditions => fail(NOT_HOLDER),
             LockOp::Write { value, .. } => {
                 self.write(&op.key, value);
                 Outcome::Ok(op.value.clone())
@@ -270,7 +270,7 @@ impl State {
         self.write(key, Value::Int(before.saturating_add(by)));
     }
 
-    /// Each account stores its difference from the initial balance.
+    /// Executes a bank operation. Each account is stored as its difference from the initial balance.
     fn apply_to_bank(&mut self, op: &Op, bank_op: BankOp) -> Outcome {
         let key =
             |account: &Value| Some(Value::vector(vec![op.key.clone().unwrap_or_default(), account.clone()]));

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Each client thread has its own program, which handles one operation at a time and is reused when the thread gets a new
-//! process. A program that times out is reused only after its late reply, which is discarded; it is killed ten seconds after the
-//! timeout. `docs/clients.md` is the guide for authors.
+//! process. A program that times out is reused only after its late reply, which is discarded; if no reply comes within ten seconds
+//! after the timeout, the program is killed. `docs/clients.md` is the guide for authors.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -30,11 +30,11 @@ use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 const LATE_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of programs starting at once per node; further clients wait. Without a limit, every timeout starts another
-/// program, and the starts compete for CPU until none replies in time.
+/// program, and the starting programs compete for the CPU until none replies in time.
 const MAX_STARTING: usize = 2;
 
-/// A program counts as starting until its first reply, but at most this long. It may be blocked on a paused node, which should
-/// get further requests to answer when it resumes.
+/// A program counts as starting until its first reply, but at most this long. The program may be blocked on a paused node, and
+/// further programs should still start, so that requests are waiting when the node resumes.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The command that starts a client for one node.
@@ -59,7 +59,7 @@ pub struct Programs {
     pools: Vec<(Idle, Arc<Semaphore>)>,
     /// Additional environment variables.
     pub environment: Vec<(&'static str, OsString)>,
-    /// Whether an `ok` without a value stands for the operation's argument, as the built-in workloads expect. Otherwise it is nil.
+    /// Whether an `ok` without a value stands for the operation's argument, as the built-in workloads expect. If not, its value is nil.
     pub echoes_arguments: bool,
 }
 
@@ -230,7 +230,7 @@ impl Client for ProgramClient {
         };
         if running.has_unsolicited_output().await {
             let detail = "the program printed more than one line for an operation, and is replaced";
-            // Not `fail`: the process would then keep using this client.
+            // Return `info` rather than `fail`: after `fail`, the process would keep using this client.
             return Outcome::Info { error: error("client-failed", detail) };
         }
         running.id += 1;
@@ -250,15 +250,15 @@ impl Client for ProgramClient {
         line.push(b'\n');
         // Run in this task: spawning one per operation would cost as much as a fast program's round trip.
         let mut pending = Box::pin(async move {
-            let answer = round_trip(&mut running, &line).await;
+            let reply = round_trip(&mut running, &line).await;
             running.starting = None;
-            (running, answer)
+            (running, reply)
         });
         match tokio::time::timeout(timeout, &mut pending).await {
-            Ok((running, Ok(mut answer))) => {
+            Ok((running, Ok(mut reply))) => {
                 self.running = Some(running);
-                self.last_node = answer.node.take();
-                outcome_of(answer, self.echoes_arguments.then_some(&op.value))
+                self.last_node = reply.node.take();
+                outcome_of(reply, self.echoes_arguments.then_some(&op.value))
             }
             // The program may have sent the operation before it failed.
             Ok((_, Err(problem))) => Outcome::Info { error: error("client-failed", &problem) },
@@ -287,16 +287,16 @@ async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, St
     if let Err(problem) = running.input.write_all(line).await {
         return Err(describe_exit(running, &problem.to_string()).await);
     }
-    let mut answer = String::new();
-    match running.output.read_line(&mut answer).await {
+    let mut reply = String::new();
+    match running.output.read_line(&mut reply).await {
         Ok(0) => return Err(describe_exit(running, "it closed its standard output").await),
         Ok(_) => {}
         Err(problem) => return Err(describe_exit(running, &problem.to_string()).await),
     }
-    let parsed: Completion = serde_json::from_str(&answer).map_err(|problem| {
+    let parsed: Completion = serde_json::from_str(&reply).map_err(|problem| {
         // Syntax errors add nothing to the quoted line.
         let why = if problem.is_data() { format!(": {problem}") } else { String::new() };
-        format!("the program printed `{}`, which is not a completion{why}", answer.trim_end())
+        format!("the program printed `{}`, which is not a completion{why}", reply.trim_end())
     })?;
     match parsed.id {
         Some(id) if id != running.id => {
@@ -315,14 +315,14 @@ async fn describe_exit(running: &mut Running, otherwise: &str) -> String {
     }
 }
 
-fn outcome_of(answer: Completion, default: Option<&Value>) -> Outcome {
-    let error = answer.error.unwrap_or(Value::Nil);
-    let outcome = match answer.kind {
-        CompletionKind::Ok => Outcome::Ok(answer.value.or_else(|| default.cloned()).unwrap_or_default()),
+fn outcome_of(reply: Completion, default: Option<&Value>) -> Outcome {
+    let error = reply.error.unwrap_or(Value::Nil);
+    let outcome = match reply.kind {
+        CompletionKind::Ok => Outcome::Ok(reply.value.or_else(|| default.cloned()).unwrap_or_default()),
         CompletionKind::Fail => Outcome::Fail { error },
         CompletionKind::Info => Outcome::Info { error },
     };
-    match answer.fields.filter(|fields| !fields.is_empty()) {
+    match reply.fields.filter(|fields| !fields.is_empty()) {
         Some(fields) => Outcome::WithFields(
             Box::new(outcome),
             fields.into_iter().map(|(name, value)| (name.into(), value)).collect(),
@@ -354,7 +354,7 @@ mod tests {
         let programs = factory(directory.path(), body);
         let mut outcomes = Vec::new();
         for op in ops {
-            let mut client = programs.open(0, 0).await.expect("sh is there");
+            let mut client = programs.open(0, 0).await.expect("sh starts");
             outcomes.push(client.invoke(op, Duration::from_secs(10)).await);
         }
         outcomes
@@ -407,13 +407,13 @@ mod tests {
         let body =
             r#"while [ -e wait ]; do sleep 0.01; done; n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#;
         let programs = factory(directory.path(), body);
-        let mut client = programs.open(0, 0).await.expect("sh is there");
+        let mut client = programs.open(0, 0).await.expect("sh starts");
         let late = client.invoke(&read(), Duration::from_millis(1)).await;
         assert_eq!(late, Outcome::Info { error: Value::keyword("timeout") });
         drop(client);
         std::fs::remove_file(&wait).expect("removed");
-        programs.pools[0].0.subscribe().wait_for(|idle| !idle.is_empty()).await.expect("the pool is there");
-        let mut client = programs.open(1, 0).await.expect("it is idle");
+        programs.pools[0].0.subscribe().wait_for(|idle| !idle.is_empty()).await.expect("the pool is alive");
+        let mut client = programs.open(1, 0).await.expect("an idle program is available");
         assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(2)));
     }
 
@@ -424,10 +424,13 @@ mod tests {
         tokio::time::pause();
         let mut starting = Vec::new();
         for _ in 0..MAX_STARTING {
-            starting.push(programs.open(0, 0).await.expect("sh is there"));
+            starting.push(programs.open(0, 0).await.expect("sh starts"));
         }
         let mut next = programs.open(1, 0);
-        assert!(timeout(START_TIMEOUT / 4, &mut next).await.is_err(), "one more has started");
+        assert!(
+            timeout(START_TIMEOUT / 4, &mut next).await.is_err(),
+            "more than `MAX_STARTING` programs have started"
+        );
         (starting, next)
     }
 
@@ -456,11 +459,11 @@ mod tests {
             let programs = factory(directory.path(), body);
             let (mut starting, next) = with_waiting_client(&programs).await;
             // A running blocking task stops the paused clock from auto-advancing, so the program may take any real time.
-            let (answered, is_answered) = oneshot::channel::<()>();
-            let standstill = tokio::task::spawn_blocking(|| is_answered.blocking_recv().ok());
+            let (replied, has_replied) = oneshot::channel::<()>();
+            let clock_blocker = tokio::task::spawn_blocking(|| has_replied.blocking_recv().ok());
             starting[0].invoke(&read(), START_TIMEOUT).await;
-            drop(answered);
-            standstill.await.expect("no panic");
+            drop(replied);
+            clock_blocker.await.expect("no panic");
             timeout(START_TIMEOUT / 4, next).await.expect("a permit").expect("a program");
             tokio::time::resume();
         }
@@ -471,17 +474,17 @@ mod tests {
         let twice = r#"echo '{"type":"ok","value":1}
 {"type":"ok","value":2}'"#;
         let [first, second, third] = &outcomes(twice, &[read(), read(), read()]).await[..] else {
-            panic!("three")
+            panic!("expected three outcomes")
         };
         assert_eq!(first, &Outcome::Ok(Value::Int(1)));
         assert!(matches!(second, Outcome::Info { .. }), "{second:?}");
-        assert_eq!(third, &Outcome::Ok(Value::Int(1)), "by another program");
+        assert_eq!(third, &Outcome::Ok(Value::Int(1)), "a new program handles the third operation");
     }
 
     #[tokio::test]
     async fn malformed_or_mismatched_replies_are_info() {
         for wrong in ["echo hello", r#"echo '{"id":7,"type":"ok"}'"#, r#"echo '{"type":"done"}'"#] {
-            let [outcome] = &outcomes(wrong, &[read()]).await[..] else { panic!("one") };
+            let [outcome] = &outcomes(wrong, &[read()]).await[..] else { panic!("expected one outcome") };
             assert!(matches!(outcome, Outcome::Info { .. }), "{wrong}: {outcome:?}");
         }
     }

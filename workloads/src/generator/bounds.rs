@@ -55,14 +55,14 @@ pub(super) struct TimeLimit {
 impl Bound for TimeLimit {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
         let end_ns = *self.end_ns.get_or_insert(context.time_ns.saturating_add(nanoseconds(self.duration)));
-        let answer = if context.time_ns < end_ns { inner.peek(context) } else { Peek::Exhausted };
-        match answer {
+        let peeked = if context.time_ns < end_ns { inner.peek(context) } else { Peek::Exhausted };
+        match peeked {
             Peek::At(at_ns) if at_ns >= end_ns => {
-                // `Exhausted` is final.
+                // `Exhausted` is final, so move the deadline into the past.
                 self.end_ns = Some(0);
                 Peek::Exhausted
             }
-            answer => answer,
+            peeked => peeked,
         }
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn nanoseconds(duration: Duration) -> u64 {
 }
 
 /// Exhausted once too many processes *could* have taken part, counting the current process of every thread in scope, free or
-/// busy. The bound therefore holds whichever thread runs next. Counting starts at the first peek.
+/// busy. The bound therefore holds regardless of which thread runs next. Counting starts at the first peek.
 #[derive(Default)]
 pub(super) struct ProcessLimit {
     pub maximum: usize,
@@ -122,7 +122,7 @@ impl<F: FnMut(&Event) + Send> Bound for Inspect<F> {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
         match inner.peek(context) {
             Peek::Exhausted if self.in_flight > 0 => Peek::Pending,
-            answer => answer,
+            peeked => peeked,
         }
     }
 

@@ -113,11 +113,11 @@ impl Generator for Split {
         }
         let mut earliest = Earliest { context, candidates: 0, best: None, weight: 0 };
         self.parts.retain_mut(|part| {
-            let answer = match self.skips_busy && !context.any_free_in(&part.threads) {
+            let peeked = match self.skips_busy && !context.any_free_in(&part.threads) {
                 true => Peek::Pending,
                 false => part.child.peek(&context.restricted(&part.threads)),
             };
-            earliest.offer(answer, part.weight)
+            earliest.offer(peeked, part.weight)
         });
         self.chosen = earliest.best.map(|(_, position)| position);
         match earliest.best {
@@ -154,11 +154,11 @@ struct Earliest<'c, 'a> {
 
 impl Earliest<'_, '_> {
     /// Considers the next candidate. Returns `false` if it is exhausted.
-    fn offer(&mut self, answer: Peek, weight: u64) -> bool {
-        if let Peek::At(at_ns) = answer {
+    fn offer(&mut self, peeked: Peek, weight: u64) -> bool {
+        if let Peek::At(at_ns) = peeked {
             self.consider(at_ns, weight);
         }
-        let is_alive = answer != Peek::Exhausted;
+        let is_alive = peeked != Peek::Exhausted;
         self.candidates += usize::from(is_alive);
         is_alive
     }

@@ -53,7 +53,7 @@ impl Generator for Group {
         loop {
             match self.current.as_mut().map(|(generator, _)| generator.peek(context)) {
                 None | Some(Peek::Exhausted) => {}
-                Some(answer) => return answer,
+                Some(peeked) => return peeked,
             }
             let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).next();
             if next.is_none() {

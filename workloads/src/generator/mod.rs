@@ -6,13 +6,13 @@
 //!
 //! The design and most names come from Jepsen. A Jepsen generator is immutable: it returns an operation together with its next
 //! state, and the caller can discard both. Ours are mutable, so [`Generator::peek`] returns only *when* the next operation is
-//! due, never the operation. [`any`], [`reserve`] and [`concurrent_keys`] peek several children and take from one; operations
-//! proposed by the others would be lost or go stale.
+//! due, never the operation. [`any`], [`reserve`] and [`concurrent_keys`] peek several children and take from one; if a peek produced
+//! the operation, those of the other children would be lost or go stale.
 //!
 //! Random choices that a peek depends on (the next child of a [`mix_weighted`], the next gap of a
 //! [`stagger`](GeneratorExt::stagger)) are made once per operation taken, so the number of peeks has no effect.
 //!
-//! - `Exhausted` is final.
+//! - `Exhausted` is final: every later peek returns it too.
 //! - `Pending` means "not before another completion". A generator that only waits for a time returns `At`. An interpreter with
 //!   nothing in flight may treat `Pending` as a deadlock.
 //! - A completion is delivered to every generator that could have produced the operation. Invocations are not delivered.
@@ -136,8 +136,8 @@ pub trait GeneratorExt: Generator + Sized + 'static {
         Bounded(self, pace::Stagger::new(mean, seed))
     }
 
-    /// Calls `observe` with each completion of a client. Ends only after the last one, so that none is missed. No other generator
-    /// may use the client threads meanwhile.
+    /// Calls `observe` with each completion of a client. The generator is exhausted only after its last operation has completed, so
+    /// that no completion is missed. No other generator may use the client threads meanwhile.
     fn inspect(self, observe: impl FnMut(&Event) + Send + 'static) -> impl Generator + 'static {
         Bounded(self, bounds::Inspect { observe, in_flight: 0 })
     }

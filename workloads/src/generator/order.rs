@@ -27,7 +27,7 @@ impl Generator for Phases {
                     self.children.pop_front();
                     self.has_started = false;
                 }
-                Some(answer) => return answer,
+                Some(peeked) => return peeked,
             }
         }
         Peek::Exhausted
@@ -45,8 +45,8 @@ impl Generator for Phases {
     }
 }
 
-/// Runs `make(0)`, `make(1)` and so on, each as soon as its predecessor is exhausted. Stops at the first that is exhausted from
-/// the start, which would otherwise loop forever.
+/// Runs `make(0)`, `make(1)` and so on, each as soon as its predecessor is exhausted. Stops at the first generator that yields no
+/// operation at all; otherwise a peek could loop forever.
 pub fn cycle<G: Generator>(make: impl FnMut(u64) -> G + Send) -> impl Generator {
     Cycle { make, round: 0, current: None, ended: false }
 }
@@ -66,15 +66,15 @@ impl<F: FnMut(u64) -> G + Send, G: Generator> Generator for Cycle<F, G> {
         if let Some(current) = &mut self.current {
             match current.peek(context) {
                 Peek::Exhausted => self.current = None,
-                answer => return answer,
+                peeked => return peeked,
             }
         }
         let mut fresh = (self.make)(self.round);
-        let answer = fresh.peek(context);
+        let peeked = fresh.peek(context);
         self.round += 1;
-        self.ended = answer == Peek::Exhausted;
+        self.ended = peeked == Peek::Exhausted;
         self.current = Some(fresh);
-        answer
+        peeked
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {

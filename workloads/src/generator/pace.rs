@@ -50,7 +50,7 @@ impl Bound for Stagger {
         self.next_ns = Some(next_ns);
         match inner.peek(context) {
             Peek::At(at_ns) => Peek::At(at_ns.max(next_ns)),
-            answer => answer,
+            peeked => peeked,
         }
     }
 

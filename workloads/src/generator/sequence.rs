@@ -8,7 +8,7 @@ use super::bounds::nanoseconds;
 use super::{Context, Generator, Invocation, Peek, assign};
 use crate::Op;
 
-/// Shorter waits are rounded up, so that time passes between two calls.
+/// Shorter waits are rounded up, so that time advances between two calls of `next`.
 const MIN_WAIT: Duration = Duration::from_millis(1);
 
 /// The next step of [`in_sequence`].

@@ -77,7 +77,7 @@ pub(crate) fn add(number: i64) -> Op {
     Op::new("add", Value::Int(number))
 }
 
-/// Always by 1: with mixed amounts, explaining a total is a subset-sum problem.
+/// Returns an increment by 1. With mixed amounts, the checker would have to solve a subset-sum problem to explain a total.
 pub(crate) fn increment(_: i64) -> Op {
     Op::new("increment", Value::Int(1))
 }

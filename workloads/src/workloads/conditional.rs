@@ -21,7 +21,7 @@ pub(crate) const NAME: &str = "conditional-write";
 pub(crate) const ETAG: &str = "etag";
 pub(crate) const IF_MATCH: &str = "if_match";
 
-/// Number of recent ETags that a write may present.
+/// Number of recent ETags from which a write chooses its condition.
 const RECENT_ETAGS: usize = 3;
 /// Stands in for an ETag that the client did not return. No `put` succeeds with it, so the verdict is unknown.
 const MISSING_ETAG: &str = "the-client-returned-no-etag";
@@ -39,7 +39,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
 struct Writers {
     rng: Rng,
     written: i64,
-    /// Newest last.
+    /// The most recently seen ETags, newest last.
     etags: Vec<Value>,
 }
 

@@ -2,13 +2,14 @@
 //!
 //! The operations are those of [`additions`](super::additions). The final phase has two parts:
 //!
-//! 1. Through every node, each key is read until it shows everything that was acknowledged or seen elsewhere, or a queue is drained.
-//!    This repeats while it reveals something new, for at most [`WorkloadOptions::recovery_ms`].
+//! 1. Each key is read through every node until the read includes everything that was acknowledged or seen elsewhere. A queue is
+//!    dequeued from until it is drained. This is repeated as long as it reveals something new, for at most
+//!    [`WorkloadOptions::recovery_ms`].
 //! 2. Each key is read, or dequeued from, once more through every node. These operations have the field `final`, and the checkers
 //!    require them to be up to date.
 //!
-//! Half of the queues get no dequeues before the final phase, so every fault meets a backlog. A dequeue with an unknown outcome
-//! could excuse the loss of one element; these queues have none.
+//! Half of the queues get no dequeues before the final phase, so they hold elements during every fault. They also have no dequeues
+//! with an unknown outcome from the main phase, each of which could explain away one lost element.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -25,7 +26,7 @@ use crate::generator::{
     BoxGenerator, GeneratorExt, Next, Thread, clients, cycle, each_thread, from_iter, in_sequence, phases,
 };
 
-/// The field that marks an operation of the second part.
+/// The field that marks an operation in the second part of the final phase.
 const FINAL: &str = "final";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -61,7 +62,7 @@ fn build(
         keys,
         nodes,
         groups: options.concurrency / nodes,
-        patience_ns: options.recovery_ms.saturating_mul(1_000_000),
+        recovery_ns: options.recovery_ms.saturating_mul(1_000_000),
         known: Arc::default(),
     };
     let (during, afterwards) = (last.clone(), last.clone());
@@ -110,8 +111,8 @@ impl Known {
         self.seen.len() as i128 + i128::from(self.increments.max(self.highest_read))
     }
 
-    /// Returns whether a successful read or dequeue, which has been recorded, leaves nothing to wait for.
-    fn is_shown_by(&self, event: &Event) -> bool {
+    /// Returns whether a successful read or dequeue shows that its node has caught up. The event must already have been recorded.
+    fn is_caught_up(&self, event: &Event) -> bool {
         match (&*event.f, &event.value) {
             (DEQUEUE, element) => element.is_nil() && self.queued.len() <= self.unknown_dequeues,
             (_, Value::Int(total)) => *total >= self.increments.max(self.highest_read),
@@ -136,7 +137,7 @@ struct FinalPhase {
     /// Thread `t` uses node `t % nodes`, so each group of `nodes` consecutive threads reaches them all.
     nodes: usize,
     groups: usize,
-    patience_ns: u64,
+    recovery_ns: u64,
     known: Arc<Mutex<Shared>>,
 }
 
@@ -188,10 +189,10 @@ impl FinalPhase {
         let next = move |now_ns: u64, previous: Option<&Event>| {
             let mut shared = self.lock();
             shared.is_overdue |=
-                now_ns >= *shared.deadline_ns.get_or_insert(now_ns.saturating_add(self.patience_ns));
+                now_ns >= *shared.deadline_ns.get_or_insert(now_ns.saturating_add(self.recovery_ns));
             if let Some((event, key)) = previous.zip(keys.last()) {
                 let is_ok = event.kind == EventKind::Ok;
-                if is_ok && shared.by_key.entry(*key).or_default().is_shown_by(event) {
+                if is_ok && shared.by_key.entry(*key).or_default().is_caught_up(event) {
                     keys.pop();
                 } else if !(is_ok && *event.f == *DEQUEUE && !event.value.is_nil()) {
                     // Try the other keys meanwhile.

@@ -27,14 +27,14 @@ pub(crate) const PRODUCE: &str = "produce";
 pub(crate) const FETCH: &str = "fetch";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// After the deadline, a log gets this many more fruitless attempts.
+/// Number of attempts without progress that the final read of a log may still make after the deadline.
 const LATE_ATTEMPTS: u32 = 2;
 
 pub(crate) fn fetch(offset: i64) -> Op {
     Op::new(FETCH, Value::Int(offset))
 }
 
-/// The value is not an integer: a completion that echoes it would be mistaken for an offset.
+/// Returns a `produce` operation. Its value is a string, because an integer that a completion echoes would be mistaken for an offset.
 fn produce(name: impl std::fmt::Display) -> Op {
     Op::new(PRODUCE, Value::from(format!("#{name}")))
 }
@@ -48,11 +48,11 @@ fn end_of(event: &Event) -> Option<i64> {
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let (generator, keys) =
         options.on_keys(NAME, |_, seed: Seed| Log { rng: seed.rng(), produced: 0, end: 0 }.boxed());
-    let (patience_ns, deadline_ns) =
+    let (recovery_ns, deadline_ns) =
         (options.recovery_ms.saturating_mul(1_000_000), Arc::new(OnceLock::new()));
     let read_all = move |_: &Value| {
         let deadline_ns = Arc::clone(&deadline_ns);
-        read_to_end(move |now_ns| now_ns >= *deadline_ns.get_or_init(|| now_ns.saturating_add(patience_ns)))
+        read_to_end(move |now_ns| now_ns >= *deadline_ns.get_or_init(|| now_ns.saturating_add(recovery_ns)))
     };
     Workload {
         generator,

@@ -20,7 +20,7 @@
 //! An operation on an expired or revoked lease is `fail` with the error `:lease-unknown`, which the checkers treat as an
 //! observation. Any other `fail` means only that the operation had no effect.
 //!
-//! The `lease` model checks that an ended lease stays ended; the `leases-last` checker, that no lease expires early. The
+//! The `lease` model checks that an ended lease stays ended; the `lease-ttl` checker checks that no lease expires early. The
 //! lifecycle limits the load to about 25 operations per second per key, even if the rate allows more.
 
 use labrys_history::{Event, EventKind, Process, Value};
@@ -44,12 +44,12 @@ const MIN_TTL_FAILOVERS: u64 = 3;
 /// Bounds on the minimum TTL. With longer TTLs, few leases would expire during a run.
 const MIN_TTL_MS: (u64, u64) = (100, 1_000);
 /// Maximum time for which a lease is renewed.
-const MAX_KEPT_MS: u64 = 20_000;
+const MAX_RENEWAL_MS: u64 = 20_000;
 /// Range of the gap between two reads of a key.
 const READ_GAP_MS: (u64, u64) = (20, 80);
 /// Delay before a failed operation is retried.
 const RETRY_DELAY_MS: u64 = 20;
-/// How long after its TTL a key that does not expire is still read: long enough for the checker to be sure.
+/// How long a key is still read after its TTL if it has not disappeared. This is long enough for the checker to reach a verdict.
 const WATCHED_MS: u64 = 15_000;
 /// Number of nil reads after which a key is abandoned.
 const FINAL_NIL_READS: u32 = 4;
@@ -114,7 +114,7 @@ enum Step {
 struct Lifecycle {
     rng: Rng,
     ttl_ms: u64,
-    kept_ms: u64,
+    renewal_ms: u64,
     is_revoked: bool,
     step: Step,
     /// The holder's in-flight operation: its process and invocation time.
@@ -125,7 +125,7 @@ struct Lifecycle {
     /// The last value put. Values are unique.
     value: i64,
     /// When renewals stop. Set by a successful put.
-    kept_until_ns: u64,
+    renew_until_ns: u64,
     revocations: u32,
     read_ns: u64,
     /// Number of nil reads during [`Step::Watch`].
@@ -138,19 +138,19 @@ impl Lifecycle {
     fn new(seed: Seed, min_ttl_ms: u64) -> Lifecycle {
         let mut rng = seed.rng();
         let ttl_ms = rng.random_range(min_ttl_ms..=3 * min_ttl_ms);
-        let kept_ms = if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=MAX_KEPT_MS) };
+        let renewal_ms = if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=MAX_RENEWAL_MS) };
         let is_revoked = rng.random_range(0..4) == 0;
         Lifecycle {
             rng,
             ttl_ms,
-            kept_ms,
+            renewal_ms,
             is_revoked,
             step: Step::Grant,
             in_flight: None,
             due_ns: 0,
             lease: Value::Nil,
             value: 0,
-            kept_until_ns: 0,
+            renew_until_ns: 0,
             revocations: 0,
             read_ns: 0,
             nil_reads: 0,
@@ -207,7 +207,7 @@ impl Lifecycle {
                 _ => (Step::Grant, after(RETRY_DELAY_MS)),
             },
             Step::Put if is_ok => {
-                self.kept_until_ns = after(self.kept_ms);
+                self.renew_until_ns = after(self.renewal_ms);
                 self.after_renewal(time_ns, invoked_ns)
             }
             Step::KeepAlive if is_ok => self.after_renewal(time_ns, invoked_ns),
@@ -228,7 +228,7 @@ impl Lifecycle {
     fn after_renewal(&self, time_ns: u64, invoked_ns: u64) -> (Step, u64) {
         let next_ns = invoked_ns.saturating_add(self.ttl_ms * MILLISECOND_NS / 3).max(time_ns);
         match self.is_revoked {
-            _ if next_ns < self.kept_until_ns => (Step::KeepAlive, next_ns),
+            _ if next_ns < self.renew_until_ns => (Step::KeepAlive, next_ns),
             true => (Step::Revoke, next_ns),
             false => (Step::Watch, time_ns),
         }

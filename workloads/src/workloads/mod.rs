@@ -125,7 +125,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "enqueues and dequeues; no element may be dequeued twice or out of order",
         model: "queue",
         clients: additions::QUEUE,
-        // With more weighted workloads, ten runs would no longer cover every workload of weight 2 or more.
+        // The weight is 0 because, if more workloads had a positive weight, ten runs would no longer cover every workload of weight 2
+        // or more.
         weight: 0,
         build: additions::queue,
         weaker: Some(("total-queue", eventual::queue)),
@@ -368,7 +369,7 @@ pub(crate) fn used_keys(used: Arc<AtomicI64>) -> impl Iterator<Item = Value> + S
     (0..).take_while(move |key| *key < used.load(Ordering::SeqCst)).map(Value::Int)
 }
 
-/// Sanity limit, beyond what one machine can drive.
+/// Maximum number of client threads. It only catches mistakes: one machine cannot drive this many.
 const MAX_CONCURRENCY: usize = 100_000;
 
 /// An error in building a workload.
@@ -404,14 +405,14 @@ pub struct WorkloadEntry {
     /// The workload whose operations a client must implement, usually this one. A system that supports that workload supports
     /// this one too.
     pub clients: &'static str,
-    /// Relative probability of being picked when `--workload` is not given. Weight 0 is picked only if the system lists nothing
-    /// else.
+    /// Relative probability of being picked when `--workload` is not given. A workload of weight 0 is picked only if the system lists
+    /// no other.
     pub weight: u32,
     /// Builds the workload from validated options.
     pub build: fn(&WorkloadOptions) -> Workload,
-    /// A checker of a weaker promise, and the variant of the workload that it needs.
+    /// The name of a checker for a weaker guarantee, and the builder of the workload variant that this checker needs.
     pub weaker: Option<(&'static str, fn(&WorkloadOptions) -> Workload)>,
-    /// Returns an operation on the given key that a healthy node answers.
+    /// Returns an operation on the given key to which a healthy node responds.
     pub probe: fn(Value) -> Op,
 }
 

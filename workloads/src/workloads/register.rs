@@ -13,7 +13,7 @@
 //! A `cas` that finds a different value is `fail` with the error `:precondition-failed`, which the checker treats as an
 //! observation. Any other `fail` means only that the operation had no effect.
 //!
-//! Keys are numbered in order of use. Each has its own random stream, so its operations depend only on its own completions.
+//! Keys are numbered in order of use. Each key has its own random stream, so its operations depend only on its own completions.
 
 use std::collections::VecDeque;
 

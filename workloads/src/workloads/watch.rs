@@ -70,8 +70,8 @@ pub fn delivered(known: u64, changes: impl IntoIterator<Item = (Value, Value)>) 
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let latest = Latest::default();
-    let of_watchers = latest.clone();
-    let watchers = move |key: &Value, seed| Watchers::new(key.clone(), seed, of_watchers.clone()).boxed();
+    let watchers_latest = latest.clone();
+    let watchers = move |key: &Value, seed| Watchers::new(key.clone(), seed, watchers_latest.clone()).boxed();
     options.per_key_workload(NAME, watchers, move |key| Op::new("poll", latest.of(key)))
 }
 
@@ -109,7 +109,7 @@ impl Watchers {
     fn next_op(&mut self) -> Op {
         if self.rng.random() {
             self.sent += 1;
-            // Not an integer: a completion that echoes it could be mistaken for an offset.
+            // The value is a string, because an integer that a completion echoes could be mistaken for an offset.
             return Op::new("send", Value::from(format!("#{}", self.sent)));
         }
         let is_behind = self.rng.random_range(0..4) == 0;

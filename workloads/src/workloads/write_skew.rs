@@ -1,4 +1,5 @@
-//! The `write-skew` workload: several clients each insert a row under the same key if there is none. At most one may succeed.
+//! The `write-skew` workload: several clients each insert a row under the same key, provided that the key has no row yet. At most one
+//! may succeed.
 //!
 //! Each group of threads makes two to four insertions in quick succession, and then moves to the next key. A client reads *all*
 //! rows under the key with a predicate, so the system must detect a phantom: a row that did not exist at the time of the read.

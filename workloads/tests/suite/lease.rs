@@ -39,7 +39,7 @@ fn a_key_gets_one_lease_and_one_put_and_is_renewed_three_times_per_ttl() {
     let simulated = run(&options());
     let keys = by_key(&simulated.events);
     assert!(keys.len() > 20, "{} keys in five minutes", keys.len());
-    let mut kept = 0;
+    let mut renewals = 0;
     for (key, events) in &keys {
         let (grants, puts) = (invoked(events, "grant"), invoked(events, "put"));
         assert_eq!((grants.len(), puts.len()), (1, 1), "key {key}");
@@ -52,9 +52,9 @@ fn a_key_gets_one_lease_and_one_put_and_is_renewed_three_times_per_ttl() {
             assert!(gap_ns >= ttl_ms * MILLISECOND_NS / 3, "key {key}: {gap_ns} ns");
             assert!(gap_ns < ttl_ms * MILLISECOND_NS / 2, "key {key}: {gap_ns} ns");
         }
-        kept = kept.max(times.len());
+        renewals = renewals.max(times.len());
     }
-    assert!(kept > 15, "no lease was renewed often: {kept}");
+    assert!(renewals > 15, "no lease was renewed often: {renewals}");
 }
 
 #[test]
@@ -85,10 +85,10 @@ fn leases_are_revoked_or_left_to_expire_and_then_read() {
             // Leases never expire in this map, so the key is read until the checker would be sure.
             let watched_ns = events.last().expect("events").time_ns - events[last].time_ns;
             assert!(watched_ns >= 15_000 * MILLISECOND_NS, "key {key}: {watched_ns} ns");
-            assert!(reads.iter().all(|is_nothing| !is_nothing), "key {key}");
+            assert!(reads.iter().all(|is_nil| !is_nil), "key {key}");
         } else {
             revoked += 1;
-            assert!(reads.iter().filter(|is_nothing| **is_nothing).count() >= 4, "key {key}: {reads:?}");
+            assert!(reads.iter().filter(|is_nil| **is_nil).count() >= 4, "key {key}: {reads:?}");
         }
     }
     assert!(revoked > 3 && left_alone > 3, "{revoked} revoked, {left_alone} left alone");
@@ -122,9 +122,9 @@ fn failed_operations_are_retried_unless_the_lease_has_ended() {
         let puts = invoked(events, "put");
         assert_eq!(puts.len(), 3, "key {key}");
         assert!(puts.windows(2).all(|pair| pair[0].value != pair[1].value), "values must be unique");
-        let kept = invoked(events, "keep-alive").len();
-        assert!(kept <= 6, "key {key}: an ended lease was renewed");
-        if kept == 6 {
+        let renewals = invoked(events, "keep-alive").len();
+        assert!(renewals <= 6, "key {key}: an ended lease was renewed");
+        if renewals == 6 {
             ended += 1;
             assert!(invoked(events, "revoke").is_empty(), "key {key}");
         }

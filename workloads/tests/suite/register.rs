@@ -61,7 +61,7 @@ fn ops_per_key_and_key_count_are_respected() {
     assert!(per_key.values().all(|operations| operations.len() == 50));
     for window in simulated.invocations().map(key_of).collect::<Vec<_>>().windows(10) {
         let keys = BTreeSet::from_iter(window);
-        assert!(keys.len() <= 4, "two at a time, and the two before them: {window:?}");
+        assert!(keys.len() <= 4, "at most two current keys and their two predecessors: {window:?}");
     }
 }
 

@@ -7,7 +7,7 @@ use labrys_history::{Process, Value};
 use crate::support::{by_key, count, key_of, run_on_map};
 
 #[test]
-fn half_of_the_operations_write_each_value_once_and_every_process_uses_several_keys() {
+fn half_of_the_operations_write_unique_values_and_every_process_uses_several_keys() {
     let (simulated, last) = run_on_map("sessions");
     assert!(count(&simulated, "read").abs_diff(5_000) < 250, "{}", count(&simulated, "read"));
     assert_eq!(count(&simulated, "read") + count(&simulated, "write"), 10_000);

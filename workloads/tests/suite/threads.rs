@@ -117,8 +117,8 @@ fn threads_by_key(simulated: &Simulated, client_count: u64) -> BTreeMap<i64, BTr
 
 #[test]
 fn every_key_is_worked_on_by_one_group_of_threads() {
-    let lifted = concurrent_keys(3, keys(12), |_| forever("read").limit(50).boxed());
-    let simulated = Simulation::new(6).run(clients(lifted));
+    let generator = concurrent_keys(3, keys(12), |_| forever("read").limit(50).boxed());
+    let simulated = Simulation::new(6).run(clients(generator));
     let threads = threads_by_key(&simulated, 6);
     assert_eq!(threads.len(), 12);
     for (key, members) in &threads {
@@ -132,33 +132,33 @@ fn every_key_is_worked_on_by_one_group_of_threads() {
 
 #[test]
 fn groups_work_on_their_keys_at_the_same_time() {
-    let lifted = concurrent_keys(2, keys(3), |_| forever("read").limit(100).boxed());
-    let simulated = Simulation::new(6).run(clients(lifted));
+    let generator = concurrent_keys(2, keys(3), |_| forever("read").limit(100).boxed());
+    let simulated = Simulation::new(6).run(clients(generator));
     let first: Vec<i64> = simulated.invocations().take(6).map(key_of).collect();
     assert_eq!(first.iter().collect::<BTreeSet<_>>().len(), 3, "{first:?}");
 }
 
 #[test]
 fn the_last_group_gets_the_remaining_threads() {
-    let lifted = concurrent_keys(2, keys(2), |_| forever("read").limit(200).boxed());
-    let simulated = Simulation::new(5).run(clients(lifted));
+    let generator = concurrent_keys(2, keys(2), |_| forever("read").limit(200).boxed());
+    let simulated = Simulation::new(5).run(clients(generator));
     let sizes: Vec<usize> = threads_by_key(&simulated, 5).values().map(BTreeSet::len).collect();
     assert_eq!(sizes, [2, 3]);
 }
 
 #[test]
 fn fewer_threads_than_a_group_needs_are_one_group() {
-    let lifted = concurrent_keys(9, keys(2), |_| forever("read").limit(20).boxed());
-    let simulated = Simulation::new(4).run(clients(lifted));
+    let generator = concurrent_keys(9, keys(2), |_| forever("read").limit(20).boxed());
+    let simulated = Simulation::new(4).run(clients(generator));
     assert_eq!(simulated.invocations().count(), 40);
 }
 
 #[test]
 fn a_group_takes_keys_in_order_and_skips_empty_ones() {
-    let lifted = concurrent_keys(usize::MAX, keys(4), |key| {
+    let generator = concurrent_keys(usize::MAX, keys(4), |key| {
         numbered("read", if key.as_int() == Some(2) { 0 } else { 25 })
     });
-    let simulated = Simulation::new(4).run(clients(lifted));
+    let simulated = Simulation::new(4).run(clients(generator));
     let order: Vec<i64> = simulated.invocations().map(key_of).collect();
     assert_eq!(order, [[0; 25], [1; 25], [3; 25]].concat());
 }
@@ -166,7 +166,7 @@ fn a_group_takes_keys_in_order_and_skips_empty_ones() {
 #[test]
 fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
     // Key 0 is exhausted after two invocations. They succeed while key 1 is active, and must not count as its success.
-    let lifted = concurrent_keys(usize::MAX, keys(2), |key| match key.as_int() {
+    let generator = concurrent_keys(usize::MAX, keys(2), |key| match key.as_int() {
         Some(0) => forever("read").limit(2).boxed(),
         _ => forever("read").until_ok().limit(3).boxed(),
     });
@@ -175,6 +175,6 @@ fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
             Some(Value::Int(0)) => Reply::ok(&invocation.op, 10),
             _ => Reply::fail(1),
         })
-        .run(clients(lifted));
+        .run(clients(generator));
     assert_eq!(simulated.invocations().filter(|event| key_of(event) == 1).count(), 3);
 }

@@ -73,6 +73,6 @@ fn at_the_end_every_key_is_read_until_that_succeeds() {
     let read: Vec<Value> =
         ok.flat_map(|event| steps_in(&event.value).expect("a transaction")).map(|step| step.key).collect();
     let once: BTreeSet<Value> = read.iter().cloned().collect();
-    assert_eq!(read.len(), once.len(), "each key once");
+    assert_eq!(read.len(), once.len(), "each key is read only once");
     assert!(once.is_superset(&used));
 }

@@ -46,9 +46,9 @@ fn the_final_phase_watches_each_key_to_its_last_change() {
     let mut resumed = 0;
     for invocation in last.invocations() {
         let known = invocation.value.as_sequence().map_or(0, |cursor| cursor[0].as_int().expect("a number"));
-        let is_answer = |event: &&Event| event.kind == EventKind::Ok && event.key == invocation.key;
-        let answer = last.events.iter().find(is_answer).expect("an answer");
-        let rest = answer.value.as_sequence().expect("changes").len();
+        let is_completion = |event: &&Event| event.kind == EventKind::Ok && event.key == invocation.key;
+        let completion = last.events.iter().find(is_completion).expect("a completion");
+        let rest = completion.value.as_sequence().expect("changes").len();
         let is_sent = |event: &&Event| &*event.f == "send" && event.key == invocation.key;
         resumed += usize::from(known > 0);
         assert_eq!(known as usize + rest, main.invocations().filter(is_sent).count(), "{invocation:?}");

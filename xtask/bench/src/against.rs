@@ -58,12 +58,12 @@ impl Comparison {
     ) -> anyhow::Result<Comparison> {
         let program = std::env::current_exe().context("finding this program")?.with_file_name("labrys");
         let time_limit_ms = time_limit.as_millis();
-        let own = format!(
+        let labrys_check = format!(
             "{} check {{}} --model {{model}} --format {format} --check-time-limit {time_limit_ms}ms",
             quoted(&program)
         );
         Ok(Comparison {
-            commands: std::iter::once(own).chain(commands.iter().cloned()).collect(),
+            commands: std::iter::once(labrys_check).chain(commands.iter().cloned()).collect(),
             format,
             directory: TempDir::new().context("a directory for histories")?,
             time_limit,
@@ -92,8 +92,8 @@ impl Comparison {
                 let command = command.replace("{model}", row.kind.model()).replace("{}", &quoted(&file));
                 self.run_one(command, interrupted)?
             };
-            let own_ms = runs.first().and_then(|own| own.milliseconds);
-            run.ratio = own_ms.zip(run.milliseconds).map(|(own_ms, ms)| ms / own_ms);
+            let labrys_ms = runs.first().and_then(|labrys_check| labrys_check.milliseconds);
+            run.ratio = labrys_ms.zip(run.milliseconds).map(|(labrys_ms, ms)| ms / labrys_ms);
             runs.push(run);
         }
         std::fs::remove_file(&file).with_context(|| file.display().to_string())?;
@@ -132,7 +132,7 @@ impl Comparison {
             }
             Ok(Reply::Failed(reason)) => Run::without_verdict(reason),
             Ok(other) => Run::without_verdict(format!("{other:?}")),
-            Err(jobs::Ended::TooLong(limit)) => Run::without_verdict(format!("> {limit:?}")),
+            Err(jobs::Ended::TimedOut(limit)) => Run::without_verdict(format!("> {limit:?}")),
             Err(ended) => Run::without_verdict(ended.describe()),
         })
     }

@@ -25,19 +25,19 @@ const INTERRUPTED: i32 = 255;
 /// How a job ended without a reply.
 #[derive(Debug)]
 pub(crate) enum Ended {
-    /// It was killed after this time.
-    TooLong(Duration),
-    Silent(ExitStatus),
+    /// The child was killed after this time.
+    TimedOut(Duration),
+    Exited(ExitStatus),
 }
 
 impl Ended {
     pub fn describe(&self) -> String {
         match self {
-            Ended::TooLong(limit) => format!("timed out after {limit:?}"),
-            Ended::Silent(status) if status.signal() == Some(Signal::SIGABRT as i32) => {
+            Ended::TimedOut(limit) => format!("timed out after {limit:?}"),
+            Ended::Exited(status) if status.signal() == Some(Signal::SIGABRT as i32) => {
                 "ran out of memory".to_owned()
             }
-            Ended::Silent(status) => format!("ended with {status}"),
+            Ended::Exited(status) => format!("ended with {status}"),
         }
     }
 }
@@ -68,8 +68,8 @@ pub(crate) fn execute(
         match process.replies.recv_timeout(left.min(POLL_INTERVAL)) {
             Ok(Reply::Ready) => (begun, limit_now) = (Instant::now(), limit),
             Ok(reply) => return Ok(Ok(reply)),
-            Err(RecvTimeoutError::Disconnected) => return Ok(Err(Ended::Silent(process.status()?))),
-            Err(RecvTimeoutError::Timeout) if left.is_zero() => return Ok(Err(Ended::TooLong(limit_now))),
+            Err(RecvTimeoutError::Disconnected) => return Ok(Err(Ended::Exited(process.status()?))),
+            Err(RecvTimeoutError::Timeout) if left.is_zero() => return Ok(Err(Ended::TimedOut(limit_now))),
             Err(RecvTimeoutError::Timeout) => {}
         }
     }

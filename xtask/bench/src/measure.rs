@@ -23,7 +23,7 @@ pub(crate) struct Measurement {
     pub row: Row,
     /// `None` if the row was not measured.
     pub validity: Option<Validity>,
-    /// Why it is unknown, or was not measured.
+    /// Why the verdict is unknown, or why the row was not measured.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub note: String,
     /// `None` if the row was not measured or its process was killed.
@@ -326,7 +326,7 @@ mod tests {
             (memory, Unknown, 60_000.0, 1, None),
             (time, Unknown, 1_150.0, 9, Some(true)),
             (time, Unknown, 1_201.0, 9, Some(false)),
-            // It ended for another reason.
+            // Unknown before the time limit, so for another reason.
             (time, Unknown, 900.0, 9, Some(false)),
             (either, Valid, 2.0, 9, Some(true)),
             (either, Unknown, 1_150.0, 9, Some(true)),

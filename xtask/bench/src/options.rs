@@ -12,7 +12,8 @@ use crate::rows;
 pub const AFTER_HELP: &str = "\
 The sweep covers registers with unique values (unique), with five values and compare-and-set (five), thirty such registers (keyed), \
 queues and other models, and transactions (list-append, rw-register). It varies the length, the clients and the share of crashed writes. Each \
-history is either valid or has one wrong answer at 50% or 90%. The performance targets follow. Histories depend only on the seed.
+history is either valid or has one wrong result, at 50% or 90% of its length. The performance targets follow. \
+Histories depend only on the seed.
 
 Each row runs in its own process. \"ms\" is the time of the check alone: the best of up to 20 rounds within 0.2 s. \"cpu ms\" sums all threads. \
 \"peak MB\" is the peak resident memory, including the history; \"own MB\" is what the check added. \"slope\" is the growth exponent from the \
@@ -28,7 +29,7 @@ Examples:
   cargo xtask bench check --only queue --against 'porcupine-check --model {model} {}'
   cargo xtask bench check --only transactions --against 'elle-cli --model {model} {}'
 
-Exit codes: 0, however slow; 1 if a verdict is wrong; 255 if a process cannot be started, or at Ctrl-C.";
+Exit codes: 0, even if a row is slow; 1 if a verdict is wrong; 255 if a process cannot be started, or at Ctrl-C.";
 
 /// Why nothing was measured.
 #[derive(Debug, Error)]

@@ -82,7 +82,7 @@ pub(crate) struct Checked {
     pub rounds: u32,
     /// Resident memory before the first round: the program and the history.
     pub loaded_bytes: u64,
-    /// Peak resident memory from then on.
+    /// Peak resident memory since the first round began.
     pub peak_bytes: u64,
 }
 
@@ -192,7 +192,8 @@ fn round(
     Ok((verdict, started.elapsed()))
 }
 
-/// Names the deciding algorithms, with their partition counts if they differ. A check without partitions is named itself.
+/// Names the deciding algorithms, with the number of partitions of each if there are several. For a check without partitions, returns the
+/// checker's name.
 fn algorithm(verdict: &Verdict) -> String {
     let mut names: Vec<&str> = Vec::new();
     for check in &verdict.checks {

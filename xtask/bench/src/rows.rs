@@ -13,10 +13,10 @@ pub(crate) enum Kind {
     Unique,
     /// A register of five values with compare-and-set.
     Five,
-    /// Thirty such registers, one per key.
+    /// Thirty registers of five values, one per key.
     Keyed,
     Queue,
-    /// The same, by the general search alone.
+    /// A queue, checked with the general search instead of the specialized algorithm.
     QueueSearch,
     /// A register of a hundred values: no polynomial algorithm applies.
     Hundred,
@@ -83,7 +83,7 @@ pub(crate) struct Row {
     pub keys: usize,
     /// Share of writes that crash.
     pub crashed_per_mille: u32,
-    /// Position of a wrong answer, such as a stale read, in the history. `None` for a valid history.
+    /// Position of a wrong result, such as a stale read, in the history. `None` for a valid history.
     pub stale_at_per_cent: Option<u32>,
 }
 
@@ -155,12 +155,12 @@ pub(crate) struct Series {
     pub rows: Vec<Row>,
 }
 
-/// Positions of the wrong answer, in percent of the history.
+/// Positions of the wrong result, in percent of the history.
 const STALE: &[Option<u32>] = &[None, Some(50), Some(90)];
 const QUICK_STALE: &[Option<u32>] = &[None, Some(90)];
 
-/// The sweep of one kind: history lengths and their client count; client counts and their history length; crash rates per mille and their
-/// length and client count.
+/// The three series of one kind. After the kind come: the history lengths to try, and the fixed client count; the client counts to try, and
+/// the fixed length; the crash rates to try, per mille, and the fixed (length, client count).
 type Sizes = (Kind, &'static [usize], usize, &'static [usize], usize, &'static [u32], (usize, usize));
 
 const FULL: &[Sizes] = &[
@@ -210,12 +210,12 @@ fn transactions(quick: bool) -> [Series; 5] {
         crashed_per_mille: 0,
         stale_at_per_cent: None,
     };
-    let usual = |kind: Kind, operations| row(kind, operations, 20, kind.keys());
-    let lengths = [10_000, 100_000, 1_000_000].map(|length| usual(Kind::ListAppend, length));
+    let default_row = |kind: Kind, operations| row(kind, operations, 20, kind.keys());
+    let lengths = [10_000, 100_000, 1_000_000].map(|length| default_row(Kind::ListAppend, length));
     let clients = [5, 20, 100].map(|clients| row(Kind::ListAppend, 100_000, clients, 10));
     let keys = [3, 10, 100].map(|keys| row(Kind::ListAppend, 100_000, 20, keys));
-    let stale = Row { stale_at_per_cent: Some(90), ..usual(Kind::ListAppend, 100_000) };
-    let registers = [10_000, 100_000].map(|length| usual(Kind::RwRegister, length));
+    let stale = Row { stale_at_per_cent: Some(90), ..default_row(Kind::ListAppend, 100_000) };
+    let registers = [10_000, 100_000].map(|length| default_row(Kind::RwRegister, length));
     [
         Series { along: Axis::Operations, rows: lengths.to_vec() },
         Series { along: Axis::Clients, rows: clients.to_vec() },
@@ -226,7 +226,7 @@ fn transactions(quick: bool) -> [Series; 5] {
 }
 
 fn series(sizes: &Sizes, stale_at_per_cent: Option<u32>) -> [Series; 3] {
-    let (kind, lengths, usual_clients, clients, usual_length, crashed, crashed_at) = *sizes;
+    let (kind, lengths, fixed_clients, clients, fixed_length, crashed, crashed_at) = *sizes;
     let row = |operations, clients, crashed_per_mille| Row {
         kind,
         operations,
@@ -235,8 +235,8 @@ fn series(sizes: &Sizes, stale_at_per_cent: Option<u32>) -> [Series; 3] {
         crashed_per_mille,
         stale_at_per_cent,
     };
-    let by_operations = lengths.iter().map(|&length| row(length, usual_clients, 0));
-    let by_clients = clients.iter().map(|&number| row(usual_length, number, 0));
+    let by_operations = lengths.iter().map(|&length| row(length, fixed_clients, 0));
+    let by_clients = clients.iter().map(|&number| row(fixed_length, number, 0));
     let by_crashed = crashed.iter().map(|&share| row(crashed_at.0, crashed_at.1, share));
     [
         Series { along: Axis::Operations, rows: by_operations.collect() },

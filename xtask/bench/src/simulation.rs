@@ -1,4 +1,4 @@
-//! `cargo xtask bench sim`: how fast the simulator is, and how much memory a run holds.
+//! `cargo xtask bench sim`: how fast the simulator is, and how much memory a run uses.
 //!
 //! Each row runs in its own process on one core: one long run for memory, then several seeds for speed. A run includes the oracles and the
 //! checkers.
@@ -29,7 +29,7 @@ Examples:
   cargo xtask bench sim --seeds 50 --json
   cargo xtask bench sim --markdown docs/performance.md
 
-Exit codes: 0, however slow; 1 if a run was not valid; 255 if a process cannot be started, or at Ctrl-C.";
+Exit codes: 0, even if a row is slow; 1 if a run was not valid; 255 if a process cannot be started, or at Ctrl-C.";
 
 /// Options of `cargo xtask bench sim`.
 #[derive(Clone, Debug, clap::Args)]

@@ -25,7 +25,7 @@ pub(crate) fn machine() -> String {
     let load = read("/proc/loadavg");
     format!(
         "{}, {cores} cores, Linux {}, load {}",
-        model.map_or("a CPU without a name", |(_, name)| name),
+        model.map_or("unknown CPU", |(_, name)| name),
         read("/proc/sys/kernel/osrelease").trim(),
         load.split(' ').next().unwrap_or("unknown"),
     )
@@ -67,7 +67,7 @@ impl Table {
 
     pub fn begin_targets(&mut self) {
         self.line("");
-        self.line("promised");
+        self.line("performance targets");
         self.line(&format!("{}  {:<34} met", heading(), "bound"));
     }
 

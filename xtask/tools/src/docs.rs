@@ -8,7 +8,7 @@ use labrys_browser::Browser;
 use labrys_campaign::files::write_file;
 use labrys_simulator::scenario::{SCENARIOS, Scenario};
 
-/// The runs in the screenshots.
+// The options of the runs in the screenshots.
 const STALE_READ: &str = "--swarm false --checks black-box --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \
     --defect local-leader-read --option check-quorum=false --nemesis partition:leader=1s";
 const WRITE_SKEW: &str =
@@ -76,7 +76,7 @@ fn draw_textbook() -> anyhow::Result<()> {
     for (name, _) in links.filter_map(|rest| rest.split_once(".svg)")) {
         let summary = labrys(&["scenario", "run", name])?;
         ensure!(summary.contains("INVALID"), "{name} did not fail:\n{summary}");
-        // The total of a bank says more than its timeline.
+        // For a bank workload, the plot of the total balance shows the violation better than the timeline does.
         let picture = std::fs::read("labrys-runs/latest/report/total.svg")
             .or_else(|_| std::fs::read("labrys-runs/latest/report/timeline.svg"))
             .context("reading the picture")?;

@@ -55,7 +55,7 @@ fn runner() -> Runner {
     Runner { program, log: |line| eprintln!("{line}"), checksums: false }
 }
 
-/// Prints a result as JSON if there is one, in which case `text` goes to standard error.
+/// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on standard error.
 fn print_result(text: &str, json: Option<&impl serde::Serialize>) -> anyhow::Result<()> {
     match json {
         Some(json) => {

@@ -89,7 +89,8 @@ impl<const W: usize> Breadth<'_, W> {
             }
             next += 1;
         };
-        self.options.get_mut(&state).expect("asked for above").is_feasible = Some(is_feasible);
+        self.options.get_mut(&state).expect("the options of `state` were cached above").is_feasible =
+            Some(is_feasible);
         is_feasible
     }
 
@@ -223,8 +224,9 @@ impl<const W: usize> Breadth<'_, W> {
         }
         // Stop at the first hit: each test may create a new state.
         let compiled = &mut self.compiled;
-        let mut there = self.problem.groups.iter().take_while(|group| group.arrivals[0] <= self.level);
-        let enables_crashed = there.any(|other| is_enabled(compiled, state, next, other.call));
+        let mut invoked_groups =
+            self.problem.groups.iter().take_while(|group| group.arrivals[0] <= self.level);
+        let enables_crashed = invoked_groups.any(|other| is_enabled(compiled, state, next, other.call));
         let mut enables = [0; W];
         if !enables_crashed {
             for &entry in &self.in_flight {
@@ -248,7 +250,7 @@ impl<const W: usize> Breadth<'_, W> {
     }
 }
 
-/// Returns whether `call` is legal in `next`, with another outcome than in `state`.
+/// Returns whether `call` is legal in `next`, with a different outcome than in `state`.
 fn is_enabled(compiled: &mut Compiled<'_>, state: StateId, next: StateId, call: CallId) -> bool {
     let after = compiled.step(next, call);
     after != REFUSED && compiled.step(state, call) != after

@@ -9,7 +9,7 @@
 //!
 //! # Pruning rules and their proof
 //!
-//! Fix an order up to some level that uses the fewest crashed operations, as late as possible. Claim: after each level,
+//! Fix an order up to some level that uses the fewest crashed operations and places them as late as possible. Claim: after each level,
 //! some configuration *follows* this order. That is, it has the state of the order cut at that level, has at least its
 //! bits (operations before the cut are done, the others available), and has used no more crashed operations. By
 //! induction over the steps, each rule keeps such a configuration.
@@ -19,8 +19,8 @@
 //! - **Equal calls in flight.** Of available operations with equal calls, the one that completes first is taken, unless
 //!   it is done and the other is not. Swapping them preserves the order's validity, as in the depth-first search.
 //! - **Crashed operations** are used only after equal ones in flight, only if they change the state, and only if they
-//!   enable a step. An order with the fewest crashed operations uses no others. Changes of a set are used only if an
-//!   operation in flight can observe them, which holds in an order that has them as late as possible.
+//!   enable a step. An order with the fewest crashed operations uses no others. Crashed updates of a set are used only if an
+//!   operation in flight can observe them, which is the case in an order that places them as late as possible.
 //! - **Hidden writes.** Let w be a blind write ([`super::domain`]) that is taken now. Any other blind write in flight
 //!   can be placed directly before w without affecting any later state. So all of them become done and stay available:
 //!   one that is used later for its effect is simply not placed here, which does not affect the others. In addition,
@@ -32,8 +32,8 @@
 //! # Beam width
 //!
 //! After each level the search keeps at most `width` configurations, those with the most bits. A linearizable history
-//! usually needs few. If the search reaches the end, it has a linearization. If it dies out without having discarded
-//! anything, there is none. Otherwise it returns to the first level at which it discarded something, with four times
+//! usually needs few. If the search reaches the end, it has a linearization. If the frontier becomes empty although nothing was
+//! discarded, no linearization exists. Otherwise it returns to the first level at which it discarded something, with four times
 //! the width.
 
 mod extend;
@@ -55,9 +55,9 @@ use crate::model::Model;
 const SURVIVORS_PER_CHECK: usize = 1 << 12;
 /// Initial beam width.
 const WIDTH: usize = 4;
-/// A level stops generating survivors at this multiple of the width.
+/// A level stops generating survivors once their number exceeds this multiple of the beam width.
 const SURVIVORS_PER_WIDTH: usize = 4;
-/// A level extends at most this multiple of the width.
+/// A level stops extending configurations once their number exceeds this multiple of the beam width.
 const CHECKS_PER_WIDTH: usize = 16;
 
 /// Derived data that the breadth-first search needs in addition to [`Problem`].
@@ -104,8 +104,9 @@ struct Move<const W: usize> {
     is_blind_write: bool,
     /// Operations in flight with an equal call that complete earlier; for a crashed operation, all of them.
     equal: Bits<W>,
-    /// For a crashed operation: the operations in flight that it enables, and whether it enables a crashed one.
+    /// For a crashed operation: the operations in flight that it enables.
     enables: Bits<W>,
+    /// For a crashed operation: whether it enables another crashed operation.
     enables_crashed: bool,
 }
 
@@ -166,8 +167,8 @@ pub(crate) struct Breadth<'p, const W: usize> {
 }
 
 impl<'p, const W: usize> Breadth<'p, W> {
-    /// Creates a search that counts the `counted` groups, like [`super::search::Search`]. It stops at level `goal`, or
-    /// at the end.
+    /// Creates a search that counts the uses of the `counted` groups of crashed operations, like [`super::search::Search`]. It
+    /// stops at level `goal`, or at the end.
     pub fn new(model: Erased<'p>, problem: &'p Problem, counted: &'p [bool], goal: Option<u32>) -> Self {
         let goal = goal.unwrap_or(u32::MAX);
         Breadth {
@@ -190,8 +191,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
         (self.frontier, self.known, self.crash_sets) = (frontier, known, sets);
     }
 
-    /// Returns the order that leads to each configuration of the frontier. The initial frontier must have had a single
-    /// one.
+    /// Returns the order that leads to each configuration of the frontier. The initial frontier must have had a single configuration.
     pub fn orders(&mut self, meter: &Meter<'_>) -> Result<Vec<Vec<Taken>>, Exhausted> {
         let ends: Vec<PathId> = self.frontier.iter().map(|one| one.path).collect();
         ends.into_iter().map(|end| self.order_to(end, meter)).collect()
@@ -286,7 +286,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
                 Err(exhausted) => return Some(Found::GivenUp(exhausted)),
                 Ok(true) => {}
                 Ok(false) => match self.checkpoint.take() {
-                    None => return Some(self.nothing(account.meter())),
+                    None => return Some(self.no_linearization(account.meter())),
                     Some((level, frontier)) => self.widen(level, frontier),
                 },
             }
@@ -297,10 +297,10 @@ impl<'p, const W: usize> Breadth<'p, W> {
         if let Err(exhausted) = self.arrive(account) {
             return Some(Found::GivenUp(exhausted));
         }
-        Some(self.nothing(account.meter()))
+        Some(self.no_linearization(account.meter()))
     }
 
-    fn nothing(&mut self, meter: &Meter<'_>) -> Found {
+    fn no_linearization(&mut self, meter: &Meter<'_>) -> Found {
         let level = self.level;
         self.order(meter).map_or_else(Found::GivenUp, |longest| Found::Nothing { level, longest })
     }

@@ -7,7 +7,7 @@ use crate::model::{Meaning, ModelError};
 use crate::models::register::{PRECONDITION_FAILED, RegisterCall};
 use crate::models::shape::{self, NOT_FOUND};
 
-/// Returns whether `operation` leaves a vector under some key.
+/// Returns whether `operation` stores a vector under some key.
 pub(super) fn stores_vector(operation: &Operation) -> bool {
     let stores = |f: &str, value: &Value| match (f, value.as_sequence()) {
         ("append", _) => value.as_text().is_none(),
@@ -50,7 +50,7 @@ pub(super) fn keys(operation: &Operation) -> Vec<Value> {
     }
 }
 
-/// Returns the key of an operation without a further argument.
+/// Returns the key of an operation whose only argument is the key.
 fn single_key(operation: &Operation) -> Value {
     match (operation.key(), operation.value().as_sequence()) {
         (Some(key), _) => key.clone(),
@@ -81,11 +81,11 @@ pub(super) fn of(
         "get" | "read" => Ok(get(operation, has_vectors)),
         "put" | "write" => {
             let (key, value) = with_argument()?;
-            Ok(shape::of_update(operation.completion(), one(key, RegisterCall::Write(value))))
+            Ok(shape::of_update(operation.completion(), single_step(key, RegisterCall::Write(value))))
         }
         "append" => {
             let (key, value) = with_argument()?;
-            Ok(shape::of_update(operation.completion(), one(key, RegisterCall::Append(value))))
+            Ok(shape::of_update(operation.completion(), single_step(key, RegisterCall::Append(value))))
         }
         "delete" | "remove" => Ok(delete(operation)),
         "cas" => {
@@ -100,7 +100,7 @@ pub(super) fn of(
     }
 }
 
-fn one(key: Value, action: RegisterCall) -> MapCall {
+fn single_step(key: Value, action: RegisterCall) -> MapCall {
     vec![MapStep { key, action }]
 }
 
@@ -115,16 +115,16 @@ fn get(operation: &Operation, has_vectors: bool) -> Meaning<MapCall> {
         Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => &Value::Nil,
         _ => return Meaning::Nothing,
     };
-    Meaning::Completed(one(key, RegisterCall::Read(value.clone())))
+    Meaning::Completed(single_step(key, RegisterCall::Read(value.clone())))
 }
 
 fn delete(operation: &Operation) -> Meaning<MapCall> {
     let key = single_key(operation);
     match operation.completion() {
         Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => {
-            Meaning::Completed(one(key, RegisterCall::Read(Value::Nil)))
+            Meaning::Completed(single_step(key, RegisterCall::Read(Value::Nil)))
         }
-        completion => shape::of_update(completion, one(key, RegisterCall::Write(Value::Nil))),
+        completion => shape::of_update(completion, single_step(key, RegisterCall::Write(Value::Nil))),
     }
 }
 
@@ -137,11 +137,11 @@ fn cas(operation: &Operation, key: Value, expected: &Value, new: &Value) -> Mean
         completion => {
             return shape::of_update(
                 completion,
-                one(key, RegisterCall::Cas { expected: expected.clone(), new: new.clone() }),
+                single_step(key, RegisterCall::Cas { expected: expected.clone(), new: new.clone() }),
             );
         }
     };
-    Meaning::Completed(one(key, action))
+    Meaning::Completed(single_step(key, action))
 }
 
 fn transaction(model: &'static str, operation: &Operation) -> Result<Meaning<MapCall>, ModelError> {

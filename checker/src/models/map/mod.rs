@@ -101,11 +101,11 @@ impl Map {
     ) -> Result<Entries<Value, Value>, (&'c MapStep, Value)> {
         let mut after = state.clone();
         for step in steps {
-            let holds = self.value_of(&after, &step.key);
-            match step.action.after(holds) {
+            let current = self.value_of(&after, &step.key);
+            match step.action.after(current) {
                 Some(_) if step.action.role().is_pure() => {}
                 Some(value) => after = self.with_value(&after, &step.key, value),
-                None => return Err((step, holds.clone())),
+                None => return Err((step, current.clone())),
             }
         }
         Ok(after)
@@ -138,8 +138,8 @@ impl Model for Map {
     }
 
     fn refusal(&self, state: &Self::State, call: &MapCall) -> String {
-        let Err((MapStep { key, action }, holds)) = self.after(state, call) else { return String::new() };
-        format!("{} under {key}, but the map has {holds} there", action.did())
+        let Err((MapStep { key, action }, current)) = self.after(state, call) else { return String::new() };
+        format!("{} under {key}, but the map has {current} there", action.past_tense())
     }
 
     fn is_pure(&self, call: &MapCall) -> bool {
@@ -161,7 +161,7 @@ impl Model for Map {
     }
 
     fn heap_bytes(&self, state: &Self::State) -> usize {
-        // The entry that changed last is known only if there is just one.
+        // Only the last changed value is unshared, and it can be identified only if the state has a single entry.
         let text = match state.first() {
             Some((_, Value::String(text))) if state.len() == 1 => text.len(),
             Some((_, Value::Vector(elements))) if state.len() == 1 => size_of_val(&**elements),

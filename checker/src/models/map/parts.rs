@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 use super::meaning;
 use crate::models::shape;
 
-/// Larger partitions are named after their least key.
+/// A partition with more keys than this is named after its least key only.
 const KEYS_IN_NAME: usize = 8;
 
 /// The partitions of a map.
@@ -31,12 +31,12 @@ impl Parts {
             connected.connect(&meaning::keys(operation));
         }
         let names = connected.names();
-        let is_alone = names.iter().all(|(key, name)| key == name);
+        let all_keys_independent = names.iter().all(|(key, name)| key == name);
         let mut initial = names.keys().map(&initial_of);
         let first = initial.next();
         let is_uniform = first.is_some_and(|first| initial.all(|other| other == first));
         Parts {
-            registers: first.filter(|_| is_alone && is_uniform).cloned(),
+            registers: first.filter(|_| all_keys_independent && is_uniform).cloned(),
             names: Some(Arc::new(names)),
             has_append: operations.iter().any(appends),
         }

@@ -53,7 +53,7 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
             (None, _) => (&call.argument, &Value::Nil),
         };
         let initial = if EMPTY { Value::Nil } else { Value::string("") };
-        let holds = state.get(key).unwrap_or(&initial).clone();
+        let current = state.get(key).unwrap_or(&initial).clone();
         let with = |value: Value| {
             let mut state = state.clone();
             if value == initial {
@@ -67,26 +67,26 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
         let text = |value: &Value| value.as_text().unwrap_or_default().to_owned();
         match (call.f, argument.as_sequence()) {
             ("get", _) => {
-                let mut results = vec![holds.clone()];
+                let mut results = vec![current.clone()];
                 if call.key.is_none() {
-                    results.push(Value::vector(vec![key.clone(), holds.clone()]));
+                    results.push(Value::vector(vec![key.clone(), current.clone()]));
                 }
                 let mut answers: Vec<_> =
                     results.into_iter().map(|result| (Answer::Ok(result), state.clone())).collect();
-                if holds.is_nil() {
+                if current.is_nil() {
                     answers.push((Answer::Fail("not-found"), state.clone()));
                 }
                 answers
             }
             // A failure without an error observes nothing.
-            ("cas", Some([expected, new])) if *expected == holds => {
+            ("cas", Some([expected, new])) if *expected == current => {
                 vec![(done, with(new.clone())), (Answer::Fail(""), state.clone())]
             }
             ("cas", _) => {
                 vec![(Answer::Fail("precondition-failed"), state.clone()), (Answer::Fail(""), state.clone())]
             }
-            ("append", _) => vec![(done, with(Value::string(text(&holds) + &text(argument))))],
-            ("delete", _) if holds.is_nil() => {
+            ("append", _) => vec![(done, with(Value::string(text(&current) + &text(argument))))],
+            ("delete", _) if current.is_nil() => {
                 vec![(done, state.clone()), (Answer::Fail("not-found"), state.clone())]
             }
             ("delete", _) => vec![(done, with(Value::Nil))],
@@ -122,21 +122,21 @@ impl Object for Collections {
 
     fn answers(state: &Self::State, call: &Called) -> Vec<(Answer, Self::State)> {
         let Some([key, argument]) = call.argument.as_sequence() else {
-            let holds = state.get(&call.argument).cloned().unwrap_or_default();
-            let other_form = match &holds {
+            let current = state.get(&call.argument).cloned().unwrap_or_default();
+            let other_form = match &current {
                 Value::Map(entries) => Value::map(entries.iter().rev().cloned().collect::<Vec<_>>()),
                 Value::Vector(elements) => Value::List(elements.clone()),
                 other => other.clone(),
             };
-            return [holds, other_form].map(|form| (Answer::Ok(form), state.clone())).to_vec();
+            return [current, other_form].map(|form| (Answer::Ok(form), state.clone())).to_vec();
         };
         let held = state.get(key).and_then(Value::as_sequence).unwrap_or_default();
-        let holds = match call.f {
+        let current = match call.f {
             "put" => argument.clone(),
             _ => Value::vector([held, std::slice::from_ref(argument)].concat()),
         };
         let mut after = state.clone();
-        after.insert(key.clone(), holds);
+        after.insert(key.clone(), current);
         vec![(Answer::Ok(call.argument.clone()), after)]
     }
 }
@@ -226,15 +226,15 @@ impl Object for Registers {
 
 fn answers_to(state: &State, steps: &[Value]) -> Vec<(Answer, State)> {
     let (mut after, mut all) = (state.clone(), Vec::new());
-    for asked in steps {
-        let [f, key, value] = asked.as_sequence().unwrap() else { panic!("{asked}") };
+    for requested in steps {
+        let [f, key, value] = requested.as_sequence().unwrap() else { panic!("{requested}") };
         let name = f.as_text().unwrap();
         if name.starts_with('r') {
             let read = after.get(key).cloned().unwrap_or_default();
             all.push(step(name, key, read));
         } else {
             after.insert(key.clone(), value.clone());
-            all.push(asked.clone());
+            all.push(requested.clone());
         }
     }
     vec![(Answer::Ok(Value::vector(all)), after)]

@@ -48,7 +48,7 @@ fn check_history<O: Object>(number: u64, coverage: &mut Coverage) {
     let (initial, start) = O::start(&mut rng);
     let ops = random_history::<O>(&start, O::OPERATIONS, &mut rng);
     let expected = is_linearizable::<O>(&start, &ops);
-    coverage.note(&ops, expected);
+    coverage.record(&ops, expected);
     let context = || format!("{} {number}, {initial}, {expected}: {ops:#?}", O::NAME);
 
     let all = Context { all: true, linearization: true, ..Context::default() };
@@ -60,8 +60,8 @@ fn check_history<O: Object>(number: u64, coverage: &mut Coverage) {
     let validity = if expected { Validity::Valid } else { Validity::Invalid };
     assert_eq!(checked.validity, validity, "{} {}", checked.reason, context());
 
-    let reading = checker.model.prepared(&operations);
-    let model = reading.as_deref().unwrap_or(&*checker.model);
+    let prepared = checker.model.prepared(&operations);
+    let model = prepared.as_deref().unwrap_or(&*checker.model);
     check_partition::<O>(model, &start, part_of(model, &ops, &mut rng), number, coverage);
 }
 
@@ -118,10 +118,10 @@ fn part_of(model: &dyn linearizable::AnyModel, ops: &[Op], rng: &mut Rng) -> Vec
 
 /// Returns the operations whose intervals are not marked in `removed`.
 fn without<C>(ops: &[Op], intervals: &[Interval<C>], removed: &[bool]) -> Vec<Op> {
-    let is_out = |position: u64| {
+    let is_removed = |position: u64| {
         intervals.iter().zip(removed).any(|(interval, removed)| *removed && interval.operation == position)
     };
-    (0..).zip(ops).filter(|&(position, _)| !is_out(position)).map(|(_, op)| op.clone()).collect()
+    (0..).zip(ops).filter(|&(position, _)| !is_removed(position)).map(|(_, op)| op.clone()).collect()
 }
 
 /// Coverage counters, which expose a generator that never produces some case.
@@ -137,7 +137,7 @@ struct Coverage {
 }
 
 impl Coverage {
-    fn note(&mut self, ops: &[Op], is_valid: bool) {
+    fn record(&mut self, ops: &[Op], is_valid: bool) {
         *if is_valid { &mut self.valid } else { &mut self.invalid } += 1;
         self.ties += u64::from(ops.iter().any(|a| ops.iter().any(|b| a.completed == b.invoked)));
         for op in ops.iter().filter(|_| is_valid) {
@@ -178,8 +178,8 @@ fn assert_declared_properties<O: Object>(number: u64) {
     let (initial, start) = O::start(&mut rng);
     let ops = random_history::<O>(&start, 12, &mut rng);
     let checker = models::find(O::NAME, Some(initial)).unwrap();
-    let reading = checker.model.prepared(&recorded(&ops).operations());
-    let operations = operations_on(reading.as_deref().unwrap_or(&*checker.model), &ops);
+    let prepared = checker.model.prepared(&recorded(&ops).operations());
+    let operations = operations_on(prepared.as_deref().unwrap_or(&*checker.model), &ops);
     let (model, intervals) = operations.erased();
     let mut calls: Vec<Call> = intervals.iter().map(|interval| interval.call).collect();
     let mut states = vec![model.init()];

@@ -218,7 +218,8 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
     ops.collect()
 }
 
-/// Delays invocations that tie with a completion of the same client. Such ties are tested with the history's order.
+/// Delays invocations that tie with a completion of the same client. The oracle does not model program order, so such ties are
+/// tested separately.
 fn separate_ties(ops: &mut [Op]) {
     for later in 1..ops.len() {
         let touches = |ops: &[Op]| {

@@ -94,7 +94,7 @@ fn successors(accesses: &Accesses, known: impl Iterator<Item = (u32, u32)>) -> V
                 *first = operation;
                 successors[hub as usize].clone()
             } else {
-                // Two operations overwrite the initial value that they read: this edge closes a cycle.
+                // Two operations both read the initial value and overwrite it: this edge closes a cycle.
                 vec![*first]
             };
             successors[operation as usize].extend(targets.into_iter().filter(|to| *to != operation));
@@ -211,7 +211,7 @@ impl<'a> Solver<'a> {
         of_start.max(last_reader.saturating_sub(position(later)))
     }
 
-    /// Decides the order of two writers: the one that changes the current order least.
+    /// Decides the order of two writers, choosing the one that changes the current topological order least.
     fn decide(&mut self, one: u32, other: u32) {
         let is_kept = self.displacement(one, other) <= self.displacement(other, one);
         let (earlier, later) = if is_kept { (one, other) } else { (other, one) };

@@ -107,15 +107,15 @@ impl<'h> Calls<'h> {
         Ok(calls)
     }
 
-    /// Resolves the writer of each read. `said` holds the initial values, if they are given. Otherwise a key's initial
+    /// Resolves the writer of each read. `given` holds the initial values, if they are given. Otherwise a key's initial
     /// value is the first unwritten value read, unless it comes from a `failed` write.
     fn find_sources(
         &mut self,
         writers: &FxHashMap<(u32, Value), u32>,
         failed: &FxHashMap<(&Value, &Value), u64>,
-        said: Option<Vec<Value>>,
+        given: Option<Vec<Value>>,
     ) {
-        let mut held: Vec<Option<Value>> = match said {
+        let mut held: Vec<Option<Value>> = match given {
             Some(values) => values.into_iter().map(Some).collect(),
             None => vec![None; self.keys.len()],
         };

@@ -17,7 +17,7 @@
 
 use std::fmt;
 
-use super::super::seen::Kept;
+use super::super::seen::SessionOrders;
 
 /// A consistency model for single reads and writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -76,10 +76,10 @@ impl Guarantee {
             Guarantee::MonotonicReads => "a process never returns to a value that it has seen replaced",
             Guarantee::ReadYourWrites => "a process reads its own last write or a later one",
             Guarantee::MonotonicWrites => {
-                "monotonic-reads; seeing a write implies seeing its process's earlier writes"
+                "monotonic-reads, plus: a process that sees a write also sees its writer's earlier writes"
             }
             Guarantee::WritesFollowReads => {
-                "monotonic-reads; seeing a write implies seeing what its process had read"
+                "monotonic-reads, plus: a process that sees a write also sees the writes that its writer had read"
             }
             Guarantee::Pram => "monotonic-reads, read-your-writes and monotonic-writes",
             Guarantee::Causal => "pram and writes-follow-reads",
@@ -113,9 +113,9 @@ impl Guarantee {
     }
 
     /// Returns the parts of session order that visibility respects.
-    pub(super) fn kept(self) -> Kept {
+    pub(super) fn kept(self) -> SessionOrders {
         let implies = |other| self.implies(other);
-        Kept {
+        SessionOrders {
             read_your_writes: implies(Guarantee::ReadYourWrites),
             monotonic_reads: implies(Guarantee::MonotonicReads),
             monotonic_writes: implies(Guarantee::MonotonicWrites) || self == Guarantee::ReadYourWrites,

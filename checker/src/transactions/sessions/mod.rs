@@ -1,6 +1,6 @@
 //! Checks session guarantees and related models for registers that need not be linearizable.
 //!
-//! Each value is written once per key, so every read identifies its writer. All guarantees except sequential
+//! Written values are unique per key, so every read identifies its writer. All guarantees except sequential
 //! consistency are then decided in polynomial time (`seen`): either some order of the writes explains every read, or a
 //! cycle refutes it. For sequential consistency, an order is searched for within the budget (`sequence`).
 //!
@@ -48,7 +48,7 @@ pub struct Sessions {
 #[derive(Default)]
 struct Findings {
     holding: Vec<Guarantee>,
-    /// Each with its evidence.
+    /// The violated guarantees, each with its evidence.
     violated: Vec<(Guarantee, Evidence)>,
     undecided: Vec<(Guarantee, Exhausted)>,
 }
@@ -64,7 +64,7 @@ impl Sessions {
     /// Decides all guarantees; sequential consistency only if it is the required one.
     fn decide(&self, calls: &Calls<'_>, accesses: &Accesses, meter: &Meter<'_>) -> Findings {
         let mut findings = Findings::default();
-        // Try this one first: it implies all others that need no search.
+        // Try causal convergence first: it implies all other guarantees that need no search.
         let all = [Guarantee::CausalConvergence].into_iter().chain(Guarantee::ALL);
         for guarantee in
             all.filter(|guarantee| *guarantee != Guarantee::Sequential || *guarantee == self.guarantee)
@@ -97,9 +97,10 @@ fn contradiction_of(
     accesses: &Accesses,
     meter: &Meter<'_>,
 ) -> Result<Option<Contradiction>, Exhausted> {
-    // No guarantee lets a read depend on a write that is issued only after it. The causal ones find such a cycle by themselves.
+    // No guarantee lets a read depend on a write that is issued only after it. The checks of the causal guarantees find such a
+    // cycle anyway.
     if !guarantee.implies(Guarantee::Causal)
-        && let Some(cycle) = contradiction::find(accesses, seen::Kept::ALL, &[], Orders::One, meter)?
+        && let Some(cycle) = contradiction::find(accesses, seen::SessionOrders::ALL, &[], Orders::One, meter)?
     {
         return Ok(Some(cycle));
     }
@@ -115,7 +116,7 @@ fn sequential_violation(
     accesses: &Accesses,
     meter: &Meter<'_>,
 ) -> Result<Option<Evidence>, Exhausted> {
-    let constraints = seen::constraints(accesses, seen::Kept::ALL, meter)?;
+    let constraints = seen::constraints(accesses, seen::SessionOrders::ALL, meter)?;
     let exists =
         sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
     let what = "no total order that respects process order explains the reads";
@@ -144,16 +145,16 @@ impl Findings {
         self.violated.iter().filter(|(one, _)| !includes_another(*one)).collect()
     }
 
-    /// Returns the verdict on `asked`.
-    fn verdict(&self, asked: Guarantee, are_related: bool) -> CheckVerdict {
+    /// Returns the verdict on `required`.
+    fn verdict(&self, required: Guarantee, are_related: bool) -> CheckVerdict {
         let (weakest, strongest) = (self.weakest(), self.strongest());
         let names: Vec<&str> = weakest.iter().map(|(guarantee, _)| guarantee.name()).collect();
-        let is_violated = weakest.iter().any(|(guarantee, _)| asked.implies(*guarantee));
-        let given_up = self.undecided.iter().find(|(guarantee, _)| *guarantee == asked);
+        let is_violated = weakest.iter().any(|(guarantee, _)| required.implies(*guarantee));
+        let given_up = self.undecided.iter().find(|(guarantee, _)| *guarantee == required);
         let (validity, reason) = match given_up {
-            _ if is_violated => (Validity::Invalid, self.reason(asked, &names, &strongest)),
+            _ if is_violated => (Validity::Invalid, self.reason(required, &names, &strongest)),
             Some((_, exhausted)) => {
-                (Validity::Unknown, format!("no violation of {asked} was found, but {exhausted}"))
+                (Validity::Unknown, format!("no violation of {required} was found, but {exhausted}"))
             }
             None if !are_related => {
                 let reason = "nothing was checked: no read observed a write";
@@ -163,7 +164,7 @@ impl Findings {
         };
         let mut statistics = BTreeMap::new();
         for (name, value) in
-            [("guarantee", json!(asked.name())), ("holds", json!(strongest)), ("not", json!(names))]
+            [("guarantee", json!(required.name())), ("holds", json!(strongest)), ("not", json!(names))]
         {
             statistics.insert(name.to_owned(), value);
         }
@@ -179,13 +180,13 @@ impl Findings {
         }
     }
 
-    /// Summarizes the violated and satisfied guarantees, and the first violation of `asked`.
-    fn reason(&self, asked: Guarantee, violated: &[&str], holding: &[&str]) -> String {
+    /// Summarizes the violated and satisfied guarantees, and the first violation of `required`.
+    fn reason(&self, required: Guarantee, violated: &[&str], holding: &[&str]) -> String {
         let holding = match holding {
             [] => String::new(),
             holding => format!(" They satisfy {}.", holding.join(" and ")),
         };
-        let case = self.weakest().into_iter().find(|(guarantee, _)| asked.implies(*guarantee));
+        let case = self.weakest().into_iter().find(|(guarantee, _)| required.implies(*guarantee));
         let what = case.and_then(|(_, evidence)| evidence.statement()).map_or("", |(what, _)| what);
         format!("The operations violate {}.{holding} Violation: {what}.", violated.join(" and "))
     }

@@ -49,7 +49,7 @@ pub fn is_linearizable(ops: &[Timed], initial: i64) -> bool {
     is_linearizable_by(step, ops, initial)
 }
 
-/// The same for any data type.
+/// Like `is_linearizable`, for the data type that `step` defines.
 pub fn is_linearizable_by<C: Copy, S: Clone>(step: Step<C, S>, ops: &[Timed<C>], initial: S) -> bool {
     extend(step, ops, 0, initial, &mut |placed, _| {
         ops.iter().enumerate().all(|(position, op)| op.optional || placed >> position & 1 == 1)

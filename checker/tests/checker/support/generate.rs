@@ -105,7 +105,7 @@ pub fn linearizable(shape: Shape, rng: &mut Rng) -> Vec<Op> {
 
 /// Corrupts the result, interval or crash status of one operation. The history may remain linearizable. Unique writes
 /// stay unique.
-pub fn spoil(ops: &mut [Op], values: i64, rng: &mut Rng) {
+pub fn corrupt(ops: &mut [Op], values: i64, rng: &mut Rng) {
     let Some(position) = (!ops.is_empty()).then(|| rng.random_range(0..ops.len())) else { return };
     let value = rng.random_range(0..if values == 0 { 2 * ops.len() as i64 } else { values.max(2) });
     let op = &mut ops[position];

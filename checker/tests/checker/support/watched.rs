@@ -5,7 +5,7 @@ use labrys_history::Operation;
 
 /// A call to the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ModelCall {
     /// A step or a description, for a state of this many bytes.
     State(usize),
     /// A description of a call.
@@ -20,7 +20,7 @@ pub struct Watched<M, W> {
     pub watch: W,
 }
 
-impl<M: Model, W: Fn(Asked) + Send + Sync> Model for Watched<M, W> {
+impl<M: Model, W: Fn(ModelCall) + Send + Sync> Model for Watched<M, W> {
     type State = M::State;
     type Call = M::Call;
 
@@ -38,7 +38,7 @@ impl<M: Model, W: Fn(Asked) + Send + Sync> Model for Watched<M, W> {
 
     fn step(&self, state: &M::State, call: &M::Call) -> Option<M::State> {
         let next = self.model.step(state, call);
-        (self.watch)(Asked::State(self.model.heap_bytes(next.as_ref().unwrap_or(state))));
+        (self.watch)(ModelCall::State(self.model.heap_bytes(next.as_ref().unwrap_or(state))));
         next
     }
 
@@ -55,7 +55,7 @@ impl<M: Model, W: Fn(Asked) + Send + Sync> Model for Watched<M, W> {
     }
 
     fn role<'c>(&'c self, _: &'c M::Call) -> Option<Role<'c>> {
-        (self.watch)(Asked::Role);
+        (self.watch)(ModelCall::Role);
         None
     }
 
@@ -64,12 +64,12 @@ impl<M: Model, W: Fn(Asked) + Send + Sync> Model for Watched<M, W> {
     }
 
     fn describe_call(&self, call: &M::Call) -> String {
-        (self.watch)(Asked::Call);
+        (self.watch)(ModelCall::Call);
         self.model.describe_call(call)
     }
 
     fn describe_state(&self, state: &M::State) -> String {
-        (self.watch)(Asked::State(self.model.heap_bytes(state)));
+        (self.watch)(ModelCall::State(self.model.heap_bytes(state)));
         self.model.describe_state(state)
     }
 }

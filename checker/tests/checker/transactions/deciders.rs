@@ -41,7 +41,7 @@ fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
     let fractured = "wx1 wy1, wx2 wy2, rx1 ry2";
     assert_levels(REGISTERS, fractured, &["monotonic-atomic-view"], &["read-atomic", "causal-cerone"], &[]);
     assert_levels(REGISTERS, "wx1 wy1, wx2 wy2, rx1 ry2, rx2 ry1", &[], &["monotonic-atomic-view"], &[]);
-    // Also after a write of its own.
+    // The level also constrains a transaction that has written first.
     assert_levels(REGISTERS, "wx1 wy1, wx2 rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
     assert_levels(
         LISTS,
@@ -51,7 +51,7 @@ fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
         &[],
     );
     assert_levels(LISTS, "ax1 ay1, ry rx1", &["monotonic-atomic-view"], &["read-atomic"], &[]);
-    // Also for a repeated read.
+    // The level also constrains a repeated read.
     assert_levels(REGISTERS, "wx1 wy1, ry rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
     assert_levels(LISTS, "ax1 ay1, ry rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
     assert_levels(LISTS, "ax1 ay1, ax2, rx12 ry", &["read-committed"], &["read-atomic"], &[]);
@@ -122,8 +122,8 @@ fn the_version_order_implied_by_a_level_reveals_anomalies() {
 
 #[test]
 fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
-    let check_if = |assumption, text: &str, asked| {
-        let isolation = Isolation { level: level(asked), assumption, ..Isolation::of(REGISTERS) };
+    let check_if = |assumption, text: &str, required| {
+        let isolation = Isolation { level: level(required), assumption, ..Isolation::of(REGISTERS) };
         check_operations(&mini::history(REGISTERS, text), isolation)
     };
     // In each case, process order determines the version order of x.
@@ -135,10 +135,10 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
             "T2 wrote 2 to key :x after T1, by the per-key order",
         ),
     ];
-    for (text, asked, reason) in cases {
-        let verdict = check_if(Assumption::WritesFollowReads, text, asked);
+    for (text, required, reason) in cases {
+        let verdict = check_if(Assumption::WritesFollowReads, text, required);
         assert_eq!(verdict.validity, Validity::Valid, "{text}: {verdict:#?}");
-        let verdict = check_if(Assumption::SequentialKeys, text, asked);
+        let verdict = check_if(Assumption::SequentialKeys, text, required);
         assert_eq!(verdict.validity, Validity::Invalid, "{text}: {verdict:#?}");
         assert!(verdict.reason.contains(reason), "{text}: {verdict:#?}");
     }
@@ -156,10 +156,10 @@ fn a_failed_search_names_a_few_transactions_without_a_commit_order() {
 
 #[test]
 fn a_violation_that_no_anomaly_shows_is_explained() {
-    let reasons = |data, text, asked| {
-        let verdict = check_level(data, &mini::history(data, text), level(asked));
+    let reasons = |data, text, required| {
+        let verdict = check_level(data, &mini::history(data, text), level(required));
         let Some(Evidence::Anomaly(anomaly)) = verdict.evidence.first() else { panic!("{verdict:#?}") };
-        assert_eq!(anomaly.violates, [asked]);
+        assert_eq!(anomaly.violates, [required]);
         anomaly.dependencies.iter().map(|link| link.reason.clone()).collect::<Vec<String>>()
     };
     assert_eq!(
@@ -193,11 +193,11 @@ fn external_corpus_of_awdit_satisfies_exactly_the_level_of_each_directory() {
     for (strongest, name) in ["none"].into_iter().chain(levels).enumerate() {
         for file in files(&directory.join(name)) {
             let history = read_history(&file, &ReadOptions::default()).expect("a history").history;
-            for (place, level) in (1..).zip(levels) {
-                let asked = super::level(&format!("strong-session-{level}"));
-                let verdict = check_level(REGISTERS, &history, asked);
+            for (position, level) in (1..).zip(levels) {
+                let required = super::level(&format!("strong-session-{level}"));
+                let verdict = check_level(REGISTERS, &history, required);
                 let found = verdict.validity != Validity::Invalid;
-                assert_eq!(found, place <= strongest, "{}, {level}: {verdict:#?}", file.display());
+                assert_eq!(found, position <= strongest, "{}, {level}: {verdict:#?}", file.display());
             }
         }
     }
@@ -272,8 +272,8 @@ fn order_of_appends(txns: &[Txn], writers: &[Vec<usize>]) -> Vec<(usize, usize)>
         let reads = txns.iter().flat_map(|txn| &txn.reads).filter(|(read, _)| *read == key);
         let known = reads.map(|(_, shown)| shown.len()).max().unwrap_or(0);
         // Unobserved appends come last, in any order.
-        let before = |place: usize| Some(writers[place.min(known).checked_sub(1)?]);
-        pairs.extend((1..writers.len()).filter_map(|place| Some((before(place)?, writers[place]))));
+        let before = |position: usize| Some(writers[position.min(known).checked_sub(1)?]);
+        pairs.extend((1..writers.len()).filter_map(|position| Some((before(position)?, writers[position]))));
     }
     pairs
 }
@@ -321,7 +321,7 @@ const LEVELS: [(&str, &str, Order); 14] = [
 ];
 
 /// Returns whether some commit order makes every read return the last visible write, or all visible appends.
-fn holds(case: &Case, demand: &str, order: Order) -> bool {
+fn holds(case: &Case, axiom: &str, order: Order) -> bool {
     let txns = &case.txns;
     let is_direct = |one: usize, other: usize| {
         let is_read = txns[other].reads.iter().any(|(_, shown)| shown.contains(&one));
@@ -332,17 +332,17 @@ fn holds(case: &Case, demand: &str, order: Order) -> bool {
         };
         is_read || (one < other && comes_first)
     };
-    extends(case, demand, &is_direct, &mut Vec::new())
+    extends(case, axiom, &is_direct, &mut Vec::new())
 }
 
 fn extends(
     case: &Case,
-    demand: &str,
+    axiom: &str,
     is_direct: &dyn Fn(usize, usize) -> bool,
     order: &mut Vec<usize>,
 ) -> bool {
     if order.len() == case.txns.len() {
-        return satisfies_axiom(case, demand, is_direct, order);
+        return satisfies_axiom(case, axiom, is_direct, order);
     }
     (0..case.txns.len()).any(|next| {
         let precedes = |other: usize| is_direct(other, next) || case.appends.contains(&(other, next));
@@ -351,7 +351,7 @@ fn extends(
             return false;
         }
         order.push(next);
-        let extends = extends(case, demand, is_direct, order);
+        let extends = extends(case, axiom, is_direct, order);
         order.pop();
         extends
     })
@@ -359,12 +359,12 @@ fn extends(
 
 fn satisfies_axiom(
     case: &Case,
-    demand: &str,
+    axiom: &str,
     is_direct: &dyn Fn(usize, usize) -> bool,
     order: &[usize],
 ) -> bool {
     let txns = &case.txns;
-    let place = |txn: usize| order.iter().position(|other| *other == txn).expect("all are in the order");
+    let position = |txn: usize| order.iter().position(|other| *other == txn).expect("all are in the order");
     let all = || 0..txns.len();
     let has_conflict =
         |one: usize, other: usize| txns[one].writes.iter().any(|key| txns[other].writes.contains(key));
@@ -379,9 +379,10 @@ fn satisfies_axiom(
         }
         reached[one]
     };
-    let in_prefix =
-        |one: usize, other: usize| all().any(|last| is_direct(last, other) && place(one) <= place(last));
-    let must_see = |writer: usize, reader: usize, read: usize| match demand {
+    let in_prefix = |one: usize, other: usize| {
+        all().any(|last| is_direct(last, other) && position(one) <= position(last))
+    };
+    let must_see = |writer: usize, reader: usize, read: usize| match axiom {
         "view" => txns[reader].reads[..read].iter().any(|(_, shown)| shown.contains(&writer)),
         "atomic" => is_direct(writer, reader),
         "causal" => is_cause(writer, reader),
@@ -390,12 +391,12 @@ fn satisfies_axiom(
             let is_last = |last: usize| {
                 last != reader
                     && has_conflict(last, reader)
-                    && place(writer) <= place(last)
-                    && place(last) < place(reader)
+                    && position(writer) <= position(last)
+                    && position(last) < position(reader)
             };
             in_prefix(writer, reader) || all().any(is_last)
         }
-        _ => place(writer) < place(reader),
+        _ => position(writer) < position(reader),
     };
     all().all(|reader| {
         txns[reader].reads.iter().enumerate().all(|(read, (key, shown))| {
@@ -404,7 +405,7 @@ fn satisfies_axiom(
                 others.filter(|writer| txns[*writer].writes.contains(key) && must_see(*writer, reader, read));
             // The last write to a register hides those before it.
             let source = shown.first().filter(|_| case.data == REGISTERS);
-            hidden.all(|writer| source.is_some_and(|source| place(writer) < place(*source)))
+            hidden.all(|writer| source.is_some_and(|source| position(writer) < position(*source)))
         })
     })
 }
@@ -417,21 +418,21 @@ fn a_level_holds_if_and_only_if_some_order_of_commits_satisfies_its_axiom() {
         for number in 0..number_of_histories {
             let case = random(data, &mut Seed(0xdec1).fork_index(number).rng());
             let history = history_of(&case);
-            let expected = LEVELS.map(|(_, demand, order)| holds(&case, demand, order));
-            for asked in Level::all() {
-                let verdict = check_level(data, &history, asked);
+            let expected = LEVELS.map(|(_, axiom, order)| holds(&case, axiom, order));
+            for required in Level::all() {
+                let verdict = check_level(data, &history, required);
                 for ((name, ..), is_satisfied) in LEVELS.into_iter().zip(expected) {
                     let other = level(name);
                     let is_wrong = match (is_satisfied, verdict.validity) {
-                        (true, Validity::Invalid) => other.included().contains(asked),
-                        (false, Validity::Valid) => asked.included().contains(other),
-                        (false, Validity::Unknown) => asked == other,
+                        (true, Validity::Invalid) => other.included().contains(required),
+                        (false, Validity::Valid) => required.included().contains(other),
+                        (false, Validity::Unknown) => required == other,
                         _ => false,
                     };
                     let events = history.events();
                     assert!(
                         !is_wrong,
-                        "{data:?} {number}, {asked}, {name} is {is_satisfied}: {verdict:#?} {events:#?}"
+                        "{data:?} {number}, {required}, {name} is {is_satisfied}: {verdict:#?} {events:#?}"
                     );
                 }
             }

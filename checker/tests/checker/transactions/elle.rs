@@ -72,8 +72,8 @@ fn isolation(data: DataModel, level: Level) -> Isolation {
 #[test]
 fn external_corpus_has_its_transactional_verdicts() {
     for row in rows().iter().filter(|row| !row.file.to_string_lossy().contains("/unit/")) {
-        let asked = if row.is_serializable { level("serializable") } else { Level::default() };
-        let verdict = check_operations(&read(row), isolation(row.data, asked));
+        let required = if row.is_serializable { level("serializable") } else { Level::default() };
+        let verdict = check_operations(&read(row), isolation(row.data, required));
         let expected = if row.verdict == "valid" { Validity::Valid } else { Validity::Invalid };
         assert_eq!(verdict.validity, expected, "{}: {}", row.file.display(), verdict.reason);
     }
@@ -97,14 +97,14 @@ struct UnitTest {
     also_not: BTreeSet<String>,
 }
 
-fn words(value: Option<&Value>) -> BTreeSet<String> {
+fn keywords(value: Option<&Value>) -> BTreeSet<String> {
     let values = value.and_then(Value::as_sequence).unwrap_or_default().iter();
     values.map(|value| value.as_text().expect("a keyword").to_owned()).collect()
 }
 
 /// Returns our canonical names for the levels.
 fn levels(value: Option<&Value>) -> BTreeSet<String> {
-    words(value).iter().map(|name| level(name).name().to_owned()).collect()
+    keywords(value).iter().map(|name| level(name).name().to_owned()).collect()
 }
 
 impl UnitTest {
@@ -115,15 +115,15 @@ impl UnitTest {
         };
         let options = header("opts");
         let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
-        let mut found = words(Some(&header("anomaly-types")));
+        let mut found = keywords(Some(&header("anomaly-types")));
         // This means that nothing was checked; it is not an anomaly.
         found.remove("empty-transaction-graph");
         UnitTest {
             levels: match options.get("consistency-models") {
                 None => vec![Level::default()],
-                models => words(models).iter().map(|name| level(name)).collect(),
+                models => keywords(models).iter().map(|name| level(name)).collect(),
             },
-            wanted: words(options.get("anomalies")),
+            wanted: keywords(options.get("anomalies")),
             assumption: match (is_set("linearizable-keys?"), is_set("sequential-keys?")) {
                 (true, _) => Assumption::LinearizableKeys,
                 (_, true) => Assumption::SequentialKeys,
@@ -156,7 +156,8 @@ impl UnitTest {
 
     /// Returns the serializable level with exactly the session and real-time orders that the test requests.
     fn level_to_check(&self) -> Level {
-        let asks_for = |order: &str| self.levels.iter().any(|asked| asked.included().contains(level(order)));
+        let asks_for =
+            |order: &str| self.levels.iter().any(|required| required.included().contains(level(order)));
         level(match (asks_for("strong-read-uncommitted"), asks_for("strong-session-read-uncommitted")) {
             (true, _) => "strict-serializable",
             (_, true) => "strong-session-serializable",
@@ -169,8 +170,9 @@ impl UnitTest {
         let mut requested = BTreeSet::new();
         for evidence in &verdict.evidence {
             let Evidence::Anomaly(anomaly) = evidence else { panic!("{evidence:?}") };
-            let violates =
-                |asked: &Level| anomaly.violates.iter().any(|name| asked.included().contains(level(name)));
+            let violates = |required: &Level| {
+                anomaly.violates.iter().any(|name| required.included().contains(level(name)))
+            };
             if self.levels.iter().any(violates)
                 || self.wanted.iter().any(|wanted| is_a(&anomaly.name, wanted))
             {
@@ -223,8 +225,8 @@ fn external_corpus_has_the_anomalies_and_levels_of_elles_unit_tests() {
             }
             valid => {
                 let expected = if *valid == Value::Bool(true) { Validity::Valid } else { Validity::Invalid };
-                if let [asked] = test.levels[..] {
-                    assert_eq!(checked(asked).validity, expected, "{name}");
+                if let [required] = test.levels[..] {
+                    assert_eq!(checked(required).validity, expected, "{name}");
                 }
             }
         }

@@ -137,14 +137,14 @@ fn transactions_are_serializable_if_and_only_if_some_order_explains_them() {
         let mut counts = [0_u64; 2];
         for number in 0..histories(10_000) {
             let history = small(data, &mut Seed(0x5e1).fork_index(number).rng());
-            for (asked, in_real_time) in [("serializable", false), ("strict-serializable", true)] {
-                let isolation = Isolation { level: level(asked), ..Isolation::of(data) };
+            for (required, in_real_time) in [("serializable", false), ("strict-serializable", true)] {
+                let isolation = Isolation { level: level(required), ..Isolation::of(data) };
                 let verdict = check_operations(&history, isolation);
                 let expected = is_serializable(&history, data, in_real_time);
                 // A history without dependencies is unknown.
                 let found = verdict.validity != Validity::Invalid;
                 let events = history.events();
-                assert_eq!(found, expected, "{data:?} {number}, {asked}: {verdict:#?} {events:#?}");
+                assert_eq!(found, expected, "{data:?} {number}, {required}: {verdict:#?} {events:#?}");
                 counts[usize::from(expected)] += 1;
             }
         }
@@ -166,7 +166,7 @@ fn the_linearizability_search_decides_when_anomalies_do_not() {
 }
 
 #[test]
-fn transactions_show_what_several_keys_held_at_first() {
+fn the_initial_values_of_several_keys_are_inferred_from_transactions() {
     let validity = |text: &str| {
         let config = CheckConfig::linearizable("multi-register", Initial::Inferred).expect("a model");
         check(&mini::history(DataModel::RwRegister, text), &config).expect("a verdict").validity

@@ -135,7 +135,7 @@ fn a_guarantee_is_checked_by_its_own_violations() {
     assert_eq!(
         check_operations(&parse("0wx1 1rx"), Guarantee::Causal).validity,
         Validity::Unknown,
-        "nothing is related"
+        "no read observed a write"
     );
 }
 
@@ -199,7 +199,7 @@ fn a_failed_cas_is_a_read_if_it_reports_the_value_found() {
 }
 
 #[test]
-fn where_nobody_says_the_initial_value_there_was_only_one() {
+fn an_inferred_initial_value_is_unique_per_key() {
     let validity = |text: &str| {
         let sessions = Sessions { initial: Initial::Inferred, ..sessions(Guarantee::Causal) };
         check_history(&history_of(&parse(text)), sessions).validity
@@ -210,7 +210,7 @@ fn where_nobody_says_the_initial_value_there_was_only_one() {
 }
 
 #[test]
-fn the_value_of_a_failed_write_was_there_only_if_the_user_says_that_something_was() {
+fn the_value_of_a_failed_write_is_initial_only_if_the_user_allows_it() {
     let mut events = history_of(&parse("0wx5 1rx5 0wy1 1ry1")).into_events();
     events[1].kind = EventKind::Fail;
     let history = History::new(events).expect("a valid history");
@@ -226,7 +226,7 @@ fn the_value_of_a_failed_write_was_there_only_if_the_user_says_that_something_wa
 }
 
 #[test]
-fn a_register_can_hold_a_map_at_first() {
+fn the_initial_value_of_a_register_can_be_a_map() {
     let map = Value::map(vec![(Value::keyword("a"), Value::Int(1))]);
     let mut ops = parse("0rx 0wy1 1ry1");
     ops[0].read = Some(map.clone());
@@ -242,7 +242,7 @@ fn a_value_that_is_written_twice_is_refused() {
 }
 
 #[test]
-fn without_time_the_verdict_is_unknown() {
+fn the_verdict_is_unknown_if_the_time_limit_is_reached() {
     let clock = || Duration::from_secs(1);
     let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_secs(1));
     let config = CheckConfig::default().with(sessions(Guarantee::Sequential)).within(budget);
@@ -427,11 +427,11 @@ fn each_guarantee_holds_if_and_only_if_some_order_of_the_writes_explains_the_rea
         let verdict = check_operations(&ops, Guarantee::Sequential);
         let not: Vec<Guarantee> =
             names(&verdict, "not").iter().filter_map(|name| Guarantee::named(name)).collect();
-        for (place, guarantee) in Guarantee::ALL.into_iter().enumerate() {
+        for (position, guarantee) in Guarantee::ALL.into_iter().enumerate() {
             let expected = Oracle::new(&ops, guarantee).holds(guarantee);
             let found = !not.iter().any(|weaker| guarantee.implies(*weaker));
             assert_eq!(found, expected, "history {number}, {guarantee}: {ops:#?} {verdict:#?}");
-            violated[place] += u64::from(!expected);
+            violated[position] += u64::from(!expected);
         }
     }
     // Both outcomes must be common.

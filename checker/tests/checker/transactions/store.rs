@@ -167,10 +167,10 @@ fn size(rng: &mut Rng) -> Size {
 /// No search of so few transactions should need more.
 const MEMORY_LIMIT_BYTES: usize = 16 << 20;
 
-/// Returns how many of `number` histories violate the level `asked`. Asserts that none violates the store's own level,
+/// Returns how many of `number` histories violate the level `required`. Asserts that none violates the store's own level,
 /// and that all are decided, except for `cursor-stability`, which has no decider.
-fn violations(store: Store, data: DataModel, asked: &str, number: u64) -> u64 {
-    let isolation = Isolation { level: level(asked), ..Isolation::of(data) };
+fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64 {
+    let isolation = Isolation { level: level(required), ..Isolation::of(data) };
     let mut invalid = 0;
     for number in 0..number {
         let mut rng = Seed(0x150).fork(store.level()).fork_index(number).rng();
@@ -180,9 +180,9 @@ fn violations(store: Store, data: DataModel, asked: &str, number: u64) -> u64 {
         let verdict = check(&run(store, data, size, &mut rng), &config).unwrap().checks.remove(0);
         let is_decided =
             verdict.validity != Validity::Unknown || verdict.reason.starts_with("nothing was checked");
-        assert!(is_decided || asked == "cursor-stability", "{store:?} {data:?} {number}: {verdict:#?}");
+        assert!(is_decided || required == "cursor-stability", "{store:?} {data:?} {number}: {verdict:#?}");
         invalid += u64::from(verdict.validity == Validity::Invalid);
-        if asked == store.level() {
+        if required == store.level() {
             assert_ne!(verdict.validity, Validity::Invalid, "{store:?} {data:?} {number}: {verdict:#?}");
         }
     }
@@ -202,13 +202,13 @@ fn a_store_shows_no_anomaly_that_its_level_forbids() {
 fn a_store_shows_the_anomalies_of_its_level_when_checked_at_a_stronger_one() {
     let number = histories(10_000);
     for data in DataModel::ALL {
-        for (store, asked) in [
+        for (store, required) in [
             (Store::Snapshot, "serializable"),
             (Store::ReadCommitted, "snapshot-isolation"),
             (Store::ReadCommitted, "cursor-stability"),
             (Store::ReadUncommitted, "read-committed"),
         ] {
-            assert!(violations(store, data, asked, number) > 0, "{store:?} {data:?} {asked}");
+            assert!(violations(store, data, required, number) > 0, "{store:?} {data:?} {required}");
         }
     }
 }
@@ -255,8 +255,8 @@ fn snapshot_isolation_is_decided_for_many_sessions_without_times() {
         let size = Size { transactions: 2_000, clients, keys, steps: 20, unknown_per_mille: 0 };
         let mut rng = Seed(0x153).fork_index(number).rng();
         let history = without_times(run(Store::Snapshot, DataModel::RwRegister, size, &mut rng));
-        let validity = |asked| {
-            let isolation = Isolation { level: level(asked), ..Isolation::of(DataModel::RwRegister) };
+        let validity = |required| {
+            let isolation = Isolation { level: level(required), ..Isolation::of(DataModel::RwRegister) };
             let budget = Budget::unlimited().with_memory_limit_bytes(2 * MEMORY_LIMIT_BYTES);
             check(&history, &CheckConfig::default().with(isolation).within(budget)).unwrap().validity
         };

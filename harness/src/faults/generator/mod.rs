@@ -109,7 +109,7 @@ impl SkippedFaults {
         lock(&self.0).values().cloned().collect()
     }
 
-    /// Returns the history value for such a fault, in the format that checkers read.
+    /// Returns the history value for a fault that was not injected, in the format that checkers read.
     pub fn describe(fault: &Scheduled) -> Value {
         let waited_for = fault.trigger.map_or("the nemesis".to_owned(), |trigger| trigger.to_string());
         Value::fields([
@@ -166,7 +166,7 @@ impl PlannedFaults {
         PlannedFaults { last_step_ns, ..self }
     }
 
-    /// O(steps) if the next step is late, else O(1).
+    /// If the next step is late, delays the remaining steps by its lateness. O(steps) if it is late, else O(1).
     fn postpone(&mut self, now_ns: u64) {
         let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
         let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else { return };
@@ -297,8 +297,10 @@ fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) 
         Trigger::While(condition) => holds(condition, signals),
         // Compare terms, not nodes: a leader may only have been unreachable for a while.
         Trigger::After(TriggerEvent::NewLeader) => signals.newest_term_led > then.newest_term_led,
-        Trigger::After(TriggerEvent::OperationsFailed(many)) => tally.not_ok - before.not_ok >= many,
-        Trigger::After(TriggerEvent::OperationsCompleted(many)) => tally.completed - before.completed >= many,
+        Trigger::After(TriggerEvent::OperationsFailed(count)) => tally.not_ok - before.not_ok >= count,
+        Trigger::After(TriggerEvent::OperationsCompleted(count)) => {
+            tally.completed - before.completed >= count
+        }
         Trigger::After(TriggerEvent::FaultApplied(fault)) => tally.applied.contains(&fault),
         Trigger::After(TriggerEvent::FaultUndone(fault)) => tally.undone.contains(&fault),
     }

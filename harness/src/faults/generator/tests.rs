@@ -124,7 +124,7 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
             kill(3, 27_000, 900, None),
         ]
     };
-    // The budget is 6 s during the first 20 s. It covers the 7 lost seconds plus one more at 27 s.
+    // The budget is 6 s during the first 20 s. At 27 s it has grown enough to cover the 7 lost seconds and one more.
     let expected = [
         (1_000, "apply", 0),
         (2_000, "apply", 1),
@@ -187,7 +187,7 @@ fn run_for(
             threads.release(invocation.thread, false);
             let action = value.get("action").and_then(Value::as_text).expect("an action").to_owned();
             let fault = value.get("fault").and_then(Value::as_int).expect("a number");
-            let error = (action == "undo" && fails(now_ms, fault)).then(|| Value::from("it holds"));
+            let error = (action == "undo" && fails(now_ms, fault)).then(|| Value::from("undo failed"));
             let event = Event::new(0, now_ns, Process::nemesis(), EventKind::Info, "kill", value);
             generator.update(&threads.context(now_ns), &event.with_error(error));
             seen.push((now_ms, action, fault));
@@ -304,9 +304,9 @@ fn a_failed_undo_is_retried_with_backoff() {
         let (seen, _) = run_for(20_000, planned(faults, ends_ms), &[], fails);
         seen.into_iter().map(|(at_ms, action, id)| format!("{at_ms} {action} {id}")).collect::<Vec<_>>()
     };
-    let usual = ["100 apply 1", "200 undo 1", "2150 apply 2", "2250 undo 2"];
-    assert_eq!(run(20_000, &|_, _| false), usual);
-    let stubborn_until = |until_ms| move |now_ms, id| id == 1 && now_ms < until_ms;
+    let without_retries = ["100 apply 1", "200 undo 1", "2150 apply 2", "2250 undo 2"];
+    assert_eq!(run(20_000, &|_, _| false), without_retries);
+    let fails_until = |until_ms| move |now_ms, id| id == 1 && now_ms < until_ms;
     let retried = [
         "100 apply 1",
         "200 undo 1",
@@ -316,8 +316,8 @@ fn a_failed_undo_is_retried_with_backoff() {
         "2250 undo 2",
         "3700 undo 1",
     ];
-    assert_eq!(run(20_000, &stubborn_until(3_000)), retried);
-    assert_eq!(run(3_700, &stubborn_until(20_000)), retried[..6], "what is left is undone at the end");
+    assert_eq!(run(20_000, &fails_until(3_000)), retried);
+    assert_eq!(run(3_700, &fails_until(20_000)), retried[..6], "what is left is undone at the end");
 }
 
 #[test]

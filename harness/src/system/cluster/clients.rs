@@ -32,7 +32,8 @@ impl Cluster {
     /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the
     /// probe, if there is one.
     ///
-    /// Programs start a few at a time, so this can be slow. If it is cancelled, those that have responded keep running.
+    /// Programs start a few at a time, so this can be slow. If the call is cancelled, the programs that have already responded keep
+    /// running.
     pub async fn start_clients(&self, threads: usize, timeout: Duration) {
         let (ClientKind::Program(_), Some(probe)) = (&self.system.description.client, &self.settings.probe)
         else {

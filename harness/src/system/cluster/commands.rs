@@ -99,8 +99,8 @@ impl StatusSource for LeadsCommand {
 
 /// Joins the directories that exist, in the format of `PATH`.
 pub(crate) fn join_existing(directories: &[PathBuf]) -> String {
-    let there = directories.iter().filter(|directory| directory.is_dir());
-    there.map(|directory| directory.to_string_lossy().into_owned()).collect::<Vec<_>>().join(":")
+    let existing = directories.iter().filter(|directory| directory.is_dir());
+    existing.map(|directory| directory.to_string_lossy().into_owned()).collect::<Vec<_>>().join(":")
 }
 
 pub(super) fn run_all(host: &dyn Host, lines: &[CommandLine]) -> Result<(), HostError> {
@@ -122,12 +122,12 @@ mod tests {
             line.run(&host, Duration::from_secs(60))
         };
         std::fs::write(root.path().join("client"), "").expect("written");
-        let there = root.path().to_string_lossy();
-        run(&["test", "-f", "client"], &there).expect("it is there");
+        let existing = root.path().to_string_lossy();
+        run(&["test", "-f", "client"], &existing).expect("it is there");
         run(&["true"], "/nowhere").expect("another machine may not have the directory");
-        let not_yet = run(&["cat", "pid"], &there).expect_err("no such file");
+        let not_yet = run(&["cat", "pid"], &existing).expect_err("no such file");
         assert!(!is_missing(&not_yet), "{not_yet}");
-        let missing = run(&["my-db-ctl", "--ready"], &there).expect_err("no such program");
+        let missing = run(&["my-db-ctl", "--ready"], &existing).expect_err("no such program");
         assert!(is_missing(&missing), "{missing}");
         assert!(missing.to_string().starts_with("n1: `my-db-ctl --ready` failed: "), "{missing}");
     }

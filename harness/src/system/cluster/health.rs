@@ -41,7 +41,7 @@ impl Cluster {
     pub async fn readiness(&self) -> Result<Readiness> {
         self.ensure_not_crashed().await?;
         match self.status_of_all(None).await {
-            Some(answers) => Ok(agreement::is_ready(&answers)),
+            Some(replies) => Ok(agreement::is_ready(&replies)),
             None => self.serves().await,
         }
     }
@@ -53,7 +53,7 @@ impl Cluster {
         self.blocking(Processes::restart_after_faults).await?;
         self.ensure_not_crashed().await?;
         match self.status_of_all(None).await {
-            Some(answers) => Ok(agreement::has_recovered(&answers)),
+            Some(replies) => Ok(agreement::has_recovered(&replies)),
             None => match self.serves().await? {
                 Ok(()) => self.has_one_leader().await,
                 not_yet => Ok(not_yet),
@@ -136,7 +136,7 @@ impl Cluster {
         }
     }
 
-    /// Checks that every node is up, and that those without a `ready` command answer the workload's probe if they have clients.
+    /// Checks that every node is up, and that nodes which serve clients but have no `ready` command reply to the workload's probe.
     async fn serves(&self) -> Result<Readiness> {
         let is_probed = |member: &Member| {
             member.serves_clients && member.description.ready.is_none() && self.settings.probe.is_some()
@@ -225,18 +225,18 @@ impl Cluster {
     /// Requests a fresh status from all nodes in parallel, on new connections. Returns `None` if the protocol has no
     /// status.
     async fn status_of_all(&self, digest_at: Option<u64>) -> Option<Vec<Result<NodeStatus, String>>> {
-        let mut asking = JoinSet::new();
+        let mut requests = JoinSet::new();
         for node in 0..self.addresses.len() {
             let mut source = self.protocol_source(node)?;
-            asking.spawn(async move { (node, source.status(digest_at, STATUS_TIMEOUT).await) });
+            requests.spawn(async move { (node, source.status(digest_at, STATUS_TIMEOUT).await) });
         }
-        let mut answers = vec![Err("not asked".to_owned()); self.addresses.len()];
-        while let Some(joined) = asking.join_next().await {
-            if let Ok((node, answer)) = joined {
-                answers[node] = answer;
+        let mut replies = vec![Err("not asked".to_owned()); self.addresses.len()];
+        while let Some(joined) = requests.join_next().await {
+            if let Ok((node, reply)) = joined {
+                replies[node] = reply;
             }
         }
-        Some(answers)
+        Some(replies)
     }
 
     async fn ensure_not_crashed(&self) -> Result<()> {
@@ -264,15 +264,15 @@ impl Cluster {
 
     /// Returns the digests of all responsive nodes at the highest index that they have all applied.
     async fn final_digests(&self) -> Vec<Observation> {
-        let answers = self.status_of_all(None).await.unwrap_or_default();
-        let Some(index) = answers.into_iter().flatten().map(|status| status.applied).min() else {
+        let replies = self.status_of_all(None).await.unwrap_or_default();
+        let Some(index) = replies.into_iter().flatten().map(|status| status.applied).min() else {
             return Vec::new();
         };
-        let answers = self.status_of_all(Some(index)).await.unwrap_or_default();
-        let digests = answers
+        let replies = self.status_of_all(Some(index)).await.unwrap_or_default();
+        let digests = replies
             .into_iter()
             .zip(self.node_names())
-            .filter_map(|(answer, name)| Some(watcher::digest(&name, index, answer.ok()?.digest?)));
+            .filter_map(|(reply, name)| Some(watcher::digest(&name, index, reply.ok()?.digest?)));
         digests.collect()
     }
 }

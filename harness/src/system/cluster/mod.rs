@@ -33,7 +33,7 @@ pub use health::{ClusterSignals, Readiness};
 pub struct Cluster {
     pub(super) system: System,
     processes: Arc<Processes>,
-    /// The place of each node, and its variables.
+    /// The role and group of each node.
     pub(super) members: Vec<Member>,
     variables: Vec<Variables>,
     /// The nodes that serve clients.
@@ -57,7 +57,7 @@ impl Cluster {
         nodes.flat_map(|(node, _)| self.processes.io_points(node)).collect()
     }
 
-    /// Returns the version of the system that is installed on this machine, if its description can tell.
+    /// Returns the version of the system that is installed on this machine, if its description has a `version` command.
     pub fn installed_version(&self) -> Option<String> {
         super::program::version(&self.system)
     }
@@ -164,7 +164,7 @@ impl Cluster {
         self.system.description.groups(&self.node_names())
     }
 
-    /// Expands the variables of `node` in a command of the user's.
+    /// Expands the variables of `node` in a user-defined command.
     pub(crate) fn expand(&self, node: usize, command: &NodeCommand) -> NodeCommand {
         command.filled(&self.variables[node].texts())
     }

@@ -53,7 +53,7 @@ pub struct Trial<'a> {
     key: i64,
     /// The workload whose operations the steps use, unless it is `register`.
     workload: Option<&'a Source>,
-    /// One of its operations for each function, which succeeded.
+    /// One successful operation of the workload for each function.
     samples: Vec<Op>,
 }
 
@@ -131,7 +131,7 @@ impl<'a> Trial<'a> {
         Value::Int(1_000_000 + self.key)
     }
 
-    /// Returns an operation that a healthy cluster answers, or `None` if there are no clients.
+    /// Returns an operation that a healthy cluster replies to, or `None` if there are no clients.
     fn next_operation(&mut self) -> Option<Op> {
         match self.workload {
             None => Some(Op::new("write", Value::Int(1)).on_key(self.next_key())),
@@ -157,8 +157,7 @@ impl<'a> Trial<'a> {
         if !matches!(written, Outcome::Ok(_)) {
             let is_silent =
                 matches!(&written, Outcome::Info { error } if *error == Value::keyword("timeout"));
-            let hint =
-                if is_silent { ". Does the client print an answer, and flush its output?" } else { "" };
+            let hint = if is_silent { ". Does the client print a reply, and flush its output?" } else { "" };
             return fails(format!("a write of 7 through {first} {}{hint}", describe_outcome(&written)));
         }
         let mut stale = Vec::new();
@@ -339,13 +338,13 @@ impl<'a> Trial<'a> {
         self.cluster.cut_off(position, false).await?;
         let began = Instant::now();
         wait_until_recovered(self.cluster, self.within).await?;
-        let whole =
+        let recovery =
             format!("all nodes were ready {:.1} s after the partition healed", began.elapsed().as_secs_f64());
         match outcome {
-            _ if outcome.is_answer() => works(format!("the other nodes stayed available; {whole}")),
+            _ if outcome.is_answer() => works(format!("the other nodes stayed available; {recovery}")),
             other => limited(format!(
                 "{:.0} s after {} was cut off from the other nodes, operations through them still {}. If the system should survive the loss of one \
-                 node, check its timeouts; {whole}",
+                 node, check its timeouts; {recovery}",
                 FAILOVER_TIMEOUT.as_secs_f64(),
                 victim,
                 describe_outcome(&other)
@@ -398,11 +397,11 @@ async fn forward(mut client: TcpStream, target: String, state: Arc<ProxyState>) 
     let (mut from_client, mut to_client) = client.split();
     let (mut from_node, mut to_node) = node.split();
     // A server greeting on a new connection is not a reply.
-    let is_asked = AtomicBool::new(false);
+    let drops_next_reply = AtomicBool::new(false);
     let requests = async {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length) = from_client.read(&mut buffer).await {
-            is_asked.fetch_or(state.is_losing.load(Ordering::Relaxed), Ordering::Relaxed);
+            drops_next_reply.fetch_or(state.is_losing.load(Ordering::Relaxed), Ordering::Relaxed);
             if length == 0 || to_node.write_all(&buffer[..length]).await.is_err() {
                 return;
             }
@@ -411,7 +410,7 @@ async fn forward(mut client: TcpStream, target: String, state: Arc<ProxyState>) 
     let replies = async {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length) = from_node.read(&mut buffer).await {
-            if is_asked.load(Ordering::Relaxed) {
+            if drops_next_reply.load(Ordering::Relaxed) {
                 state.lost.fetch_add(1, Ordering::Relaxed);
                 return;
             }

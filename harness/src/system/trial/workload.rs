@@ -1,4 +1,4 @@
-//! The steps that try the operations of any workload. They cannot know what an operation means, so they judge less.
+//! The steps that try the operations of any workload. They do not know what an operation means, so they check less than the register steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,12 +3,12 @@
 //! The types are in `tests/robustness/model/types.go` of <https://github.com/etcd-io/etcd>: an `Input` is an `EtcdRequest`, an `Output` a
 //! `MaybeEtcdResponse`. They become operations on a map:
 //!
-//! - A request with one step is a `get`, `put` or `delete`; any other is a `txn`. A range reads the keys that it returned.
+//! - A request with one micro-operation is a `get`, `put` or `delete`; any other is a `txn`. A range reads the keys that it returned.
 //! - `Error` means an unknown outcome, `ClientError` a failure.
 //! - Revoking a lease may delete each key that was ever put under it.
 //!
 //! A map cannot express revisions, conditions on them, deletion counts, or that a range is complete. If a file has any of these, a
-//! violation in the rest still stands, but the history is valid only with `--ignore-field Revision`.
+//! violation among keys and values is still reported, but a `valid` verdict requires `--ignore-field Revision`.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(super) struct Requests {
     is_lossy: bool,
 }
 
-/// A step of a request: `[f key value]`.
+/// A micro-operation of a request: `[f key value]`.
 type Step = [Value; 3];
 
 pub(super) fn is_request(input: &Value) -> bool {
@@ -175,7 +175,7 @@ impl Requests {
 }
 
 fn outcome(response: &Value) -> (EventKind, Option<Value>) {
-    // It took effect, but its result is lost.
+    // The request took effect, but its result is lost.
     if ["Persisted", "PartialResponse"].iter().any(|name| *field(response, name) == Value::Bool(true)) {
         return (EventKind::Info, None);
     }
@@ -224,7 +224,7 @@ fn contents(value: &Value) -> Value {
     }
 }
 
-/// Go leaves out some fields that have their zero value.
+/// Returns a field, or nil if it is missing: Go omits some fields that have their zero value.
 fn field<'v>(value: &'v Value, name: &str) -> &'v Value {
     value.get(name).unwrap_or(&Value::Nil)
 }

@@ -6,7 +6,7 @@
 //!
 //! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without one, `true` is a read and `false` a write.
 //! - With `Arg1` and `Arg2`, `Op` 0 is read, 1 is write and 2 is cas.
-//! - Go's zero value in a read's input or in an update's output means nothing. With a key, `""` means that it is absent.
+//! - Go's zero value in a read's input or in an update's output is ignored. As the value of a key, `""` means that the key is absent.
 //! - `Unknown: true` marks an unknown outcome.
 
 mod etcd;
@@ -17,7 +17,7 @@ use rustc_hash::FxHashMap;
 
 pub(crate) use write::write;
 
-use super::Row;
+use super::FormatSpec;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::functions::{is_update, mapped, only_returns};
 use crate::json::FieldsSeed;
@@ -27,11 +27,11 @@ use crate::read::Reader;
 use crate::record::{Content, Interpreter};
 use crate::{ReadOptions, Text, Value, code};
 
-pub(super) static ROW: Row = Row {
+pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "porcupine",
     description: "`[]porcupine.Operation` or `[]porcupine.Event` as JSON; etcd's `operations.json`",
     example: r#"{"ClientId":0,"Input":{"f":"read"},"Call":1,"Output":{"value":3},"Return":2}"#,
-    is_in: None,
+    detect: None,
     read,
 };
 

@@ -1,8 +1,8 @@
 //! Writes a history as a `[]porcupine.Operation`.
 //!
-//! Porcupine has no failed or indeterminate operations, so the output's `kind` marks them for the user's model. One of kind `info` returns
-//! a nanosecond after the end of the history. Indices, extra fields and the time at which a client gave up are in `Metadata`, which
-//! Porcupine ignores. Events of the nemesis and the observer are lost.
+//! Porcupine has no failed or indeterminate operations, so the output's `kind` marks them for the user's model. An `info` operation
+//! returns a nanosecond after the end of the history. Indices, extra fields and the time at which a client gave up are in `Metadata`,
+//! which Porcupine ignores. Events of the nemesis and the observer are lost.
 
 use std::io::{self, Write};
 
@@ -19,14 +19,14 @@ const GO_MAX: u64 = i64::MAX as u64;
 /// belong to no operation.
 pub(crate) fn write(out: &mut dyn Write, history: &History) -> Result<u64, WriteError> {
     let events = history.events();
-    let moments = moments(history);
-    let end_ns = moments.last().map_or(0, |last| last.saturating_add(1)).min(GO_MAX);
+    let output_times = output_times(history);
+    let end_ns = output_times.last().map_or(0, |last| last.saturating_add(1)).min(GO_MAX);
     let mut written_events = 0;
     let mut buffer = b"[".to_vec();
     let mut separator = "\n";
     for (client, invoked, completed) in operations(events) {
-        check(client, moments[completed.unwrap_or(invoked)], events[invoked].index)?;
-        let end = |position: usize| (&events[position], moments[position]);
+        check_fits_int64(client, output_times[completed.unwrap_or(invoked)], events[invoked].index)?;
+        let end = |position: usize| (&events[position], output_times[position]);
         let is_recorded = history.order_by() == OrderBy::Record;
         let operation = Operation::of(client, end(invoked), completed.map(end), end_ns, is_recorded);
         written_events += 1 + u64::from(completed.is_some());
@@ -45,7 +45,7 @@ pub(crate) fn write(out: &mut dyn Write, history: &History) -> Result<u64, Write
 }
 
 /// Fails for numbers that Go cannot read.
-fn check(client: u64, time_ns: u64, index: u64) -> Result<(), WriteError> {
+fn check_fits_int64(client: u64, time_ns: u64, index: u64) -> Result<(), WriteError> {
     for (what, number) in [("process", client), ("time", time_ns)] {
         if number > GO_MAX {
             let message =
@@ -58,13 +58,13 @@ fn check(client: u64, time_ns: u64, index: u64) -> Result<(), WriteError> {
 
 /// Returns the timestamp to write for each event. Porcupine orders by time alone, so an invocation is delayed if a tie
 /// would hide that it followed a completion.
-fn moments(history: &History) -> Vec<u64> {
+fn output_times(history: &History) -> Vec<u64> {
     let events = history.events();
     if history.order_by() == OrderBy::Time {
         return events.iter().map(|event| event.time_ns).collect();
     }
     let (mut latest, mut has_completion) = (0, false);
-    let moment = |event: &Event| {
+    let output_time = |event: &Event| {
         let is_invocation = event.kind == EventKind::Invoke;
         if event.time_ns > latest {
             (latest, has_completion) = (event.time_ns, false);
@@ -74,7 +74,7 @@ fn moments(history: &History) -> Vec<u64> {
         has_completion |= !is_invocation;
         latest
     };
-    events.iter().map(moment).collect()
+    events.iter().map(output_time).collect()
 }
 
 /// Returns each operation's client and the positions of its events, in invocation order. Named clients get fresh

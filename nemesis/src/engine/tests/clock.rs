@@ -63,10 +63,10 @@ fn a_clock_jump_requested_before_process_start_has_no_effect() {
     let report = bench.apply(0, clock_fault(&[1], ClockChange::JumpMs(500)));
     assert_eq!(effects(&report, "n1"), [Effect::ClockUnread]);
     assert!(!report.evidence.took_effect);
-    assert_eq!(bench.host(1).clock().0, 0, "it was not made");
+    assert_eq!(bench.host(1).clock().0, 0, "the clock did not jump");
     let report = bench.apply(1, clock_fault(&[1], ClockChange::JumpMs(300)));
     assert!(report.evidence.took_effect, "{report:?}");
-    assert_eq!(bench.host(1).clock().0, 300, "the next command does not catch up on it");
+    assert_eq!(bench.host(1).clock().0, 300, "the next command does not make the skipped jump");
     bench.engine.undo_all().unwrap();
     bench.assert_clean();
 }
@@ -91,7 +91,7 @@ fn a_clock_fault_on_a_killed_or_paused_process_has_no_effect_yet() {
     assert_eq!(effects(&report, "n1"), [Effect::ClockUnread]);
     assert_eq!(effects(&report, "n2"), [Effect::ClockUnread]);
     assert!(!report.evidence.took_effect);
-    assert_eq!(bench.host(1).requested_rate_permille(), 0, "as the next process will find it");
+    assert_eq!(bench.host(1).requested_rate_permille(), 0, "the clock file is ready for the next process");
     bench.undo(1);
     assert_eq!(bench.host(1).requested_rate_permille(), 1000);
     assert_eq!(bench.host(2).requested_rate_permille(), 1000);
@@ -100,8 +100,8 @@ fn a_clock_fault_on_a_killed_or_paused_process_has_no_effect_yet() {
 #[test]
 fn a_daemon_whose_clock_cannot_be_controlled_is_refused_before_anything_is_changed() {
     let mut bench = bench(2);
-    let plain = DaemonSpec { clock: None, ..daemon_spec() };
-    bench.engine.set_daemons(BTreeMap::from([("n2".to_owned(), plain)])).unwrap();
+    let without_clock = DaemonSpec { clock: None, ..daemon_spec() };
+    bench.engine.set_daemons(BTreeMap::from([("n2".to_owned(), without_clock)])).unwrap();
     let failure = bench.refusal(0, clock_fault(&[1, 2], ClockChange::Freeze));
     assert!(failure.contains("n2: apply: the daemon was not started with a controllable clock"), "{failure}");
     assert_eq!(bench.host(1).clock(), (0, 1000));
@@ -151,7 +151,7 @@ fn faults_of_a_machine_clock_are_undone_from_the_journal_alone() {
     bench.apply(1, clock_fault(&[1], ClockChange::JumpMs(250)));
     bench.apply(2, clock_fault(&[1], ClockChange::DriftPercent(10)));
     assert_ne!(clock(&bench), original);
-    let mut bench = with_machine_clock(bench.succeeded());
+    let mut bench = with_machine_clock(bench.taken_over());
     bench.engine.undo_all().unwrap();
     assert_eq!(clock(&bench), original);
     bench.assert_clean();

@@ -76,7 +76,7 @@ impl Bench {
     }
 
     /// Simulates the death of the nemesis and a takeover by a new one.
-    fn succeeded(self) -> Bench {
+    fn taken_over(self) -> Bench {
         let Bench { hosts, engine, journal, _directory } = self;
         drop(engine);
         let engine = engine_on(&hosts, &journal);
@@ -197,7 +197,7 @@ fn a_paused_node_can_be_killed_and_restarted_during_the_pause() {
     bench.apply(0, pause(&[1]));
     assert!(bench.apply(1, kill(&[1])).evidence.took_effect);
     bench.undo(1);
-    assert_eq!(bench.states(), [ProcessState::Running], "the pause was of the process that died");
+    assert_eq!(bench.states(), [ProcessState::Running], "the pause applied only to the killed process");
     // A pause of the new process is independent of the earlier pause.
     bench.apply(2, pause(&[1]));
     bench.undo(2);

@@ -86,7 +86,7 @@ proptest! {
     ) {
         let mut bench = bench(3);
         let mut next_id = 0;
-        let mut suspects = BTreeSet::new();
+        let mut possibly_partial = BTreeSet::new();
         for action in actions {
             match action {
                 Action::Apply(resolved) => {
@@ -101,7 +101,7 @@ proptest! {
                 }
                 Action::Crash(node) => bench.host(node).crash(),
                 Action::FailOnce(node, what) => bench.host(node).fail_next(what, 1),
-                Action::TakeOver => bench = bench.succeeded(),
+                Action::TakeOver => bench = bench.taken_over(),
             }
             prop_assert_eq!(
                 bench.outstanding(),
@@ -109,9 +109,9 @@ proptest! {
             );
             // A failure may leave a fault half undone, and a new nemesis does not know about it.
             let half_done = bench.engine.active().filter(|fault| !fault.report.failures.is_empty());
-            suspects.extend(half_done.map(|fault| fault.report.fault_id));
-            let is_whole = bench.engine.active().all(|fault| !suspects.contains(&fault.report.fault_id));
-            if is_whole {
+            possibly_partial.extend(half_done.map(|fault| fault.report.fault_id));
+            let is_fully_applied = bench.engine.active().all(|fault| !possibly_partial.contains(&fault.report.fault_id));
+            if is_fully_applied {
                 assert_hosts_match_the_active_faults(&bench);
             }
         }

@@ -1,11 +1,11 @@
 //! Clock faults for daemons that run under libfaketime ([`crate::faketime`]).
 //!
-//! Verification checks that the daemon has mapped the library and has the file in its environment. It then runs `date` under the
-//! same library and file, which by construction has the daemon's clock. Each reading is bracketed by two readings of the
-//! machine's clock, and must match the course at some moment in between. A rate is measured until it is distinguishable from the
-//! normal rate.
+//! Verification checks that the daemon has mapped the library and that its environment names the timestamp file. It then runs `date`
+//! under the same library and file, so that `date` sees the same clock as the daemon. Each reading is bracketed by two readings of the
+//! machine's clock, and must match the expected fake time (the `Course`) at some moment in between. A rate is measured until it is
+//! distinguishable from the normal rate.
 //!
-//! Like a machine's clock, this one outlives the process: a restarted daemon sees the earlier jumps.
+//! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier jumps.
 
 use super::{DaemonClock, Measurement, NORMAL_PERMILLE};
 use crate::faketime::{Course, Libfaketime};
@@ -19,8 +19,8 @@ const MEASUREMENT_NS: i64 = 100_000_000;
 /// Tolerance for the library's floating-point arithmetic.
 const PRECISION_NS: i64 = 1_000;
 
-/// Reads the machine's clock, the fake clock, and the machine's clock again. Three times, because a busy machine may widen the
-/// bracket.
+/// Reads the machine's clock, the fake clock, and the machine's clock again. It does so three times, and the narrowest bracket is
+/// used, because a busy machine may delay a reading.
 const SAMPLE_SCRIPT: &str =
     "for again in 1 2 3; do date +%s%N && env \"$@\" date +%s%N && date +%s%N || exit; done";
 
@@ -44,7 +44,7 @@ impl DaemonClock for Clock<'_> {
         let mut last = None;
         // A process that has just started has not loaded its libraries yet.
         let seen = self.node.engine.timeouts.wait_for(|| {
-            let Some((process, state)) = self.node.living()? else { return Ok(Some(false)) };
+            let Some((process, state)) = self.node.live_daemon()? else { return Ok(Some(false)) };
             last = Some(process.pid);
             let has = |what: &str, wanted: &str, separators: &[u8]| {
                 let content = self.node.host.read_file(format!("/proc/{}/{what}", process.pid).as_ref());
@@ -82,7 +82,7 @@ impl DaemonClock for Clock<'_> {
 
     fn check(&self, _: u64) -> StepResult {
         match self.course()?.jumps.contains_key(&self.node.fault_id()) {
-            true => Err("the clock file still has this fault's jump".into()),
+            true => Err("the clock file still contains this fault's jump".into()),
             // `watch` verifies the rate.
             false => Ok(()),
         }
@@ -93,7 +93,7 @@ impl DaemonClock for Clock<'_> {
         let jump = course
             .jumps
             .get(&self.node.fault_id())
-            .ok_or("the clock file does not have this fault's jump")?;
+            .ok_or("the clock file does not contain this fault's jump")?;
         self.sample(&course)?;
         Ok(Some(Measurement { from_ns: jump.from_ns, to_ns: jump.to_ns, within_ns: 0 }))
     }
@@ -115,9 +115,9 @@ impl DaemonClock for Clock<'_> {
                 let passed_ns = later.before_ns - first.after_ns;
                 // The combined uncertainty of both samples.
                 let uncertainty_ns = first.uncertainty_ns() + later.uncertainty_ns();
-                let is_enough =
+                let is_measurable =
                     passed_ns.saturating_mul(off_permille) / 1000 > uncertainty_ns || off_permille == 0;
-                passed_ns >= MEASUREMENT_NS && is_enough
+                passed_ns >= MEASUREMENT_NS && is_measurable
             };
             let pair = samples.iter().find(shows_drift).map(|first| (*first, later));
             samples.push(later);

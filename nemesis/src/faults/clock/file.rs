@@ -18,7 +18,7 @@ use crate::faults::injector::{Node, StepError, StepResult};
 use crate::files::{read_json, with_suffix};
 use crate::host::ProcessState;
 
-/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 100 µs in it.
+/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 100 µs over that time.
 const MEASUREMENT_NS: u64 = 10_000_000;
 
 /// Tolerance: the node rounds down to nanoseconds twice.
@@ -58,7 +58,7 @@ pub(super) struct Clock<'a> {
 
 impl DaemonClock for Clock<'_> {
     fn is_read(&self) -> Result<bool, StepError> {
-        // The responses show whether it is read.
+        // No check is needed here: the node's responses show whether it reads the file.
         Ok(true)
     }
 
@@ -78,7 +78,7 @@ impl DaemonClock for Clock<'_> {
     }
 
     fn jumped(&self, by_ms: u64) -> Result<Option<Measurement>, StepError> {
-        // A starting process ignores the jumps in its first command: it attributes them to its predecessors.
+        // A starting process ignores the jumps in its first command: it assumes that they were meant for an earlier process.
         let Some(reading) = self.answer()?.filter(|reading| !reading.is_first) else { return Ok(None) };
         let jumped_ns = reading.after_ns.saturating_sub(reading.before_ns);
         if jumped_ns != by_ms.saturating_mul(1_000_000) {
@@ -95,7 +95,7 @@ impl DaemonClock for Clock<'_> {
             self.send(command.rate_permille, command.jumps_ms)?;
             let Some(later) = self.answer()? else { return Ok(Some(None)) };
             if later.machine_ns < first.machine_ns {
-                // The daemon has restarted, and its time base with it.
+                // The daemon has restarted, which resets its time base.
                 first = later;
             }
             let is_enough = later.machine_ns - first.machine_ns >= MEASUREMENT_NS;
@@ -138,7 +138,7 @@ impl Clock<'_> {
             if let Some(reading) = reading.filter(|reading| reading.serial == serial) {
                 return Ok(Some(Some(reading)));
             }
-            let runs = matches!(self.node.living()?, Some((_, ProcessState::Running)));
+            let runs = matches!(self.node.live_daemon()?, Some((_, ProcessState::Running)));
             Ok::<_, StepError>((!runs).then_some(None))
         })?;
         let waited_ms = self.node.engine.timeouts.settle_ms;

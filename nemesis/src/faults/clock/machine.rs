@@ -1,4 +1,5 @@
-//! Clock faults that change the machine's own clock ([`crate::machine_clock`]). Used if the engine has a clock program.
+//! Clock faults that change the machine's own clock ([`crate::machine_clock`]). They are used if the engine is configured with a
+//! clock program.
 //!
 //! When faults overlap, jumps add up and the largest drift wins, so the clock's state is a function of the set of active faults.
 //! Undoing the last one restores both rate and offset.
@@ -14,7 +15,7 @@ use crate::faults::injector::{Injector, Node, StepError, StepResult};
 use crate::faults::{ClockChange, Fault};
 use crate::machine_clock::{ClockCommand, ClockStatus, MAX_DRIFT_PERCENT};
 
-/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 0.5 ms in it.
+/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 0.5 ms over that time.
 const MEASUREMENT_NS: i64 = 50_000_000;
 
 /// Tolerance of the rate. `adjtimex` can adjust the frequency by 500 ppm; the smallest drift is 10 000 ppm.
@@ -25,12 +26,12 @@ const JUMP_PRECISION_NS: i64 = 1_000_000;
 /// Returns why a fault cannot be applied to machine clocks; `None` if it can, or if it is not a clock fault.
 pub fn why_unsupported_by_machine_clock(fault: &Fault) -> Option<String> {
     match fault {
-        Fault::Clock { change, .. } => objection(*change),
+        Fault::Clock { change, .. } => why_unsupported(*change),
         _ => None,
     }
 }
 
-fn objection(change: ClockChange) -> Option<String> {
+fn why_unsupported(change: ClockChange) -> Option<String> {
     match change {
         ClockChange::JumpMs(_) => None,
         ClockChange::DriftPercent(percent) if percent.abs() <= MAX_DRIFT_PERCENT => None,
@@ -45,8 +46,8 @@ pub(super) struct MachineClock;
 
 impl Injector for MachineClock {
     fn check(&self, node: &Node<'_>) -> StepResult {
-        let objection = change(&node.fault.resolved).and_then(objection);
-        objection.map_or(Ok(()), |objection| Err(objection.into()))
+        let reason = change(&node.fault.resolved).and_then(why_unsupported);
+        reason.map_or(Ok(()), |reason| Err(reason.into()))
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
@@ -103,14 +104,14 @@ impl Injector for MachineClock {
 }
 
 fn off_ns(seen: &ClockStatus) -> Result<i64, StepError> {
-    Ok(seen.off_ns.ok_or("no fault holds the machine's clock")?)
+    Ok(seen.off_ns.ok_or("no fault is active on the machine's clock")?)
 }
 
 fn percent(permille: i64) -> i32 {
     i32::try_from(permille / 10).unwrap_or(i32::MAX)
 }
 
-/// Combines the node's other clock faults and `this`.
+/// Returns the command that combines `this` with the node's other clock faults.
 fn command(node: &Node<'_>, this: Option<ClockChange>) -> ClockCommand {
     let all = || others(node).chain(this);
     ClockCommand {

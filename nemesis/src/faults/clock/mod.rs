@@ -5,8 +5,8 @@
 //! faults. A jump is instantaneous; undoing it only removes its record. A daemon's clock never steps back: undo restores the rate
 //! and keeps the offset.
 //!
-//! A dead or paused process reads no clock, so the fault has no effect on it yet. Only the clock file, which applies when it runs
-//! again, is verified.
+//! A dead or paused process reads no clock, so the fault has no effect on it yet. In that case only the clock file is verified; the
+//! file takes effect when the process runs again.
 
 mod faketime;
 mod file;
@@ -43,7 +43,7 @@ pub enum ClockChange {
 
 /// The reference store supports at most 100 times the normal rate.
 const DRIFT_PERCENT: RangeInclusive<i32> = -100..=9_900;
-/// A leap year.
+/// The longest jump: one leap year.
 const MAX_JUMP_MS: u64 = 366 * 24 * HOUR_MS;
 const HOUR_MS: u64 = 3_600_000;
 
@@ -116,7 +116,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
 ];
 
-/// A correct store with leases tolerates this: any two rates differ by less than 10 %.
+/// Plans a small drift, which a correct store with leases must tolerate: any two clock rates differ by less than 10 %.
 fn any_clock(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let target = chooser.any(rng)?;
     let percent = rng.random_range(1..=4);
@@ -131,7 +131,7 @@ fn clock_jump(by_ms: RangeInclusive<u64>, rng: &mut Rng, chooser: &TargetChooser
 
 /// Controls and observes a daemon's clock.
 trait DaemonClock {
-    /// Returns whether a running process reads this clock. Fails if the live process cannot.
+    /// Returns whether a running process reads this clock. Fails if the daemon is alive but does not use this clock.
     fn is_read(&self) -> Result<bool, StepError>;
     /// Sets the rate, and adds or removes this fault's jump.
     fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> StepResult;

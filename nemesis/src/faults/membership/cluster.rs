@@ -35,11 +35,11 @@ pub(super) enum ChangeMode {
     /// Only observe; change nothing.
     Observe,
     /// One change at a time, with a joint configuration only where necessary.
-    Plain,
+    SingleStep,
     /// Always use joint configurations.
     Joint,
     /// Send the first changes concurrently to every node that claims to be leader.
-    AtOnce,
+    Concurrent,
 }
 
 /// Each poll starts a process on every node. Faster polling would starve the cluster of CPU time.
@@ -53,7 +53,7 @@ impl<'a> Cluster<'a> {
         let nodes = daemons.filter_map(|(name, daemon)| {
             Some((name.as_str(), daemon.commands.as_ref()?.membership.as_deref()?))
         });
-        // Waiting here delays the end of other faults, which may be what blocks the change.
+        // Wait less while other faults are active: waiting delays their end, and they may be what blocks the change.
         let mut others = node.engine.active_except(node.fault_id());
         let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
         let settle_ms = node.engine.timeouts.settle_ms / if has_other_faults { 10 } else { 2 };
@@ -75,13 +75,13 @@ impl<'a> Cluster<'a> {
     /// Takes steps until the nodes in `wanted` have their roles. Other nodes are left unchanged.
     ///
     /// # Errors
-    /// Describes the missing change after a timeout.
-    pub fn settle(&self, wanted: &BTreeMap<String, Role>, mut manner: ChangeMode) -> StepResult {
-        // The short timeout is renewed as long as steps succeed.
+    /// The roles were not reached in time. The error describes the change that is missing.
+    pub fn settle(&self, wanted: &BTreeMap<String, Role>, mut mode: ChangeMode) -> StepResult {
+        // Each round of steps has a short timeout. Start another round as long as the last one made progress, up to this deadline.
         let ends_us = machine_us() + self.node.engine.timeouts.settle_ms / 2 * 1_000;
         loop {
             let mut has_progressed = false;
-            let settled = self.take_steps(wanted, &mut manner, &mut has_progressed);
+            let settled = self.take_steps(wanted, &mut mode, &mut has_progressed);
             if settled.is_ok() || !has_progressed || machine_us() >= ends_us {
                 return settled;
             }
@@ -91,7 +91,7 @@ impl<'a> Cluster<'a> {
     fn take_steps(
         &self,
         wanted: &BTreeMap<String, Role>,
-        manner: &mut ChangeMode,
+        mode: &mut ChangeMode,
         has_progressed: &mut bool,
     ) -> StepResult {
         let mut missing = String::new();
@@ -108,14 +108,12 @@ impl<'a> Cluster<'a> {
             let taken = match &step {
                 Step::Settled => return Ok(Some(())),
                 Step::Wait(_) => Ok(()),
-                _ if *manner == ChangeMode::Observe => Ok(()),
-                Step::Change(change) if *manner == ChangeMode::AtOnce => {
-                    *manner = ChangeMode::Plain;
-                    self.query_all(&leaders, change)
+                _ if *mode == ChangeMode::Observe => Ok(()),
+                Step::Change(change) if *mode == ChangeMode::Concurrent => {
+                    *mode = ChangeMode::SingleStep;
+                    self.send_to_all_leaders(&leaders, change)
                 }
-                step => {
-                    self.take(leader, step, *manner == ChangeMode::Joint).map(|()| *has_progressed = true)
-                }
+                step => self.take(leader, step, *mode == ChangeMode::Joint).map(|()| *has_progressed = true),
             };
             if let Err(problem) = taken {
                 missing = problem.to_string();
@@ -172,20 +170,21 @@ impl<'a> Cluster<'a> {
     fn lists(&self) -> Vec<Members> {
         let (engine, fault) = (self.node.engine, self.node.fault);
         let list = |name: &str, commands: &MembershipCommands| {
-            serde_json::from_str(&ask((engine, fault), name, &commands.list)?).ok()
+            serde_json::from_str(&query((engine, fault), name, &commands.list)?).ok()
         };
         std::thread::scope(|threads| {
-            let asked = self.nodes.iter().map(|(name, commands)| threads.spawn(move || list(name, commands)));
-            let asked: Vec<_> = asked.collect();
-            asked.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
+            let queries =
+                self.nodes.iter().map(|(name, commands)| threads.spawn(move || list(name, commands)));
+            let queries: Vec<_> = queries.collect();
+            queries.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
         })
     }
 
-    /// Returns the nodes that claim to be leader, with their member lists: committed and newest first.
+    /// Returns the nodes that claim to be leader, with their member lists. Committed lists come first, and among those the newest.
     fn leaders(&self, lists: &[Members]) -> Vec<(String, Members)> {
         // A node may forward its leader's response.
-        let of_leaders = lists.iter().filter(|members| members.leader == Some(members.node));
-        let named = of_leaders.filter_map(|members| Some((self.name_of(members)?, members.clone())));
+        let leader_lists = lists.iter().filter(|members| members.leader == Some(members.node));
+        let named = leader_lists.filter_map(|members| Some((self.name_of(members)?, members.clone())));
         let mut leaders: Vec<(String, Members)> = named.collect();
         leaders.sort_by_key(|(_, members)| Reverse((members.committed, members.index)));
         let mut seen = BTreeSet::new();
@@ -204,8 +203,8 @@ impl<'a> Cluster<'a> {
     fn seen(&self, members: &Members, wanted: &BTreeMap<String, Role>) -> BTreeMap<String, steps::Node> {
         let node = |(name, commands): (&&str, &&MembershipCommands)| {
             let wanted = *wanted.get(*name)?;
-            let needs_promotion = members.standing_at(&commands.address) < wanted;
-            let reported = || ask((self.node.engine, self.node.fault), name, &commands.identify.command);
+            let needs_promotion = members.role_at(&commands.address) < wanted;
+            let reported = || query((self.node.engine, self.node.fault), name, &commands.identify.command);
             let reported = needs_promotion.then(reported).flatten();
             let reported = reported.and_then(|reported| commands.identify.find(&reported)?.parse().ok());
             // A process that was just started does not respond yet.
@@ -230,7 +229,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends every removal to every claimed leader concurrently. A correct cluster serializes them.
-    fn query_all(&self, leaders: &[(String, Members)], change: &Change) -> StepResult {
+    fn send_to_all_leaders(&self, leaders: &[(String, Members)], change: &Change) -> StepResult {
         let engine = self.node.engine;
         std::thread::scope(|threads| {
             for (leader, _) in leaders {
@@ -271,20 +270,20 @@ fn run_on(engine: &Engine, node: &str, line: &CommandLine) -> Result<String, Ste
 }
 
 /// Runs a command on a node whose daemon is running or merely throttled.
-fn ask((engine, fault): (&Engine, &ActiveFault), node: &str, line: &CommandLine) -> Option<String> {
+fn query((engine, fault): (&Engine, &ActiveFault), node: &str, line: &CommandLine) -> Option<String> {
     let node = Node::new(engine, fault, node).ok()?;
-    let living = node.living().ok()??;
-    (!is_suspended(&node, living)).then(|| run(node.host, line).ok())?
+    let daemon = node.live_daemon().ok()??;
+    (!is_suspended(&node, daemon)).then(|| run(node.host, line).ok())?
 }
 
 /// Returns the command for a change: a single-step one if possible, unless `joint` is set.
 fn line(commands: &MembershipCommands, change: &Change, joint: bool) -> CommandLine {
-    let plain = match (&change.promote[..], &change.remove[..], &change.demote[..]) {
+    let single_step = match (&change.promote[..], &change.remove[..], &change.demote[..]) {
         ([id], [], []) => Some((&commands.promote, id)),
         ([], [id], []) => Some((&commands.remove, id)),
         _ => None,
     };
-    if let Some((line, id)) = plain.filter(|_| !joint) {
+    if let Some((line, id)) = single_step.filter(|_| !joint) {
         return line.filled(&[("id", &id.to_string())]);
     }
     let parts = [
@@ -317,7 +316,7 @@ mod tests {
         let limit = Limit { process, by: LimitMechanism::Signals, place, back_to: None };
         let throttle = Fault::Resource { target: target(), fault: ResourceFault::CpuPercent(5) };
         let throttle = observed_fault(throttle, Effect::LimitPlanned(limit));
-        let is_asked = |others: &[&ActiveFault]| {
+        let is_queried = |others: &[&ActiveFault]| {
             let directory = tempfile::tempdir().unwrap();
             let tag = "cluster".parse().unwrap();
             let journal = directory.path().join("journal.jsonl");
@@ -330,14 +329,14 @@ mod tests {
                 (journal, state),
             );
             let line = CommandLine(["count", "look"].map(str::to_owned).to_vec());
-            ask((&engine, &pause), "n1", &line).is_some()
+            query((&engine, &pause), "n1", &line).is_some()
         };
-        assert!(is_asked(&[]));
+        assert!(is_queried(&[]));
         host.signal(process, Signal::Stop).unwrap();
-        assert!(!is_asked(&[]), "it is stopped indefinitely");
-        assert!(is_asked(&[&throttle]), "it is only throttled");
-        assert!(!is_asked(&[&throttle, &pause]), "not before the pause ends");
+        assert!(!is_queried(&[]), "the daemon is stopped indefinitely");
+        assert!(is_queried(&[&throttle]), "the daemon is only throttled");
+        assert!(!is_queried(&[&throttle, &pause]), "a paused daemon is not queried");
         host.crash();
-        assert!(!is_asked(&[&throttle]));
+        assert!(!is_queried(&[&throttle]));
     }
 }

@@ -1,20 +1,20 @@
 //! Membership changes and leadership transfers, through commands that run on the nodes.
 //!
-//! A fault specifies the roles of its nodes while it is active: non-member or learner. All other nodes should be voters, and so
-//! should these afterwards. A reconciliation loop ([`steps`]) reads the cluster's state and takes the next step until it matches,
-//! so a change with an unknown outcome is neither repeated blindly nor forgotten.
+//! A fault specifies the roles of its nodes while it is active: non-member or learner. All other nodes should be voters, and the
+//! fault's nodes should be voters again when it ends. A reconciliation loop ([`steps`]) reads the cluster's state and takes one step
+//! after another until every node has its role, so a change with an unknown outcome is neither repeated blindly nor forgotten.
 //!
 //! - *remove*: the node is removed. Its process keeps running, like a machine that has not been switched off yet.
 //! - *demote*: the node becomes a learner, through a joint configuration.
 //! - *replace*: the node is removed and rejoins at once as a new member with an empty disk, through joint configurations.
-//! - *transfer*: the node becomes leader, or another node if it already is. There is nothing to undo.
+//! - *transfer*: the node becomes leader; if it is the leader already, another node takes over. There is nothing to undo.
 //!
 //! If the cluster does not complete a change in time, e.g. without a leader, that is not an error: the fault has no effect yet.
-//! Failing to restore the members is an error, and is retried later and at the end of the run. A fault is skipped if, together
-//! with those in progress, it would leave fewer voters than a majority of all nodes.
+//! Failing to restore the members is an error, and is retried later and at the end of the run. A fault is skipped if, together with
+//! the other active membership faults, it would leave fewer voters than a majority of all nodes.
 //!
-//! Each node is queried on its own machine, so partitions do not interfere. The newest committed list of a leader is trusted. A
-//! change is complete only when none of its members has a newer list.
+//! Each node is queried on its own machine, so partitions do not interfere. Of the member lists that leaders report, the newest
+//! committed one is trusted. A change is complete only when no member on that list reports a newer list.
 
 mod cluster;
 mod steps;
@@ -47,7 +47,7 @@ pub enum MembershipChange {
     Demote,
     /// The node is removed, and rejoins at once as a new member.
     Replace,
-    /// The node becomes leader. If it already is, another node does.
+    /// The node becomes leader. If it is the leader already, another node takes over.
     Transfer,
 }
 
@@ -96,14 +96,14 @@ pub(super) const KINDS: &[KindSpec] = &[
 
 /// Targets at most a minority by default, so that the cluster stays available.
 fn membership(change: MembershipChange, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
-    let usual: &[Target] = match change {
+    let default_targets: &[Target] = match change {
         _ if chooser.nodes < 3 => return None,
         MembershipChange::Transfer => &[Target::One],
         _ => &[Target::One, Target::Minority, Target::Leader],
     };
     let target = match chooser.target {
         Some(target) => target.clone(),
-        None => usual.choose(rng)?.clone(),
+        None => default_targets.choose(rng)?.clone(),
     };
     Some(Fault::Membership { target, change })
 }
@@ -137,7 +137,7 @@ impl Injector for Membership {
             let mut others = node.engine.active_except(node.fault_id());
             others.any(|other| is_replacing(other) && other.resolved.nodes().contains(&name.as_str()))
         };
-        let has_vote = |(name, standing): &(&String, &Role)| **standing == Role::Voter && !is_replaced(name);
+        let has_vote = |(name, role): &(&String, &Role)| **role == Role::Voter && !is_replaced(name);
         let voters = wanted.iter().filter(has_vote).count();
         if voters <= wanted.len() / 2 {
             let detail = format!("only {voters} of {} nodes would have a vote", wanted.len());
@@ -151,8 +151,8 @@ impl Injector for Membership {
             MembershipChange::Replace => cluster
                 .settle(&wanted, ChangeMode::Joint)
                 .and_then(|()| cluster.settle(&restored, ChangeMode::Joint)),
-            MembershipChange::Remove => cluster.settle(&wanted, ChangeMode::AtOnce),
-            _ => cluster.settle(&wanted, ChangeMode::Plain),
+            MembershipChange::Remove => cluster.settle(&wanted, ChangeMode::Concurrent),
+            _ => cluster.settle(&wanted, ChangeMode::SingleStep),
         };
         cluster.record_changes();
         if let Err(missing) = changed {
@@ -166,7 +166,7 @@ impl Injector for Membership {
             return Ok(());
         }
         let cluster = Cluster::new(node);
-        let changed = cluster.settle(&wanted(node), ChangeMode::Plain);
+        let changed = cluster.settle(&wanted(node), ChangeMode::SingleStep);
         cluster.record_changes();
         changed
     }
@@ -190,20 +190,20 @@ fn needs_undo(fault: &ActiveFault) -> bool {
 }
 
 fn was_refused(fault: &ActiveFault) -> bool {
-    has(fault, |effect| matches!(effect, Effect::MembershipRefused { .. }))
+    has_effect(fault, |effect| matches!(effect, Effect::MembershipRefused { .. }))
 }
 
 /// Returns whether a replacement may still be in progress, so that its nodes may not be voters.
 fn is_replacing(fault: &ActiveFault) -> bool {
     matches!(fault.resolved, Fault::Membership { change: MembershipChange::Replace, .. })
-        && has(fault, |effect| matches!(effect, Effect::MembershipPending { .. }))
+        && has_effect(fault, |effect| matches!(effect, Effect::MembershipPending { .. }))
 }
 
-fn has(fault: &ActiveFault, matches: fn(&Effect) -> bool) -> bool {
+fn has_effect(fault: &ActiveFault, matches: fn(&Effect) -> bool) -> bool {
     fault.report.evidence.details.iter().any(|seen| matches(&seen.effect))
 }
 
-/// Returns the role of each node under the other active faults. It depends only on their set, not on their order.
+/// Returns the role of each node under the other active faults. The result does not depend on the order of those faults.
 fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
     let mut wanted = cluster_nodes(node.engine).map(|node| (node.clone(), Role::Voter)).collect();
     for other in node.engine.active_except(node.fault_id()).filter(|other| !was_refused(other)) {
@@ -220,10 +220,10 @@ fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
     wanted
 }
 
-/// Lowers the roles of `nodes` to at most `most`.
-fn cap_roles(wanted: &mut BTreeMap<String, Role>, nodes: &[String], most: Role) {
-    for (_, standing) in wanted.iter_mut().filter(|(name, _)| nodes.contains(name)) {
-        *standing = most.min(*standing);
+/// Lowers the roles of `nodes` to at most `max_role`.
+fn cap_roles(wanted: &mut BTreeMap<String, Role>, nodes: &[String], max_role: Role) {
+    for (_, role) in wanted.iter_mut().filter(|(name, _)| nodes.contains(name)) {
+        *role = max_role.min(*role);
     }
 }
 

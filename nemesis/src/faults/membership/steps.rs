@@ -1,7 +1,7 @@
 //! Computes the next step towards the desired membership. Pure and stateless.
 //!
 //! The step depends only on the cluster's reported state, so a change with an unknown outcome (a timeout, a dead nemesis) is
-//! resolved by the next poll. A joint or uncommitted change is waited for.
+//! resolved by the next poll. While a change is joint or uncommitted, the next step is to wait.
 //!
 //! A removed node rejoins as a new member, with a never-used id and an empty disk (`docs/decisions/004`): its process is
 //! restarted under that id, added as a learner, and then promoted. Each process reports its own member id.
@@ -118,7 +118,7 @@ impl Members {
         self.members.iter().find(|member| member.address == address)
     }
 
-    pub fn standing_at(&self, address: &str) -> Role {
+    pub fn role_at(&self, address: &str) -> Role {
         match self.member_at(address).map(|member| member.role.as_str()) {
             None => Role::Out,
             Some("voter") => Role::Voter,
@@ -135,13 +135,13 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
     let mut change = Change::default();
     let mut newcomers = Vec::new();
     for (name, node) in nodes {
-        let is = members.standing_at(&node.address);
+        let current_role = members.role_at(&node.address);
         match (members.member_at(&node.address), node.wanted) {
             (None, Role::Out) => {}
             (None, _) => newcomers.push((name, node)),
             (Some(member), Role::Out) => change.remove.push(member.id),
-            (Some(member), Role::Learner) if is == Role::Voter => change.demote.push(member.id),
-            (Some(member), Role::Voter) if is == Role::Learner => match node.identity {
+            (Some(member), Role::Learner) if current_role == Role::Voter => change.demote.push(member.id),
+            (Some(member), Role::Voter) if current_role == Role::Learner => match node.identity {
                 Some(id) if id == member.id => change.promote.push(member.id),
                 Some(_) => return Step::Start { node: name.clone(), id: member.id },
                 None => {
@@ -163,7 +163,7 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
 }
 
 /// Returns the first of `leaders` that is not in `leading`, the set of nodes that have claimed leadership continuously since the
-/// first poll. A node that stepped down and was re-elected is new.
+/// first poll. A node that stepped down and was re-elected counts as a new leader.
 pub(super) fn new_among(leading: &mut BTreeSet<String>, leaders: Vec<String>) -> Option<String> {
     leading.retain(|leader| leaders.contains(leader));
     leaders.into_iter().find(|leader| !leading.contains(leader))
@@ -208,8 +208,8 @@ mod tests {
             self.nodes.get_mut(node).unwrap().wanted = wanted;
         }
 
-        fn standing(&self, node: &str) -> Role {
-            self.members.standing_at(&self.nodes[node].address)
+        fn role_of(&self, node: &str) -> Role {
+            self.members.role_at(&self.nodes[node].address)
         }
 
         fn apply(&mut self, step: &Step) {
@@ -313,8 +313,8 @@ mod tests {
         ) {
             let mut rng = Seed(seed).rng();
             let mut cluster = cluster(5);
-            for (number, standing) in goals {
-                let wanted = [Role::Out, Role::Learner, Role::Voter][usize::from(standing)];
+            for (number, role_index) in goals {
+                let wanted = [Role::Out, Role::Learner, Role::Voter][usize::from(role_index)];
                 cluster.want(&format!("n{number}"), wanted);
                 // Sometimes the goal changes before it is reached.
                 for _ in 0..rng.random_range(0..60) {
@@ -335,7 +335,7 @@ mod tests {
                 prop_assert!(steps < 50, "{step:?}");
             }
             for (name, node) in &cluster.nodes {
-                prop_assert_eq!(cluster.standing(name), node.wanted, "{}", name);
+                prop_assert_eq!(cluster.role_of(name), node.wanted, "{}", name);
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Creates, populates and removes the memory cgroups (cgroups(7)) of single processes.
 //!
-//! Each cgroup's name has the run tag and the process identity, so others' cgroups are never touched. With v1 it is a child of
-//! the process's current cgroup, whose limits still apply. With v2 it is a sibling, because a cgroup with processes cannot
-//! delegate controllers, and it is created only if the parent already delegates the memory controller.
+//! Each cgroup's name contains the run tag and the process identity, so cgroups that are not ours are never touched. With cgroup v1,
+//! the new cgroup is a child of the process's current cgroup, whose limits still apply. With v2 it is a sibling, because a cgroup
+//! with processes cannot delegate controllers, and it is created only if the parent already delegates the memory controller.
 //!
 //! Control files are written through a shell, because they must be written in place rather than replaced.
 
@@ -22,13 +22,13 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
     let groups = cat(node.host, &format!("/proc/{}/cgroup", process.pid))?;
     let mounts = cat(node.host, "/proc/self/mountinfo")?;
     let Some((by, directory)) = current(&mounts, &groups) else { return Ok(None) };
-    let above = match by {
+    let parent_cgroup = match by {
         LimitMechanism::CgroupV2 => parent(&directory),
         _ => &directory,
     };
     let ProcessIdentity { pid, start_ticks } = process;
-    let place = format!("{above}/labrys-{}-{}-{pid}-{start_ticks}", node.engine.run_tag, node.name);
-    let can_create = node.host.run("sh", &["-c", CAN_CREATE, "sh", above]).is_ok();
+    let place = format!("{parent_cgroup}/labrys-{}-{}-{pid}-{start_ticks}", node.engine.run_tag, node.name);
+    let can_create = node.host.run("sh", &["-c", CAN_CREATE, "sh", parent_cgroup]).is_ok();
     Ok(can_create.then_some(Limit { process, by, place, back_to: Some(directory) }))
 }
 
@@ -37,7 +37,7 @@ const CAN_CREATE: &str = "[ -w \"$1\" ] && [ -w \"$1/cgroup.procs\" ] && \
     { [ ! -e \"$1/cgroup.subtree_control\" ] || grep -qw memory \"$1/cgroup.subtree_control\"; }";
 
 fn parent(directory: &str) -> &str {
-    directory.rsplit_once('/').map_or("", |(above, _)| above)
+    directory.rsplit_once('/').map_or("", |(parent_cgroup, _)| parent_cgroup)
 }
 
 /// Finds a process's memory cgroup from `/proc/self/mountinfo` (proc(5)) and `/proc/PID/cgroup` (cgroups(7)).
@@ -47,11 +47,11 @@ fn current(mounts: &str, groups: &str) -> Option<(LimitMechanism, String)> {
         let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
         lines.find(|(controllers, _)| matches(controllers)).map(|(_, path)| path)
     };
-    let first = mount(mounts, "cgroup", has_memory).zip(line(has_memory));
-    let second = || mount(mounts, "cgroup2", |_| true).zip(line(str::is_empty));
-    let (by, ((root, mounted_at), path)) = match first {
+    let v1 = mount(mounts, "cgroup", has_memory).zip(line(has_memory));
+    let v2 = || mount(mounts, "cgroup2", |_| true).zip(line(str::is_empty));
+    let (by, ((root, mounted_at), path)) = match v1 {
         Some(found) => (LimitMechanism::CgroupV1, found),
-        None => (LimitMechanism::CgroupV2, second()?),
+        None => (LimitMechanism::CgroupV2, v2()?),
     };
     // A container may mount only a subtree; cgroups outside it are unreachable.
     let path = if root == "/" { path } else { path.strip_prefix(root)? };
@@ -61,10 +61,11 @@ fn current(mounts: &str, groups: &str) -> Option<(LimitMechanism, String)> {
 /// Returns the root and mount point of a hierarchy. The superblock options list its controllers.
 fn mount<'m>(mounts: &'m str, kind: &str, has: fn(&str) -> bool) -> Option<(&'m str, &'m str)> {
     mounts.lines().find_map(|line| {
-        let (place, system) = line.split_once(" - ")?;
-        let mut system = system.split(' ');
-        let mut place = place.split(' ').skip(3);
-        (system.next() == Some(kind) && has(system.nth(1)?)).then_some((place.next()?, place.next()?))
+        let (mount_fields, fs_fields) = line.split_once(" - ")?;
+        let mut fs_fields = fs_fields.split(' ');
+        let mut mount_fields = mount_fields.split(' ').skip(3);
+        (fs_fields.next() == Some(kind) && has(fs_fields.nth(1)?))
+            .then_some((mount_fields.next()?, mount_fields.next()?))
     })
 }
 
@@ -132,7 +133,7 @@ pub fn remove_control_groups(state: &JournalState, within: Duration) -> std::io:
                 Ok(Some(()))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Some(())),
-            // Killed processes stay in it for a moment.
+            // Killed processes stay in the cgroup for a moment.
             Err(error) => {
                 last_error = error.to_string();
                 Ok::<_, std::io::Error>(None)
@@ -183,22 +184,25 @@ mod tests {
         34 32 0:31 /docker/7f /sys/fs/cgroup/memory ro,relatime master:9 - cgroup cgroup rw,memory\n\
         35 32 0:32 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw,nsdelegate\n";
 
-    fn of(groups: &str) -> Option<(LimitMechanism, String)> {
+    fn cgroup_of(groups: &str) -> Option<(LimitMechanism, String)> {
         current(MOUNTS, groups)
     }
 
     #[test]
     fn the_cgroup_of_a_process_is_found_from_the_mounts_and_its_line_in_proc() {
         let groups = "9:memory:/docker/7f/a b/c:d\n3:cpu,cpuacct:/e\n1:cpuset:/x\n0::/user.slice\n";
-        assert_eq!(of(groups), Some((LimitMechanism::CgroupV1, "/sys/fs/cgroup/memory/a b/c:d".to_owned())));
+        assert_eq!(
+            cgroup_of(groups),
+            Some((LimitMechanism::CgroupV1, "/sys/fs/cgroup/memory/a b/c:d".to_owned()))
+        );
         let second = Some((LimitMechanism::CgroupV2, "/sys/fs/cgroup/unified/user.slice".to_owned()));
-        assert_eq!(of("3:cpu,cpuacct:/e\n0::/user.slice\n"), second);
+        assert_eq!(cgroup_of("3:cpu,cpuacct:/e\n0::/user.slice\n"), second);
     }
 
     #[test]
     fn a_cgroup_outside_of_the_mounted_part_is_not_found() {
         for groups in ["9:memory:/docker/8a\n", "0::/../other\n", "3:cpu:/\n", ""] {
-            assert_eq!(of(groups), None, "{groups}");
+            assert_eq!(cgroup_of(groups), None, "{groups}");
         }
         assert_eq!(current("", "0::/\n"), None);
     }

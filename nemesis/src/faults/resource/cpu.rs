@@ -5,9 +5,9 @@
 //!
 //! When faults overlap, the lowest share applies, so the limit is a function of the set of active faults.
 //!
-//! The limiter must not resume a process that a *pause* holds. A pause therefore notifies it before stopping the process, waits
-//! for the acknowledgement, and notifies it again at the end; see [`notify_cpu_limiters`]. If the limiter dies, undo resumes the
-//! process unless it is paused.
+//! The limiter must not resume a process that a *pause* has stopped. A pause therefore notifies the limiter before stopping the
+//! process, waits for the acknowledgement, and notifies it again at the end; see [`notify_cpu_limiters`]. If the limiter dies, undo
+//! resumes the process unless it is paused.
 
 use std::path::PathBuf;
 
@@ -48,7 +48,7 @@ impl Injector for Cpu {
     fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         let process = limit.process;
-        let answer = CpuLimiter::new(node, limit).living()?;
+        let answer = CpuLimiter::new(node, limit).live_status()?;
         let expected = lowest_share(node, limit, true);
         node.record(match answer.filter(|answer| Some(answer.percent) == expected) {
             _ if node.is_gone(process)? => Effect::NoProcess,
@@ -103,8 +103,8 @@ fn record_usage(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> StepResult {
     });
     let Some((times, used_ms, at_ms)) = before else { return Ok(()) };
     let process = cpu_limiter.process;
-    if cpu_limiter.living()?.is_some() {
-        // A command makes the limiter take a new sample. If it has died, its last response is final.
+    if cpu_limiter.live_status()?.is_some() {
+        // A command makes the limiter take a new sample. If the limiter has died, its last response is used.
         cpu_limiter.send(None, is_paused(node, process))?;
     }
     if let Some(now) = cpu_limiter.answer()? {
@@ -118,7 +118,7 @@ fn record_usage(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> StepResult {
     Ok(())
 }
 
-/// Notifies a process's CPU limiters of whether a pause holds it, and waits for their acknowledgement.
+/// Tells a process's CPU limiters whether the process is paused, and waits for their acknowledgement.
 pub(in crate::faults) fn notify_cpu_limiters(
     node: &Node<'_>,
     process: ProcessIdentity,
@@ -165,7 +165,7 @@ impl<'a> CpuLimiter<'a> {
         let processes = [vec![self.process], host.other_processes(self.process)].concat();
         let command = CpuLimitCommand { serial, processes, percent, is_held };
         host.write_file(&self.file, &serde_json::to_vec(&command)?)?;
-        if self.living()?.is_none() {
+        if self.live_status()?.is_none() {
             if self.node.engine.programs.cpu.is_empty() {
                 // `heal` has no limiter program, and no limiter is running.
                 return Ok(());
@@ -183,13 +183,13 @@ impl<'a> CpuLimiter<'a> {
     fn end(&self) -> StepResult {
         remove(self.node.host, &self.file)?;
         let timeouts = self.node.engine.timeouts;
-        let ended = timeouts.wait_for(|| Ok::<_, StepError>(self.living()?.is_none().then_some(())))?;
+        let ended = timeouts.wait_for(|| Ok::<_, StepError>(self.live_status()?.is_none().then_some(())))?;
         ended.ok_or("the CPU limiter did not exit")?;
         Ok(remove_answer(self.node.host, &self.file)?)
     }
 
     /// Returns the limiter's last response, if it is alive.
-    fn living(&self) -> Result<Option<CpuLimitAnswer>, StepError> {
+    fn live_status(&self) -> Result<Option<CpuLimitAnswer>, StepError> {
         let Some(answer) = self.answer()? else { return Ok(None) };
         Ok((!self.node.is_gone(answer.cpu_limiter)?).then_some(answer))
     }

@@ -1,7 +1,7 @@
 //! A per-node log of memory limits, which lets the harness attribute a process's exit to a memory fault.
 //!
-//! One line is written before a limit is applied, and another when it is lifted. A later exit is unrelated, unless it happens
-//! within [`GRACE_PERIOD_MS`]. If a cgroup counted neither a limit hit nor an OOM kill, the limit explains no exit at all.
+//! One line is written before a limit is applied, and another when it is lifted. An exit after that is unrelated to the limit, unless
+//! it happens within [`GRACE_PERIOD_MS`]. If a cgroup counted neither a limit hit nor an OOM kill, the limit explains no exit at all.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::evidence::{Limit, LimitMechanism};
 use crate::faults::injector::{Node, StepError, StepResult};
 use crate::host::{Host, ProcessIdentity};
 
-/// A line of [`memory_limits_file`]. The last line of a process is the current one.
+/// A line of [`memory_limits_file`]. If a process has several lines, the last one applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemoryLimitRecord {
     /// The limited process.
@@ -45,12 +45,12 @@ pub fn may_have_run_out_of_memory(
         (Some(0), _) => false,
         (Some(until), Some(ended)) => ended <= until.saturating_add(GRACE_PERIOD_MS),
         (Some(_), None) => true,
-        (None, _) => last.counted_by.as_ref().is_none_or(|limit| was_refused(host, limit)),
+        (None, _) => last.counted_by.as_ref().is_none_or(|limit| was_limit_hit(host, limit)),
     }
 }
 
 /// Returns whether the limit was hit or caused an OOM kill; `true` if that cannot be determined.
-pub(super) fn was_refused(host: &dyn Host, limit: &Limit) -> bool {
+pub(super) fn was_limit_hit(host: &dyn Host, limit: &Limit) -> bool {
     limit.by == LimitMechanism::Rlimit
         || memory::refusals(host, limit).map_or(true, |times| times > 0)
         || was_killed(host, limit)
@@ -69,20 +69,20 @@ pub(super) fn was_killed(host: &dyn Host, limit: &Limit) -> bool {
     cgroup::number_after(&text, "oom_kill").is_none_or(|times| times > 0)
 }
 
-/// Logs the end of a limit. If that fails, a later exit may be excused wrongly, so it is only a warning.
-pub(super) fn note_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_refused: bool) {
-    let noted = match (is_alive, was_refused) {
-        (_, false) => note(node, limit, Some(0)),
-        (true, true) => now_unix_ms(node.host).and_then(|now| note(node, limit, Some(now))),
-        // The limit may have killed it.
+/// Logs the end of a limit. If that fails, this only logs a warning: at worst, a later exit is wrongly attributed to the limit.
+pub(super) fn log_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_limit_hit: bool) {
+    let logged = match (is_alive, was_limit_hit) {
+        (_, false) => log(node, limit, Some(0)),
+        (true, true) => now_unix_ms(node.host).and_then(|now| log(node, limit, Some(now))),
+        // The limit may have killed the process, so its record is left open.
         (false, true) => Ok(()),
     };
-    if let Err(error) = noted {
+    if let Err(error) = logged {
         tracing::warn!(node = node.name, %error, "cannot log the end of a memory limit");
     }
 }
 
-pub(super) fn note(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) -> StepResult {
+pub(super) fn log(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) -> StepResult {
     let counted_by = Some(limit.clone()).filter(|limit| limit.by != LimitMechanism::Rlimit);
     let line =
         serde_json::to_string(&MemoryLimitRecord { process: limit.process, counted_by, until_unix_ms })?;

@@ -7,7 +7,7 @@
 //!
 //! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit from a crash or an external
 //! kill, the limited process is logged in advance, and so is the end of the limit ([`super::limit_log`]). If the cgroup counts OOM
-//! kills, an exit is an effect only after one.
+//! kills, an exit is attributed to the fault only if there has been an OOM kill.
 //!
 //! When faults overlap, the lowest limit applies until the last of them ends.
 
@@ -37,7 +37,7 @@ impl Injector for Memory {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
-        limit_log::note(node, limit, None)?;
+        limit_log::log(node, limit, None)?;
         node.unless_gone(limit.process, lower(node, limit)).map(drop)
     }
 
@@ -49,7 +49,7 @@ impl Injector for Memory {
                 node.record(Effect::MemoryLimited { process: limit.process, by: limit.by, limit_kib, times });
             }
             Some((None, _)) => return Err("its memory has no limit".into()),
-            // It has already exited; undo reports the cause.
+            // The process has already exited; undo reports the cause.
             None => {}
         }
         Ok(())
@@ -65,15 +65,15 @@ impl Injector for Memory {
         if is_held_by_another(node, limit) {
             node.record(Effect::StillHeld);
         } else {
-            let was_refused = limit_log::was_refused(node.host, limit);
+            let was_limit_hit = limit_log::was_limit_hit(node.host, limit);
             let released = match limit.by {
                 LimitMechanism::Rlimit => DATA.restore(node, limit),
                 _ => cgroup::remove(node, limit),
             };
             node.unless_gone(process, released)?;
-            limit_log::note_end(node, limit, !node.is_gone(process)?, was_refused);
+            limit_log::log_end(node, limit, !node.is_gone(process)?, was_limit_hit);
         }
-        if node.living()?.is_none() { node.restart() } else { Ok(()) }
+        if node.live_daemon()?.is_none() { node.restart() } else { Ok(()) }
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
@@ -133,7 +133,7 @@ fn limit_kib(host: &dyn Host, limit: &Limit) -> Result<Option<u64>, StepError> {
         LimitMechanism::Rlimit => DATA.limit(host, limit.process)?,
         by => cgroup::get(host, &limit.place, files(by).0)?,
     };
-    // Without a limit, cgroup v1 reports a huge number, and the others a word.
+    // Without a limit, cgroup v1 reports a huge number, whereas cgroup v2 reports `max` and an rlimit `unlimited`.
     Ok(text.parse::<u64>().ok().filter(|bytes| *bytes < 1 << 60).map(|bytes| bytes / 1024))
 }
 

@@ -1,7 +1,7 @@
 //! Resource faults, with one module per resource.
 //!
 //! Like pauses, they apply to *processes*: a daemon that is restarted during the fault is not limited. On a dead daemon they have
-//! no effect and are not an error. Overlapping faults of one resource share a limit, which the last of them removes.
+//! no effect and are not an error. Overlapping faults of one resource share a limit, which is removed when the last of them ends.
 
 mod cgroup;
 mod cpu;
@@ -114,19 +114,20 @@ fn limit_in(effect: &Effect) -> Option<&Limit> {
 }
 
 /// Plans the limit of the node's daemon.
-fn plan(node: &Node<'_>, first: impl FnOnce(ProcessIdentity) -> Result<Limit, StepError>) -> StepResult {
-    let Some((daemon, _)) = node.living()? else {
+fn plan(node: &Node<'_>, new_plan: impl FnOnce(ProcessIdentity) -> Result<Limit, StepError>) -> StepResult {
+    let Some((daemon, _)) = node.live_daemon()? else {
         node.record(Effect::NoProcess);
         return Ok(());
     };
-    plan_for(node, daemon, first)
+    plan_for(node, daemon, new_plan)
 }
 
-/// Plans the limit of one process. Reuses the plan of an overlapping fault of the same kind, which has the original value; otherwise calls `first`.
+/// Plans the limit of one process. Reuses the plan of an overlapping fault of the same kind, because only that plan records the
+/// original limit. Without such a fault, calls `new_plan`.
 fn plan_for(
     node: &Node<'_>,
     process: ProcessIdentity,
-    first: impl FnOnce(ProcessIdentity) -> Result<Limit, StepError>,
+    new_plan: impl FnOnce(ProcessIdentity) -> Result<Limit, StepError>,
 ) -> StepResult {
     let kind = |fault: &Fault<Nodes>| fault_of(fault).map(|fault| discriminant(&fault));
     let this = kind(&node.fault.resolved);
@@ -134,7 +135,7 @@ fn plan_for(
     let mut known = same.flat_map(|other| other.report.evidence.on(node.name)).filter_map(limit_in);
     let limit = match known.find(|limit| limit.process == process) {
         Some(limit) => Some(limit.clone()),
-        None => node.unless_gone(process, first(process))?,
+        None => node.unless_gone(process, new_plan(process))?,
     };
     node.record(limit.map_or(Effect::NoProcess, Effect::LimitPlanned));
     Ok(())
@@ -147,8 +148,8 @@ fn planned<'a>(node: &Node<'a>) -> Option<&'a Limit> {
 
 /// Returns the other faults that share this limit.
 fn others_with<'n>(node: &'n Node<'_>, limit: &'n Limit) -> impl Iterator<Item = ResourceFault> {
-    let has_it = move |effect: &Effect| limit_in(effect) == Some(limit);
-    let others = node.others().filter(move |other| other.report.evidence.on(node.name).any(has_it));
+    let is_same_limit = move |effect: &Effect| limit_in(effect) == Some(limit);
+    let others = node.others().filter(move |other| other.report.evidence.on(node.name).any(is_same_limit));
     others.filter_map(|other| fault_of(&other.resolved))
 }
 

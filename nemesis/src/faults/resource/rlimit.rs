@@ -51,10 +51,11 @@ const OPEN_FILES: Resource = Resource { option: "nofile", line: "Max open files"
 
 impl Injector for Descriptors {
     fn prepare(&self, node: &Node<'_>) -> StepResult {
-        let first = |process| OPEN_FILES.plan(node.host, process);
-        plan(node, first)?;
-        let others = node.living()?.map(|(daemon, _)| node.host.other_processes(daemon)).unwrap_or_default();
-        others.into_iter().try_for_each(|process| plan_for(node, process, first))
+        let new_plan = |process| OPEN_FILES.plan(node.host, process);
+        plan(node, new_plan)?;
+        let others =
+            node.live_daemon()?.map(|(daemon, _)| node.host.other_processes(daemon)).unwrap_or_default();
+        others.into_iter().try_for_each(|process| plan_for(node, process, new_plan))
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {

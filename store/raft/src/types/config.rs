@@ -13,8 +13,8 @@ pub struct Config {
     /// the driver persists it at the first start. Empty for a node that joins later and learns its cluster from the
     /// log. Any configuration in the log or a snapshot overrides it.
     pub initial: Membership,
-    /// A follower starts an election after a random silence of 1 to 1.25 times this timeout, or up to twice this
-    /// timeout after failed campaigns.
+    /// A follower starts an election when it has not heard from a leader for a random 1 to 1.25 times this timeout. After failed campaigns,
+    /// it waits up to twice this timeout.
     pub election_timeout_ms: u64,
     /// Maximum interval between messages from the leader to each follower.
     pub heartbeat_interval_ms: u64,

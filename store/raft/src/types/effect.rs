@@ -69,9 +69,9 @@ pub enum Effect {
     /// A Raft invariant was violated. Without defects the driver must exit. With a defect enabled, the node continues
     /// as if the assertion did not exist, and the driver only logs it.
     InvariantBroken { what: String },
-    /// A follower lost entries that it had acknowledged, up to `acknowledged`: its disk was wiped, replaced, or lied.
-    /// The leader resends them, but committed entries may now be under-replicated, and the follower may vote for a
-    /// candidate that lacks them. The driver should notify the operator.
+    /// A follower lost entries that it had acknowledged, up to `acknowledged`: its disk was wiped or replaced, or reported a sync that did
+    /// not happen. The leader resends them, but committed entries may now be under-replicated, and the follower may vote for a candidate
+    /// that lacks them. The driver should notify the operator.
     FollowerLostLog { follower: NodeId, acknowledged: LogIndex },
 }
 

@@ -19,8 +19,8 @@ pub struct Message {
 
 /// The content of a [`Message`].
 ///
-/// `last_index` and `last_term` describe a candidate's last entry. `round` numbers the leader's heartbeat rounds, which
-/// confirm its leadership for ReadIndex and check-quorum; a reply echoes the round that it answers.
+/// `last_index` and `last_term` describe a candidate's last entry. `round` numbers the leader's heartbeat rounds, which confirm its
+/// leadership for ReadIndex and check-quorum; a reply echoes the round of its request.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MessageBody {
@@ -41,8 +41,8 @@ pub enum MessageBody {
     /// Reply to `Append`. `Ok(index)`: the logs match up to `index`, which is durable on the follower. `Err`: they
     /// differ at `prev_index`. `round` is 0, which confirms nothing, if the append had a stale term.
     AppendReply { round: u64, outcome: Result<LogIndex, AppendRejection> },
-    /// InstallSnapshot (paper, Figure 13): the chunk at `offset`. An empty chunk asks for the follower's progress and
-    /// serves as its heartbeat. Once the whole snapshot is durable, the follower sends an `AppendReply`.
+    /// InstallSnapshot (paper, Figure 13): the chunk at `offset`. An empty chunk requests the follower's progress and serves as its
+    /// heartbeat. Once the whole snapshot is durable, the follower sends an `AppendReply`.
     InstallSnapshot { snapshot: Snapshot, offset: u64, data: Bytes, round: u64 },
     /// Reply to `InstallSnapshot` while snapshot `index` is incomplete.
     SnapshotReply { round: u64, index: LogIndex, wanted: Wanted },

@@ -53,7 +53,7 @@ pub struct SnapshotPoint {
 pub struct Snapshot {
     /// The covered log position.
     pub point: SnapshotPoint,
-    /// Size; at least 1.
+    /// Size in bytes; at least 1.
     pub length_bytes: u64,
     /// The driver's checksum over all bytes.
     pub checksum: u32,
@@ -92,8 +92,8 @@ pub struct Recovered {
 /// One unit of writes, to be performed in sequence order: `reset_after` or `truncate_from`, then `entries`, then
 /// `hard_state`.
 ///
-/// After a crash, a batch is either complete or absent. Only if it was never reported as `Persisted` may a prefix of
-/// its entries survive with the old hard state.
+/// After a crash, a batch is either complete or absent. The exception is a batch that was never reported as `Persisted`: a prefix of its
+/// entries may survive with the old hard state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistBatch {
     /// The number to report in [`crate::Input::Persisted`]; for a group commit, the last one suffices. It is not

@@ -23,7 +23,7 @@ pub enum ToApply {
 #[derive(Debug)]
 pub struct Server {
     pub config: Config,
-    /// `None` while it is down.
+    /// `None` while the server is down.
     pub node: Option<Node>,
     pub disk: Disk,
     /// Delivered by the node, but not yet applied.
@@ -37,7 +37,7 @@ pub struct Server {
     pub paused: bool,
     /// Incremented at each start.
     incarnation: u64,
-    /// The requests of its clients.
+    /// The tokens of the requests submitted to this server.
     tokens: Vec<Token>,
 }
 
@@ -139,25 +139,25 @@ impl Cluster {
         server.node = None;
         server.paused = false;
         server.to_apply.clear();
-        self.oracle.forgot(server.tokens.drain(..));
+        self.oracle.forget_operations(server.tokens.drain(..));
     }
 
     /// Steps the server at `position` with `inputs`, and performs the effects.
     pub fn step(&mut self, position: usize, inputs: Vec<Input>) -> Result<(), Violation> {
         let server = &mut self.servers[position];
         let Some(node) = &mut server.node else { return Ok(()) };
-        let was = node.status();
+        let previous = node.status();
         let mut effects = Vec::new();
         node.step_all(inputs, &mut effects);
-        let id = was.id;
+        let id = previous.id;
         if let Some(trace) = &mut self.trace {
             trace.extend(effects.iter().map(|effect| render::effect(id, effect)));
         }
-        self.oracle.after_step(node, &was, server.incarnation)?;
+        self.oracle.after_step(node, &previous, server.incarnation)?;
         for effect in effects {
             match effect {
                 Effect::Persist(batch) => {
-                    self.oracle.on_write(node, &was, &batch)?;
+                    self.oracle.on_write(node, &previous, &batch)?;
                     server.disk.write(batch);
                 }
                 Effect::Send(message) => {
@@ -201,7 +201,7 @@ impl Cluster {
                 other => self.oracle.on_other(id, &other)?,
             }
         }
-        self.check_quorum_of_commit(position, &was)
+        self.check_quorum_of_commit(position, &previous)
     }
 
     /// Advances one server's clock.
@@ -344,5 +344,5 @@ fn encode(machine: &[Entry]) -> Bytes {
 }
 
 fn decode(bytes: &[u8]) -> Vec<Entry> {
-    postcard::from_bytes(bytes).expect("its checksum was right")
+    postcard::from_bytes(bytes).expect("a snapshot with a valid checksum decodes")
 }

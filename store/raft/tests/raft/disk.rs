@@ -52,7 +52,7 @@ pub struct Disk {
     before: LogIndex,
     /// Durable snapshots, oldest first.
     pub snapshots: Vec<(Snapshot, Bytes)>,
-    /// `None` for an honest disk.
+    /// The data that this disk silently drops, or `None` for an honest disk.
     pub loses: Option<Loss>,
     /// Whether to flip a bit in the next received snapshot.
     pub damages_next: bool,
@@ -87,13 +87,13 @@ impl Disk {
         self.jobs.iter().any(is_part)
     }
 
-    /// Syncs the oldest `count` batches; returns the number to report.
+    /// Syncs the oldest `count` batches, and returns the sequence number of the last one.
     pub fn sync(&mut self, count: usize) -> Option<Sequence> {
         let mut last = None;
         for mut batch in self.unsynced.drain(..count.min(self.unsynced.len())) {
             last = Some(batch.sequence);
             self.loses.iter().for_each(|loss| loss.remove_from(&mut batch));
-            take(&mut self.hard_state, &mut self.before, &mut self.entries, batch, None);
+            write_batch(&mut self.hard_state, &mut self.before, &mut self.entries, batch, None);
         }
         last
     }
@@ -171,11 +171,11 @@ impl Disk {
         let last = LogIndex(self.before.0 + self.entries.len() as u64).0.min(machine.len() as u64);
         let is_in_log =
             |index: &u64| self.entry_term(LogIndex(*index)) == Some(machine[*index as usize - 1].term);
-        let most = LogIndex((1..=last).rev().find(is_in_log).unwrap_or(0));
-        let Some((snapshot, _)) = self.snapshots.last() else { return (LogIndex(0), most) };
+        let highest = LogIndex((1..=last).rev().find(is_in_log).unwrap_or(0));
+        let Some((snapshot, _)) = self.snapshots.last() else { return (LogIndex(0), highest) };
         let index = snapshot.index();
         let agrees = self.before == index || self.entry_term(index) == Some(snapshot.term());
-        (index, if agrees { most.max(index) } else { index })
+        (index, if agrees { highest.max(index) } else { index })
     }
 
     /// Simulates a power loss. A prefix of the unsynced batches survives, possibly followed by a torn one. A prefix of
@@ -187,7 +187,7 @@ impl Disk {
             && rng.random_bool(0.3)
         {
             let kept = rng.random_range(0..=torn.entries.len());
-            take(&mut self.hard_state, &mut self.before, &mut self.entries, torn, Some(kept));
+            write_batch(&mut self.hard_state, &mut self.before, &mut self.entries, torn, Some(kept));
         }
         let done = rng.random_range(0..=self.jobs.len());
         for _ in 0..done {
@@ -233,7 +233,7 @@ pub fn describe(point: SnapshotPoint, bytes: &[u8]) -> Snapshot {
 }
 
 /// Writes a batch. A torn one writes only its truncation and its first `torn_after` entries.
-fn take(
+fn write_batch(
     hard_state: &mut HardState,
     before: &mut LogIndex,
     entries: &mut Vec<Entry>,

@@ -27,8 +27,8 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns whether `text` defines `name`. A trailing `…` makes `name` a prefix.
 fn defines(text: &str, name: &str) -> bool {
-    let (name, is_beginning) = name.strip_suffix('…').map_or((name, false), |name| (name, true));
-    let end = |rest: &str| is_beginning || !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+    let (name, is_prefix) = name.strip_suffix('…').map_or((name, false), |name| (name, true));
+    let end = |rest: &str| is_prefix || !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
     let kinds = ["fn ", "struct ", "enum ", "type ", "const "];
     kinds.iter().any(|kind| text.split(&format!("{kind}{name}")).skip(1).any(end))
 }
@@ -64,14 +64,14 @@ fn paper_md_references_exist() {
     let mut rules = 0;
     for row in rows {
         let columns: Vec<&str> = row.trim_matches('|').split(" | ").collect();
-        let [rule, positions, checks] = columns[..] else { panic!("not three columns: {row}") };
+        let [rule, code_references, checks] = columns[..] else { panic!("not three columns: {row}") };
         if rule.trim() == "rule" || rule.trim().starts_with("---") {
             continue;
         }
         rules += 1;
-        assert!(quoted(positions).next().is_some(), "no code: {rule}");
-        for position in quoted(positions) {
-            assert!(is_code(&code, position), "{rule}: there is no `{position}`");
+        assert!(quoted(code_references).next().is_some(), "no code: {rule}");
+        for reference in quoted(code_references) {
+            assert!(is_code(&code, reference), "{rule}: there is no `{reference}`");
         }
         let checks = checks.trim_end_matches('|');
         assert!(quoted(checks).next().is_some() || checks.contains("oracle"), "no test: {rule}");

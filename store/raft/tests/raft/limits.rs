@@ -120,7 +120,7 @@ fn snapshot(index: u64, term: u64) -> Snapshot {
     Snapshot { point, length_bytes: 4, checksum: 0 }
 }
 
-/// Starts a node with a snapshot at `found`, and returns the first and last index of its log.
+/// Starts a node with a snapshot at the (index, term) `found`, and returns the first and last index of its log.
 fn start_with_snapshot(
     found: (u64, u64),
     entries: Vec<Entry>,
@@ -140,13 +140,13 @@ fn start_with_snapshot(
 fn recovered_log_is_joined_with_the_snapshot_or_discarded() {
     let entries = |from: u64, to: u64, term| (from..=to).map(|index| entry(index, term)).collect::<Vec<_>>();
     let cases = [
-        ("from the beginning", entries(1, 5, 1), (1, 5)),
-        ("from within, whose first entry becomes what precedes the log", entries(2, 5, 1), (3, 5)),
-        ("from right behind it", entries(4, 5, 2), (4, 5)),
-        ("up to it", entries(2, 3, 1), (3, 3)),
-        ("none", Vec::new(), (4, 3)),
-        ("ends before it", entries(1, 2, 1), (4, 3)),
-        ("conflicts with it", entries(1, 5, 2), (4, 3)),
+        ("starts at index 1", entries(1, 5, 1), (1, 5)),
+        ("starts inside the snapshot, so its first entry becomes the base", entries(2, 5, 1), (3, 5)),
+        ("starts right after the snapshot", entries(4, 5, 2), (4, 5)),
+        ("ends at the snapshot", entries(2, 3, 1), (3, 3)),
+        ("is empty", Vec::new(), (4, 3)),
+        ("ends before the snapshot", entries(1, 2, 1), (4, 3)),
+        ("conflicts with the snapshot", entries(1, 5, 2), (4, 3)),
     ];
     for (what, entries, (first, last)) in cases {
         let found = start_with_snapshot((3, 1), entries, 3).expect(what);
@@ -226,7 +226,7 @@ fn follower_with_a_stalled_disk_drops_appends_beyond_its_backlog() {
     let effects = step(&mut node, Input::Persisted { sequence: Sequence(limit) });
     assert_eq!(effects.len(), 1, "one acknowledgement for all: {effects:?}");
     step(&mut node, append(1, limit, vec![entry(limit + 1, 1)], 0));
-    assert_eq!(node.status().last_index, LogIndex(limit + 1), "and goes on when the disk does");
+    assert_eq!(node.status().last_index, LogIndex(limit + 1), "appends resume once the disk catches up");
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_silent_follower_is_sent_no_more_than_a_window_and_heartbeats() {
         let effects = step(&mut node, Input::Propose { token: Token(token), command: Bytes::new() });
         sent += effects.iter().filter(|effect| matches!(effect, Effect::Send(_))).count();
     }
-    assert_eq!(sent, window - 1, "the first of the window is the entry that opened the term");
+    assert_eq!(sent, window - 1, "the term's no-op takes one slot of the window");
 }
 
 #[test]
@@ -282,17 +282,17 @@ fn long_log_is_delivered_in_bounded_batches() {
     let mut node = start(config(1, 3), log(length), 0).expect("a valid log");
     let mut effects = step(&mut node, append(1, length, Vec::new(), length));
     let mut applied = 0;
-    let mut portions = 0;
+    let mut batches = 0;
     while let Some(Effect::Apply { entries }) =
         effects.iter().find(|effect| matches!(effect, Effect::Apply { .. }))
     {
         assert_eq!(entries[0].0.index, LogIndex(applied + 1));
         assert!(entries.len() <= 16 * 1024);
         applied += entries.len() as u64;
-        portions += 1;
+        batches += 1;
         effects = step(&mut node, Input::Applied { index: LogIndex(applied) });
     }
-    assert_eq!((applied, portions), (length, 3));
+    assert_eq!((applied, batches), (length, 3));
 }
 
 #[test]
@@ -484,14 +484,14 @@ struct InitialState {
     config: Config,
     recovered: Recovered,
     leads: bool,
-    /// For a leader: node 2 is up to date, and node 3 needs a snapshot.
-    is_followed: bool,
+    /// Whether a leader has received replies showing that node 2 is up to date and that node 3 needs a snapshot.
+    has_replies: bool,
 }
 
 fn initial_state() -> impl Strategy<Value = InitialState> {
     let switches = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>(), 0..3_u64, any::<bool>());
     let found = (0..4_u64, any::<bool>(), any::<bool>(), any::<bool>());
-    (switches, found).prop_map(|(switches, (snapshot_at, is_learner, leads, is_followed))| {
+    (switches, found).prop_map(|(switches, (snapshot_at, is_learner, leads, has_replies))| {
         let (all_defects, pre_vote, check_quorum, lease_reads, kept_entries, election_handicap) = switches;
         // With defects, the node continues after an invariant violation and reaches otherwise impossible states.
         let defects = if all_defects { Defect::ALL.iter().copied().collect() } else { Defects::NONE };
@@ -516,7 +516,7 @@ fn initial_state() -> impl Strategy<Value = InitialState> {
             entries: log(3).split_off(snapshot_at as usize),
             applied: LogIndex(snapshot_at),
         };
-        InitialState { config, recovered, leads: leads && !is_learner, is_followed }
+        InitialState { config, recovered, leads: leads && !is_learner, has_replies }
     })
 }
 
@@ -524,7 +524,7 @@ impl InitialState {
     fn node(self) -> Node {
         let mut node = Node::new(self.config, self.recovered, 0).expect("a valid configuration");
         let hint = AppendRejection { rejected: LogIndex(3), hint_index: LogIndex(0), hint_term: Term(0) };
-        let answers = [
+        let replies = [
             message(2, 2, MessageBody::AppendReply { round: 1, outcome: Ok(LogIndex(4)) }),
             Input::Applied { index: LogIndex(4) },
             message(3, 2, MessageBody::AppendReply { round: 1, outcome: Err(hint) }),
@@ -532,8 +532,8 @@ impl InitialState {
         if self.leads {
             election().into_iter().for_each(|input| drop(step(&mut node, input)));
         }
-        if self.leads && self.is_followed {
-            answers.into_iter().for_each(|input| drop(step(&mut node, input)));
+        if self.leads && self.has_replies {
+            replies.into_iter().for_each(|input| drop(step(&mut node, input)));
         }
         node
     }
@@ -549,13 +549,13 @@ fn reached(effect: &Effect) -> Option<&'static str> {
         Effect::TransferDone { .. } => "a transfer",
         Effect::RestoreSnapshot { .. } => "a restored snapshot",
         Effect::CompactLog { .. } => "a compacted log",
-        Effect::ReadSnapshotChunk { .. } => "a part of a snapshot to be sent",
-        Effect::WriteSnapshotChunk { .. } => "a part of a snapshot that arrived",
+        Effect::ReadSnapshotChunk { .. } => "a snapshot chunk read",
+        Effect::WriteSnapshotChunk { .. } => "a snapshot chunk received",
         Effect::RemovedFromCluster => "a removal",
         Effect::Refused { reason: RefusalReason::TransferTimedOut, .. } => "a transfer timed out",
         Effect::Send(Message { body, .. }) => match body {
             MessageBody::TimeoutNow => "a transfer under way",
-            MessageBody::InstallSnapshot { data, .. } if !data.is_empty() => "a part of a snapshot sent",
+            MessageBody::InstallSnapshot { data, .. } if !data.is_empty() => "a snapshot chunk sent",
             MessageBody::ReadIndexReply { .. } => "a follower's read",
             MessageBody::Removed => "a node told that it was removed",
             _ => return None,

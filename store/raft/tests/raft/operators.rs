@@ -37,9 +37,9 @@ impl Simulation {
 
     /// Runs a lease read on a node that was paused after its tick.
     pub fn read_while_paused(&mut self) -> Result<(), Violation> {
-        let asleep = self.any_server(|server| server.paused && server.node.is_some());
-        let Some(position) = asleep else { return Ok(()) };
-        self.cluster.note(|| format!("-- node {} reads, having been stopped within a step", position + 1));
+        let paused = self.any_server(|server| server.paused && server.node.is_some());
+        let Some(position) = paused else { return Ok(()) };
+        self.cluster.note(|| format!("-- node {} serves a read after a pause within a step", position + 1));
         self.cluster.read(position, ReadMode::Lease).map(drop)
     }
 
@@ -56,25 +56,25 @@ impl Simulation {
 
     fn random_change(&mut self, membership: &Membership) -> Change {
         let rng = &mut self.rng;
-        let mut some = |list: &[NodeId]| {
+        let mut random_subset = |list: &[NodeId]| {
             let count = rng.random_range(0..=list.len().min(2));
             list.choose_multiple(rng, count).copied().collect::<Vec<_>>()
         };
-        let (promote, gone) = (some(&membership.learners), some(&membership.voters));
-        let anybody = membership.members().choose(rng).copied().unwrap_or(NodeId(1));
+        let (promote, departing) = (random_subset(&membership.learners), random_subset(&membership.voters));
+        let any_member = membership.members().choose(rng).copied().unwrap_or(NodeId(1));
         let learner = membership.learners.choose(rng).copied();
-        let is_there = membership.last_id.0 < self.cluster.servers.len() as u64;
+        let has_spare_node = membership.last_id.0 < self.cluster.servers.len() as u64;
         match (rng.random_range(0..8), learner) {
-            (0..=2, _) if is_there || rng.random_bool(0.1) => {
-                let is_new = is_there && rng.random_bool(0.9);
-                let id = if is_new { membership.last_id.next() } else { anybody };
+            (0..=2, _) if has_spare_node || rng.random_bool(0.1) => {
+                let is_new = has_spare_node && rng.random_bool(0.9);
+                let id = if is_new { membership.last_id.next() } else { any_member };
                 Change::AddLearner { id, address: format!("host-{id}") }
             }
             (0..=4, Some(id)) => Change::Promote { id },
-            (0..=4, None) => Change::Joint { promote, remove: Vec::new(), demote: vec![anybody] },
-            (5, _) if membership.voters.len() > 1 => Change::Remove { id: anybody },
-            (6, _) => Change::Joint { promote, remove: gone, demote: Vec::new() },
-            _ => Change::Joint { promote, remove: Vec::new(), demote: gone },
+            (0..=4, None) => Change::Joint { promote, remove: Vec::new(), demote: vec![any_member] },
+            (5, _) if membership.voters.len() > 1 => Change::Remove { id: any_member },
+            (6, _) => Change::Joint { promote, remove: departing, demote: Vec::new() },
+            _ => Change::Joint { promote, remove: Vec::new(), demote: departing },
         }
     }
 
@@ -84,7 +84,9 @@ impl Simulation {
             let count = simulation.cluster.servers.len() as u64;
             let target = NodeId(simulation.rng.random_range(1..=count));
             let target = simulation.rng.random_bool(0.8).then_some(target);
-            simulation.cluster.note(|| format!("-- node {} is to hand over to {target:?}", position + 1));
+            simulation
+                .cluster
+                .note(|| format!("-- node {} is asked to transfer leadership to {target:?}", position + 1));
             simulation.cluster.transfer(position, target).map(drop)
         })
     }
@@ -103,26 +105,26 @@ impl Simulation {
 }
 
 impl Cluster {
-    /// Checks that what the leader at `position` committed since `was` is durable on a quorum. The relevant
-    /// configuration is the newest before the step, because a step commits before it leaves a joint configuration, and
-    /// never commits what it appends.
-    pub fn check_quorum_of_commit(&self, position: usize, was: &Status) -> Result<(), Violation> {
+    /// Checks that the entries that the leader at `position` committed in its last step are durable on a quorum.
+    /// `previous` is its status before that step. The relevant configuration is the newest before the step, because a step
+    /// commits before it leaves a joint configuration, and never commits what it appends.
+    pub fn check_quorum_of_commit(&self, position: usize, previous: &Status) -> Result<(), Violation> {
         let Some(node) = &self.servers[position].node else { return Ok(()) };
         let status = node.status();
         let lies = |position: usize| self.servers[position].disk.loses.is_some();
-        let is_blind =
+        let cannot_check =
             !self.oracle.checks_disk || self.oracle.has_lost_logs || (0..self.servers.len()).any(lies);
-        if status.commit <= was.commit || status.role != labrys_raft::Role::Leader || is_blind {
+        if status.commit <= previous.commit || status.role != labrys_raft::Role::Leader || cannot_check {
             return Ok(());
         }
         let term = node.entry(status.commit).map(|entry| entry.term);
-        let has_it = |id: NodeId| {
+        let has_entry = |id: NodeId| {
             let server = self.servers.get(Cluster::position(id));
             server
                 .is_some_and(|server| server.disk.term_at(status.commit).map_or(true, |found| found == term))
         };
-        let counted_by = node.membership_at(was.last_index);
-        match half_without_majority(counted_by, has_it) {
+        let counted_by = node.membership_at(previous.last_index);
+        match half_without_majority(counted_by, has_entry) {
             None => Ok(()),
             Some(half) => violated(
                 Property::CommittedByQuorum,
@@ -135,15 +137,16 @@ impl Cluster {
     }
 }
 
-/// Returns a voter set of `membership` in which no majority satisfies `has_it`.
-fn half_without_majority(membership: &Membership, has_it: impl Fn(NodeId) -> bool) -> Option<&[NodeId]> {
+/// Returns a voter set of `membership` in which no majority satisfies `has_entry`.
+fn half_without_majority(membership: &Membership, has_entry: impl Fn(NodeId) -> bool) -> Option<&[NodeId]> {
     let halves = [&membership.voters[..], &membership.outgoing].into_iter().filter(|half| !half.is_empty());
-    let lacks_majority = |half: &&[NodeId]| half.iter().filter(|id| has_it(**id)).count() <= half.len() / 2;
+    let lacks_majority =
+        |half: &&[NodeId]| half.iter().filter(|id| has_entry(**id)).count() <= half.len() / 2;
     halves.into_iter().find(lacks_majority)
 }
 
 #[test]
-fn the_oracle_asks_for_a_majority_of_each_half_of_a_joint_configuration() {
+fn the_oracle_requires_a_majority_of_each_half_of_a_joint_configuration() {
     let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
     let joint = Membership { outgoing: ids(&[1, 2, 3]), ..Membership::of_voters(ids(&[3, 4, 5])) };
     let lacking = |have: &[u64]| half_without_majority(&joint, |id| have.contains(&id.0)).map(<[_]>::to_vec);

@@ -2,19 +2,19 @@
 //!
 //! | property | source | check |
 //! | --- | --- | --- |
-//! | election safety | paper, Figure 3, 5.2 | one leader per term, by role and by the appends it sends |
+//! | election safety | paper, Figure 3, 5.2 | at most one node per term has the leader role or sends appends |
 //! | leader append-only | Figure 3, 5.3 | a leader writes no truncation |
-//! | log matching | Figure 3, 5.3 | an (index, term) has one command and one term before it, in all logs ever written |
+//! | log matching | Figure 3, 5.3 | in all logs ever written, entries with the same index and term have the same payload and preceding term |
 //! | leader completeness | Figure 3, 5.4 | a new leader has every entry committed in an earlier term |
 //! | state machine safety | Figure 3, 5.4.3 | one entry per committed index |
 //! | applied once, in order | Figure 2 | the entries delivered are consecutive |
-//! | commit never regresses | Figure 2 | per incarnation |
+//! | commit never regresses | Figure 2 | the commit index never decreases within an incarnation |
 //! | committed by a quorum | 4.1, 4.3 of the thesis | a committed entry is durable on a quorum of the configuration that committed it |
 //! | durable before promised | Figure 2, 5.2 | votes, acknowledgements and terms sent are on the sender's disk |
 //! | restarts from its disk | thesis 5 | the log and the snapshots fit together after any compaction |
 //! | snapshots are kept | this crate | no needed snapshot is dropped, and compaction never passes the snapshot |
 //! | reads are current | thesis 6.4 | a read sees everything acknowledged or read before it began |
-//! | tokens end once, definite means never | this crate | a definitely refused proposal is never committed |
+//! | tokens end once, definite means never | this crate | each request completes once, and a definitely refused proposal is never committed |
 //! | nothing acknowledged is lost | — | checked against all state machines after healing |
 //!
 //! An unknown outcome, after a crash or a loss of leadership, is never treated as a definite failure.
@@ -98,7 +98,7 @@ pub struct Oracle {
     /// The committed log, with the term in which each entry was first seen committed.
     pub committed: Vec<(Entry, Term)>,
     open: BTreeMap<Token, Open>,
-    /// Which proposal a command came from; every command is proposed once.
+    /// The proposal that each command came from. Every command is proposed only once.
     proposals: BTreeMap<Bytes, Token>,
     definitely_refused: BTreeMap<Token, ()>,
     /// The proposals acknowledged to clients.
@@ -132,7 +132,7 @@ impl Oracle {
 
     /// Records that the driver discarded a read because its lease had expired.
     pub fn read_discarded(&mut self, token: Token) -> Result<(), Violation> {
-        self.ended(token).map(drop)
+        self.close_operation(token).map(drop)
     }
 
     /// Records a membership change or transfer.
@@ -141,7 +141,7 @@ impl Oracle {
     }
 
     /// Forgets the pending operations of a crashed node. Their outcomes are unknown.
-    pub fn forgot(&mut self, tokens: impl IntoIterator<Item = Token>) {
+    pub fn forget_operations(&mut self, tokens: impl IntoIterator<Item = Token>) {
         for token in tokens {
             self.open.remove(&token);
         }
@@ -161,7 +161,7 @@ impl Oracle {
         node: &Node,
     ) -> Result<(), Violation> {
         if let MessageBody::Append { .. } = message.body {
-            self.leads(message.term, message.from, incarnation)?;
+            self.record_leader(message.term, message.from, incarnation)?;
         }
         if !self.checks_disk {
             return Ok(());
@@ -171,7 +171,7 @@ impl Oracle {
         let durable = disk.hard_state;
         let fail = |what: String| violated(Property::DurableBeforePromised, what);
         if !is_pre_vote && durable.term < *term {
-            return fail(format!("node {from} speaks in term {term} with term {} on disk", durable.term));
+            return fail(format!("node {from} sends in term {term} with term {} on disk", durable.term));
         }
         let vote_is_for = |candidate: NodeId| durable.term > *term || durable.voted_for == Some(candidate);
         match body {
@@ -182,7 +182,7 @@ impl Oracle {
                 fail(format!("node {from} campaigns in term {term} with {durable:?} on disk"))
             }
             MessageBody::AppendReply { outcome: Ok(matched), .. } => {
-                // An index inside a snapshot is checked when that is restored.
+                // An index inside a snapshot is checked when the snapshot is restored.
                 let Ok(on_disk) = disk.term_at(*matched) else { return Ok(()) };
                 let in_memory = node.entry(*matched).map(|entry| entry.term);
                 let is_base = *matched < node.status().first_index;
@@ -197,30 +197,38 @@ impl Oracle {
         }
     }
 
-    /// Checks a batch that `node` issues. `was` is its status before the step.
-    pub fn on_write(&mut self, node: &Node, was: &Status, batch: &PersistBatch) -> Result<(), Violation> {
-        let is = node.status();
+    /// Checks a batch that `node` issues. `previous` is its status before the step.
+    pub fn on_write(
+        &mut self,
+        node: &Node,
+        previous: &Status,
+        batch: &PersistBatch,
+    ) -> Result<(), Violation> {
+        let status = node.status();
         if let Some(index) = batch.reset_after {
-            self.on_reset(&is, index)?;
+            self.on_reset(&status, index)?;
         }
-        let still_leads = (was.role, is.role) == (Role::Leader, Role::Leader) && was.term == is.term;
+        let still_leads =
+            (previous.role, status.role) == (Role::Leader, Role::Leader) && previous.term == status.term;
         if still_leads && let Some(from) = batch.truncate_from {
             return violated(
                 Property::LeaderAppendOnly,
-                format!("leader {} drops its log from {from}", is.id),
+                format!("leader {} drops its log from {from}", status.id),
             );
         }
         for entry in &batch.entries {
             let before = LogIndex(entry.index.0 - 1);
-            if before < is.first_index {
+            if before < status.first_index {
                 continue; // It follows a snapshot.
             }
             let term_before = node.entry(before).map_or(Term(0), |entry| entry.term);
-            let this = (term_before, entry.payload.clone());
-            let known = self.by_position.entry((entry.index, entry.term)).or_insert_with(|| this.clone());
-            if *known != this {
-                let what =
-                    format!("entry {}/{} has two meanings: {known:?} and {this:?}", entry.index, entry.term);
+            let content = (term_before, entry.payload.clone());
+            let known = self.by_position.entry((entry.index, entry.term)).or_insert_with(|| content.clone());
+            if *known != content {
+                let what = format!(
+                    "entry {}/{} has two contents: {known:?} and {content:?}",
+                    entry.index, entry.term
+                );
                 return violated(Property::LogMatching, what);
             }
         }
@@ -228,26 +236,27 @@ impl Oracle {
     }
 
     /// Checks a node after a step.
-    pub fn after_step(&mut self, node: &Node, was: &Status, incarnation: u64) -> Result<(), Violation> {
-        let is = node.status();
-        if is.commit < was.commit {
-            let what = format!("node {} goes back from commit {} to {}", is.id, was.commit, is.commit);
+    pub fn after_step(&mut self, node: &Node, previous: &Status, incarnation: u64) -> Result<(), Violation> {
+        let status = node.status();
+        if status.commit < previous.commit {
+            let what =
+                format!("node {} goes back from commit {} to {}", status.id, previous.commit, status.commit);
             return violated(Property::CommitNeverRegresses, what);
         }
         // Entries from a snapshot are checked when it is restored.
-        for index in (was.commit.0 + 1).max(is.first_index.0)..=is.commit.0 {
+        for index in (previous.commit.0 + 1).max(status.first_index.0)..=status.commit.0 {
             self.on_commit(node, LogIndex(index))?;
         }
-        if is.role == Role::Leader {
-            self.leads(is.term, is.id, incarnation)?;
-            if was.role != Role::Leader || was.term != is.term {
-                self.new_leader_is_complete(node, is.term)?;
+        if status.role == Role::Leader {
+            self.record_leader(status.term, status.id, incarnation)?;
+            if previous.role != Role::Leader || previous.term != status.term {
+                self.new_leader_is_complete(node, status.term)?;
             }
         }
         Ok(())
     }
 
-    fn leads(&mut self, term: Term, id: NodeId, incarnation: u64) -> Result<(), Violation> {
+    fn record_leader(&mut self, term: Term, id: NodeId, incarnation: u64) -> Result<(), Violation> {
         let known = *self.leaders.entry(term).or_insert((id, incarnation));
         if known == (id, incarnation) {
             return Ok(());
@@ -267,7 +276,7 @@ impl Oracle {
         };
         match self.committed.get(index.0 as usize - 1) {
             None if self.committed.len() as u64 + 1 != index.0 => {
-                let what = format!("node {id} commits entry {index} before what precedes it");
+                let what = format!("node {id} commits entry {index} before an earlier entry");
                 violated(Property::StateMachineSafety, what)?;
             }
             None => {
@@ -308,9 +317,10 @@ impl Oracle {
     }
 
     /// Checks that a log reset is backed by a snapshot at `index`.
-    fn on_reset(&mut self, is: &Status, index: LogIndex) -> Result<(), Violation> {
-        if index > is.snapshot || index > is.commit {
-            let what = format!("node {} drops its log for snapshot {index}, which it does not have", is.id);
+    fn on_reset(&mut self, status: &Status, index: LogIndex) -> Result<(), Violation> {
+        if index > status.snapshot || index > status.commit {
+            let what =
+                format!("node {} drops its log for snapshot {index}, which it does not have", status.id);
             return violated(Property::SnapshotsAreKept, what);
         }
         Ok(())
@@ -320,7 +330,7 @@ impl Oracle {
     pub fn on_restore(&mut self, id: NodeId, machine: &[Entry]) -> Result<(), Violation> {
         let committed = self.committed.iter().map(|(entry, _)| entry);
         if machine.len() > self.committed.len() || !machine.iter().eq(committed.take(machine.len())) {
-            let what = format!("node {id} restores a snapshot that holds what was not committed");
+            let what = format!("node {id} restores a snapshot that contains uncommitted entries");
             return violated(Property::StateMachineSafety, what);
         }
         Ok(())
@@ -367,7 +377,7 @@ impl Oracle {
 
     /// Records the reply to a client whose entry was applied.
     pub fn acknowledge(&mut self, token: Token, entry: &Entry) -> Result<(), Violation> {
-        match self.ended(token)? {
+        match self.close_operation(token)? {
             Open::Proposal => {
                 self.acknowledged.insert(token, entry.index);
                 self.count("proposals acknowledged");
@@ -395,7 +405,7 @@ impl Oracle {
         applied: LogIndex,
         under_lease: bool,
     ) -> Result<(), Violation> {
-        let Open::Read { mode, must_see } = self.ended(token)? else {
+        let Open::Read { mode, must_see } = self.close_operation(token)? else {
             return violated(Property::TokensEndOnce, format!("proposal {token} ends as a read"));
         };
         self.count(mode.name());
@@ -419,8 +429,8 @@ impl Oracle {
     pub fn on_other(&mut self, id: NodeId, effect: &Effect) -> Result<(), Violation> {
         match effect {
             Effect::Refused { token, reason } => {
-                let ended = self.ended(*token)?;
-                if reason.is_definite() && matches!(ended, Open::Proposal) {
+                let operation = self.close_operation(*token)?;
+                if reason.is_definite() && matches!(operation, Open::Proposal) {
                     self.definitely_refused.insert(*token, ());
                 }
                 Ok(())
@@ -429,7 +439,7 @@ impl Oracle {
                 if *leader != id {
                     self.count("transfers of leadership");
                 }
-                self.ended(*token).map(drop)
+                self.close_operation(*token).map(drop)
             }
             Effect::RemovedFromCluster => {
                 let configuration = self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
@@ -457,7 +467,7 @@ impl Oracle {
         }
     }
 
-    fn ended(&mut self, token: Token) -> Result<Open, Violation> {
+    fn close_operation(&mut self, token: Token) -> Result<Open, Violation> {
         match self.open.remove(&token) {
             Some(open) => Ok(open),
             None => violated(Property::TokensEndOnce, format!("{token} ends, but is not open")),

@@ -11,7 +11,7 @@ use crate::oracle::Property::{self, *};
 use crate::simulation::{self, CHECKED, Setting, Simulation};
 
 /// Returns the number of schedules to run: `LABRYS_RAFT_SCHEDULES`, or 10,000.
-#[allow(clippy::disallowed_methods, reason = "a test may be told how long to search")]
+#[allow(clippy::disallowed_methods, reason = "the environment sets the number of schedules")]
 fn schedules() -> u64 {
     std::env::var("LABRYS_RAFT_SCHEDULES").ok().and_then(|text| text.parse().ok()).unwrap_or(10_000)
 }
@@ -61,9 +61,9 @@ fn each_of_10_000_random_schedules_keeps_every_property_and_heals() {
         }
     });
     println!("{total:?}");
-    for (what, least) in MIN_PER_SIXTEEN_SCHEDULES {
+    for (what, minimum) in MIN_PER_SIXTEEN_SCHEDULES {
         let count = total.get(what).copied().unwrap_or_default();
-        assert!(16 * count as u64 > least as u64 * schedules(), "too few {what}: {total:?}");
+        assert!(16 * count as u64 > minimum as u64 * schedules(), "too few {what}: {total:?}");
     }
 }
 
@@ -73,7 +73,7 @@ const NO_DISK_CHECK: Setting = Setting { ignores_disk: true, ..CHECKED };
 /// The properties that can reveal lost entries.
 const LOST: &[Property] = &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, LogMatching];
 
-/// Each defect, the setting that exposes it, and the properties of which it must break one.
+/// Each defect, the setting that exposes it, and a list of properties, at least one of which it must violate.
 const BREAKS: &[(Defect, Setting, &[Property])] = &[
     (Defect::VoteNotPersisted, NO_DISK_CHECK, &[ElectionSafety, LogMatching]),
     (Defect::ElectionNoLogCheck, CHECKED, &[LeaderCompleteness]),
@@ -140,8 +140,8 @@ fn every_defect_breaks_a_property_in_some_schedule() {
     });
 }
 
-/// Returns the first words of the durability violations found when node 1's disk lies in this way. A leader's count of
-/// its own disk involves no message, so it may surface as a leader completeness violation instead.
+/// Returns the opening words of each durability violation found when node 1's disk acknowledges writes but drops `loss`. A leader's count
+/// of its own disk involves no message, so it may surface as a leader completeness violation instead.
 fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
     let setting = Setting { first_disk_loses: Some(loss), ..CHECKED };
     let violations = (0..100).filter_map(|seed| simulation::run(seed, setting).err());
@@ -158,7 +158,7 @@ fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
 #[test]
 fn oracle_detects_a_term_vote_or_entry_that_is_not_on_disk() {
     let expected = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<BTreeSet<_>>();
-    assert_eq!(violations_with_lying_disk(Loss::HardState), expected(&["speaks in term"]));
+    assert_eq!(violations_with_lying_disk(Loss::HardState), expected(&["sends in term"]));
     assert_eq!(violations_with_lying_disk(Loss::Vote), expected(&["campaigns in term", "votes for"]));
     assert_eq!(violations_with_lying_disk(Loss::Entries), expected(&["acknowledges entry"]));
 }

@@ -7,7 +7,7 @@ use labrys_raft::{
     Snapshot, Status, Wanted,
 };
 
-/// `5/2` or `5/2=text`.
+/// Renders an entry as `5/2` or `5/2=text`.
 pub fn entry(entry: &Entry) -> String {
     let position = format!("{}/{}", entry.index, entry.term);
     match &entry.payload {
@@ -19,12 +19,12 @@ pub fn entry(entry: &Entry) -> String {
     }
 }
 
-/// The entries, with spaces between them.
+/// Renders entries, separated by spaces.
 pub fn entries<'a>(list: impl IntoIterator<Item = &'a Entry>) -> String {
     list.into_iter().map(entry).collect::<Vec<_>>().join(" ")
 }
 
-/// `1 -> 2 [t3] append …`; the fifth word is the kind of the message.
+/// Renders a message as `1 -> 2 [t3] append …`. The fifth word is the message's kind, which scripts filter on.
 pub fn message(message: &Message) -> String {
     let Message { from, to, term, body } = message;
     let body = match body {
@@ -69,12 +69,12 @@ pub fn message(message: &Message) -> String {
     format!("{from} -> {to} [t{term}] {body}")
 }
 
-/// `snapshot 5/2 of 40 bytes`.
+/// Renders a snapshot as `snapshot 5/2 of 40 bytes`.
 pub fn snapshot(snapshot: &Snapshot) -> String {
     format!("snapshot {}/{} of {} bytes", snapshot.index(), snapshot.term(), snapshot.length_bytes)
 }
 
-/// `term 3, voted for 1`.
+/// Renders a hard state as `term 3, vote for 1`.
 pub fn hard_state(hard_state: &HardState) -> String {
     let HardState { term, voted_for } = hard_state;
     voted_for

@@ -6,22 +6,22 @@
 //! | verb | what it does |
 //! | --- | --- |
 //! | `cluster nodes=N` | a new cluster, all up; `down=(…)` not started; `voters=M`: nodes above M do not belong to it yet; `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`, `pending=`, `kept=`, `chunk=`, `defect=` configure it; `watch-disk=no` disables the oracle's durability checks; `disk=manual`, `apply=manual` leave syncing and applying to the script. Input lines `2: log=1,1,3 term=4 vote=1` say what is on a disk |
-//! | `automatic` | `disk=yes`, `disk=no`, `apply=…` from now on |
-//! | `timeout node=N` | advances its clock by two election timeouts |
-//! | `tick by=MS` | time passes, for `node=` or all |
-//! | `deliver`, `drop`, `duplicate` | the in-flight messages that match `from=`, `to=`, `kind=`; the first `count=` of them; `latest` begins with the newest |
+//! | `automatic` | turns automatic syncing (`disk=yes` or `disk=no`) and applying (`apply=…`) on or off |
+//! | `timeout node=N` | advances N's clock by two election timeouts |
+//! | `tick by=MS` | advances the clock of `node=`, or of all nodes |
+//! | `deliver`, `drop`, `duplicate` | acts on the first `count=` in-flight messages that match `from=`, `to=` and `kind=`; `latest` starts with the newest |
 //! | `settle` | delivers, syncs and applies until the cluster is quiescent; `quiet` leaves messages and writes out of the output |
-//! | `sync`, `apply` | the disk, the state machine of `node=` or all; `count=` batches or entries |
-//! | `change node=N` | an operator asks for `add=ID`, `promote=ID`, `remove=ID`; `joint` takes lists: `promote=(…) remove=(…) demote=(…)` |
+//! | `sync`, `apply` | syncs `count=` batches, or applies `count=` entries, on `node=` or on all nodes |
+//! | `change node=N` | an operator requests `add=ID`, `promote=ID`, `remove=ID`; `joint` takes lists: `promote=(…) remove=(…) demote=(…)` |
 //! | `snapshot` | `node=` takes a snapshot of what it has applied |
 //! | `work` | runs `count=` snapshot jobs of `node=`: store, read, write |
 //! | `damage` | the next snapshot that `node=` receives arrives with a flipped bit |
-//! | `propose node=N command=TEXT`, `read node=N` | client requests; `mode=log`, `follower`, `lease`, `local` in place of ReadIndex. A paused node that reads was stopped within a step |
+//! | `propose node=N command=TEXT`, `read node=N` | client requests; `mode=log`, `follower`, `lease`, `local` in place of ReadIndex. A read at a paused node models a pause within a step |
 //! | `transfer node=N to=M` | transfers leadership to M |
-//! | `crash`, `start` | `node=` loses all that is not synced; starts from its disk; `applied=` survives |
+//! | `crash`, `start` | `node=` crashes and loses unsynced data, or starts from its disk; its state machine keeps `applied=` entries |
 //! | `wipe` | the disk of `node=`, which is down, is emptied |
 //! | `pause`, `resume` | `node=` is paused; resumes `by=` ms later |
-//! | `partition a=(1,2) b=(3)` | nothing passes between the two sides any more; `one-way`: not from a to b |
+//! | `partition a=(1,2) b=(3)` | drops all messages between the two sides; with `one-way`, only those from a to b |
 //! | `reconnect` | heals all partitions |
 //! | `status`, `logs`, `disks`, `members`, `network` | prints the state of `node=` or of all nodes |
 
@@ -107,7 +107,7 @@ impl Script {
         });
         *self = Script { cluster: Cluster::new(configs), ..Script::new() };
         self.cluster.oracle.trusts_assertions = template.defects.is_empty();
-        self.cluster.oracle.checks_disk = yes(case, "watch-disk")?.unwrap_or(true);
+        self.cluster.oracle.checks_disk = take_yes_or_no(case, "watch-disk")?.unwrap_or(true);
         self.automatic_disk = case.try_take_arg::<String>("disk")?.as_deref() != Some("manual");
         self.automatic_apply = case.try_take_arg::<String>("apply")?.as_deref() != Some("manual");
         for line in case.input.lines() {
@@ -127,9 +127,9 @@ impl Script {
 
     fn template(&self, case: &mut TestCase, count: u64) -> Result<Config, DataDrivenError> {
         let mut template = config(1, count);
-        template.pre_vote = yes(case, "pre-vote")?.unwrap_or(true);
-        template.check_quorum = yes(case, "check-quorum")?.unwrap_or(true);
-        template.lease_reads = yes(case, "lease-reads")?.unwrap_or(false);
+        template.pre_vote = take_yes_or_no(case, "pre-vote")?.unwrap_or(true);
+        template.check_quorum = take_yes_or_no(case, "check-quorum")?.unwrap_or(true);
+        template.lease_reads = take_yes_or_no(case, "lease-reads")?.unwrap_or(false);
         let limits = [
             ("batch", &mut template.max_batch_entries),
             ("batch-bytes", &mut template.max_batch_bytes),
@@ -146,9 +146,9 @@ impl Script {
         Ok(template)
     }
 
-    /// `2: log=1,1,3 term=4 vote=1`
+    /// Sets the contents of one node's disk from a line such as `2: log=1,1,3 term=4 vote=1`.
     fn fill_disk(&mut self, line: &str) -> Result<(), DataDrivenError> {
-        let bad = || DataDrivenError::Parse(format!("not a disk: {line}"));
+        let bad = || DataDrivenError::Parse(format!("invalid disk description: {line}"));
         let (id, rest) = line.split_once(':').ok_or_else(bad)?;
         let position = id.trim().parse::<usize>().map_err(|_| bad())? - 1;
         let disk = &mut self.cluster.servers.get_mut(position).ok_or_else(bad)?.disk;
@@ -175,8 +175,8 @@ impl Script {
         let by_ms: u64 = case.try_take_arg("by")?.unwrap_or(0);
         match case.directive.as_str() {
             "automatic" => {
-                self.automatic_disk = yes(case, "disk")?.unwrap_or(self.automatic_disk);
-                self.automatic_apply = yes(case, "apply")?.unwrap_or(self.automatic_apply);
+                self.automatic_disk = take_yes_or_no(case, "disk")?.unwrap_or(self.automatic_disk);
+                self.automatic_apply = take_yes_or_no(case, "apply")?.unwrap_or(self.automatic_apply);
                 Ok(self.settle_servers())
             }
             "timeout" => Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, 200))),
@@ -207,7 +207,7 @@ impl Script {
                 }))
             }
             "change" => {
-                let change = replay_batch(case)?;
+                let change = parse_change(case)?;
                 Ok(self.on_each(&positions, |cluster, position| {
                     cluster.change(position, change.clone()).map(drop)
                 }))
@@ -342,9 +342,9 @@ impl Script {
 
     fn deliver(&mut self, message: labrys_raft::Message) -> Result<(), Violation> {
         let to = Cluster::position(message.to);
-        let is_stuck =
+        let is_undeliverable =
             self.cut.contains(&(message.from, message.to)) || self.cluster.servers[to].node.is_none();
-        if is_stuck {
+        if is_undeliverable {
             self.cluster.note(|| format!("lost: {}", render::message(&message)));
             return Ok(());
         }
@@ -368,7 +368,7 @@ impl Script {
             let message = self.cluster.network.remove(position);
             self.deliver(message)?;
         }
-        violated(Property::Liveness, "without time passing, messages never end".to_owned())
+        violated(Property::Liveness, "messages keep flowing although no time passes".to_owned())
     }
 
     fn show(&mut self, case: &mut TestCase) -> Result<String, DataDrivenError> {
@@ -390,7 +390,7 @@ impl Script {
         Ok(positions.iter().map(line).collect())
     }
 
-    /// The terms of the entries in memory; `|` follows the last one known to be committed.
+    /// Lists the terms of each node's in-memory entries. A `|` follows the last entry known to be committed.
     fn show_logs(&self, positions: &[usize]) -> String {
         let mut output = String::new();
         for position in positions {
@@ -457,7 +457,7 @@ fn take_read_mode(case: &mut TestCase) -> Result<ReadMode, DataDrivenError> {
 }
 
 /// Parses the arguments of `change`.
-fn replay_batch(case: &mut TestCase) -> Result<Change, DataDrivenError> {
+fn parse_change(case: &mut TestCase) -> Result<Change, DataDrivenError> {
     let joint = case.take_flag("joint")?;
     let mut take = |name| case.try_take_args::<u64>(name);
     let (add, promote, remove, demote) = (take("add")?, take("promote")?, take("remove")?, take("demote")?);
@@ -473,7 +473,7 @@ fn replay_batch(case: &mut TestCase) -> Result<Change, DataDrivenError> {
 }
 
 /// Parses an optional `name=yes` or `name=no`.
-fn yes(case: &mut TestCase, name: &str) -> Result<Option<bool>, DataDrivenError> {
+fn take_yes_or_no(case: &mut TestCase, name: &str) -> Result<Option<bool>, DataDrivenError> {
     match case.try_take_arg::<String>(name)?.as_deref() {
         None => Ok(None),
         Some("yes") => Ok(Some(true)),

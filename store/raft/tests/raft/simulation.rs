@@ -2,7 +2,7 @@
 //! unsynced data, pauses, clock jumps, snapshots and compaction. Then all faults heal, and the cluster must elect a
 //! leader, commit and converge.
 //!
-//! A schedule is a function of its seed. By default 10,000 are run; `LABRYS_RAFT_SCHEDULES` says how many instead.
+//! A schedule is a function of its seed. By default 10,000 are run; `LABRYS_RAFT_SCHEDULES` overrides that number.
 
 use labrys_raft::{Config, Defects, Input, LogIndex, Membership, NodeId};
 use rand::seq::IndexedRandom;
@@ -54,7 +54,7 @@ pub struct Setting {
     pub first_disk_loses: Option<Loss>,
     /// Stresses compaction: many proposals and snapshots, no retained entries, and lagging followers.
     pub compacts: bool,
-    /// Keep a trace.
+    /// Whether to record a trace.
     pub traces: bool,
 }
 
@@ -159,7 +159,7 @@ impl Simulation {
             }
             Action::Reconnect => {
                 self.cut.iter_mut().for_each(|row| row.fill(false));
-                self.cluster.note(|| "-- all links are whole".to_owned());
+                self.cluster.note(|| "-- all links are healed".to_owned());
                 Ok(())
             }
             Action::Crash => self.crash(),
@@ -299,9 +299,9 @@ impl Simulation {
     /// Starts a server, whose state machine may have kept some of its applied entries.
     fn start(&mut self, position: usize) -> Result<(), Violation> {
         let server = &self.cluster.servers[position];
-        let (least, most) = server.disk.applicable(&server.machine);
+        let (lowest, highest) = server.disk.applicable(&server.machine);
         let applied =
-            if self.rng.random_bool(0.5) { least.0 } else { self.rng.random_range(least.0..=most.0) };
+            if self.rng.random_bool(0.5) { lowest.0 } else { self.rng.random_range(lowest.0..=highest.0) };
         self.cluster.note(|| format!("-- node {} starts", position + 1));
         self.cluster.start(position, LogIndex(applied))
     }
@@ -372,7 +372,7 @@ impl Simulation {
         }
         violated(
             Property::Liveness,
-            format!("without time passing, messages never end: {:?}", self.summary()),
+            format!("messages keep flowing although no time passes: {:?}", self.summary()),
         )
     }
 
@@ -391,7 +391,7 @@ impl Simulation {
         if let Some(token) = oracle.open_operations().next() {
             return violated(
                 Property::TokensEndOnce,
-                format!("{token} never ends, though nothing crashed since"),
+                format!("{token} never completes, although its node has not crashed"),
             );
         }
         let members: Vec<usize> = self.current_members().collect();

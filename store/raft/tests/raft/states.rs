@@ -59,22 +59,22 @@ fn every_input_that_changes_something_changes_the_fingerprint() {
 #[test]
 fn fingerprint_is_independent_of_the_clock_origin() {
     let (mut early, mut late) = (new(0), new(1_000_000));
-    for (at_first, later) in inputs(0).into_iter().zip(inputs(1_000_000)) {
-        early.step(at_first, &mut Vec::new());
-        late.step(later, &mut Vec::new());
+    for (early_input, late_input) in inputs(0).into_iter().zip(inputs(1_000_000)) {
+        early.step(early_input, &mut Vec::new());
+        late.step(late_input, &mut Vec::new());
         assert_eq!(fingerprint(&early), fingerprint(&late));
     }
 }
 
 #[test]
 fn fingerprint_caps_ages_at_the_horizon() {
-    let of_silence = |ms: u64| {
+    let after_silence = |ms: u64| {
         let mut node = new(0);
         inputs(0).into_iter().take(9).for_each(|input| node.step(input, &mut Vec::new()));
         // Without replies, the leader steps down.
         node.step(Input::Tick { now_ms: 200 + ms }, &mut Vec::new());
         (node.status().role, fingerprint(&node))
     };
-    assert_eq!(of_silence(1000), of_silence(5000));
-    assert_ne!(of_silence(50), of_silence(1000));
+    assert_eq!(after_silence(1000), after_silence(5000));
+    assert_ne!(after_silence(50), after_silence(1000));
 }

@@ -17,8 +17,8 @@ use crate::server::ClientRequest;
 pub const MAX_REQUEST_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum items in each list of a transaction: conditions, steps, reads and writes.
 pub const MAX_ITEMS: usize = 1024;
-/// Maximum bytes that one transaction writes (and so the size of a revision in a watch), and maximum bytes that it
-/// reads.
+/// Maximum bytes that one transaction writes (and so the maximum size of a revision in a watch). The same limit applies to the bytes that
+/// it reads.
 pub const MAX_TRANSACTION_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum size of a gRPC message: a request, a reply, or a batch of Raft messages (at most 1 MiB or one command).
 pub const MAX_MESSAGE_BYTES: usize = 8 * 1024 * 1024;

@@ -43,9 +43,9 @@ pub struct TimedRequest {
 /// A request to watch a key range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WatchRequest {
-    /// The first revision; `None`: the next one.
+    /// The first revision to report, or `None` for the next revision that the node applies.
     pub from: Option<Revision>,
-    /// The keys.
+    /// The key range to watch.
     pub range: RangeQuery,
 }
 

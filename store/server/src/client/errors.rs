@@ -4,16 +4,16 @@
 //! have, or may yet. A wrong "definite" makes a correct store look broken, while a wrong "indefinite" only costs
 //! checker time, so errors are indefinite unless proven otherwise.
 //!
-//! An *operation* may have several attempts. It fails definitely only if every attempt did, because an earlier attempt
-//! may still be in flight. Any success is final: the attempts of a write share a session and sequence number, and so
-//! one outcome. Reads change nothing, so their failures are always definite.
+//! An *operation* may have several attempts. It fails definitely only if every attempt did, because an earlier attempt may still be in
+//! flight. Any success is final: the attempts of a write share a session and sequence number, and so have the same outcome. Reads change
+//! nothing, so their failures are always definite.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Declares each error with its variant, name, definiteness, and the reason for that.
+/// Declares each error with its variant, name, definiteness, and the reason why it is or is not definite.
 macro_rules! table {
     ($($variant:ident $name:literal $definite:literal $why:literal)*) => {
         /// The error of one attempt.

@@ -55,7 +55,7 @@ impl StatusClient {
     ) -> Result<NodeStatus, StatusError> {
         let mut connection = self.connection();
         let reply = tokio::time::timeout(timeout, connection.status(digest_at_index)).await;
-        self.ended(reply)
+        self.finish_request(reply)
     }
 
     /// Takes a snapshot and waits for it. With `shrinks_log`, also deletes the log segments that it covers. The node
@@ -67,7 +67,7 @@ impl StatusClient {
     ) -> Result<SnapshotTaken, StatusError> {
         let mut connection = self.connection();
         let reply = tokio::time::timeout(timeout, connection.take_snapshot(shrinks_log)).await;
-        self.ended(reply)
+        self.finish_request(reply)
     }
 
     /// Executes a failpoint command and returns the state of all failpoints. Fails unless the node was started with
@@ -79,14 +79,17 @@ impl StatusClient {
     ) -> Result<Vec<PointStatus>, StatusError> {
         let mut connection = self.connection();
         let reply = tokio::time::timeout(timeout, connection.failpoints(command)).await;
-        self.ended(reply)
+        self.finish_request(reply)
     }
 
     fn connection(&mut self) -> Connection {
         self.connection.get_or_insert_with(|| self.remote.connect_lazily()).clone()
     }
 
-    fn ended<T>(&mut self, reply: Result<Result<Response<T>, Status>, Elapsed>) -> Result<T, StatusError> {
+    fn finish_request<T>(
+        &mut self,
+        reply: Result<Result<Response<T>, Status>, Elapsed>,
+    ) -> Result<T, StatusError> {
         let detail = match reply {
             Ok(Ok(reply)) => return Ok(reply.into_inner()),
             Ok(Err(status)) => chain(&status),

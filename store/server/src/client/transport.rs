@@ -22,9 +22,10 @@ use crate::machine::{Found, Operation, Query, Reading, SessionId, Written};
 use crate::security::{Security, Token, hint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
-/// HTTP/2 keepalive. A watch has no deadline, so it needs pings to detect a paused or unreachable node. They are also
+/// HTTP/2 keepalive interval. A watch has no deadline, so it needs pings to detect a paused or unreachable node. They are also
 /// sent on idle connections, because a waiting watch looks idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// The connection is dropped if a ping gets no reply within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An invalid node address.
@@ -196,7 +197,7 @@ impl StoreClient {
     ) -> Result<Option<Bytes>, ClientError> {
         match self.read(Query::Get { key: key.into(), revision: None }, timeout).await?.found {
             Found::Value(record) => Ok(record.map(|record| record.value.clone())),
-            other => unreachable!("the latest value can be read: {other:?}"),
+            other => unreachable!("the latest revision is always readable: {other:?}"),
         }
     }
 
@@ -213,13 +214,13 @@ impl StoreClient {
     async fn attempt(&mut self, attempt: Attempt) -> Event {
         let (request, timeout) = (attempt.request, Duration::from_millis(attempt.timeout_ms));
         let exchanged = tokio::time::timeout(timeout, self.exchange(attempt)).await;
-        let late = |_| Reply::failed(AttemptError::Timeout, "no answer in time");
-        let mut reply = exchanged.unwrap_or_else(late);
+        let timed_out = |_| Reply::failed(AttemptError::Timeout, "no answer in time");
+        let mut reply = exchanged.unwrap_or_else(timed_out);
         if let Reply::NotLeader { address, .. } = &mut reply {
             // Ignore a malformed leader hint.
             *address = address.take().filter(|address| Remote::new(address, &self.security).is_ok());
         }
-        Event::Answer { request, reply }
+        Event::Reply { request, reply }
     }
 
     async fn exchange(&mut self, attempt: Attempt) -> Reply {
@@ -238,8 +239,11 @@ impl StoreClient {
                 Err(error) => return Reply::failed(AttemptError::CannotConnect, chain(&error)),
             },
         };
-        let asked = TimedRequest { request: attempt.body, timeout_ms: attempt.timeout_ms };
-        connection.ask(asked).await.map_or_else(|status| from_status(&status), tonic::Response::into_inner)
+        let timed_request = TimedRequest { request: attempt.body, timeout_ms: attempt.timeout_ms };
+        connection
+            .ask(timed_request)
+            .await
+            .map_or_else(|status| from_status(&status), tonic::Response::into_inner)
     }
 }
 

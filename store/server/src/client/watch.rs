@@ -31,7 +31,7 @@ pub enum WatchEvent {
 pub enum WatchEnd {
     #[error("the revisions up to {} are compacted", first.0.saturating_sub(1))]
     Compacted { first: Revision },
-    /// The next call continues the watch.
+    /// No event arrived in time. The watch stays usable, and the next call continues it.
     #[error("no event before the timeout (last error: {detail})")]
     Timeout { detail: String },
 }
@@ -41,7 +41,7 @@ pub struct Watch {
     remotes: Vec<Remote>,
     node: usize,
     range: RangeQuery,
-    /// The next revision to receive; `None` for the next one that the first node applies.
+    /// The next revision to receive. `None` means the next revision that the first node contacted applies.
     next: Option<Revision>,
     stream: Option<Streaming<WatchReply>>,
     waiting: std::collections::VecDeque<RevisionChanges>,

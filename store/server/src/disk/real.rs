@@ -49,8 +49,9 @@ impl RealDisk {
     }
 }
 
-/// Creates the missing components of `directory`, and syncs their directory entries and that of the deepest existing
-/// one. If this function created any higher ones, it synced them before going deeper.
+/// Creates the missing components of `directory`, and syncs the directory entry of each. It also syncs the entry of the deepest component
+/// that already existed, which a crashed process may have created without syncing. Higher components need no sync, because this function
+/// syncs each one before it creates the next.
 fn create_durably(directory: &Path) -> io::Result<()> {
     let parent = match directory.parent() {
         None => return Ok(()), // the root

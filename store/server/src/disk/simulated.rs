@@ -45,7 +45,7 @@ struct FileContent {
     volatile: Vec<u8>,
     durable: Vec<u8>,
     /// Length of the prefix known to be equal in both views, so that a sync copies only new data.
-    agreed: usize,
+    common_prefix: usize,
     /// The range that a failed sync marked clean without writing. It stays readable but is never written.
     dropped: Option<(usize, usize)>,
     /// Start of the data that the last sync made durable; `None` before the first sync.
@@ -53,38 +53,38 @@ struct FileContent {
 }
 
 impl FileContent {
-    /// Returns the length that was durable before the last sync. Returns 0 for a truncated file, whose new end may
-    /// belong to a last sync.
+    /// Returns the length that was already durable before the last sync. Returns 0 for a file that was just truncated, because its new end
+    /// may fall within the data of any earlier sync.
     fn settled(&self) -> usize {
-        let agreed = if self.durable.len() > self.agreed { 0 } else { self.agreed };
-        self.last_sync_from.map_or(agreed, |from| from.min(agreed))
+        let common_prefix = if self.durable.len() > self.common_prefix { 0 } else { self.common_prefix };
+        self.last_sync_from.map_or(common_prefix, |from| from.min(common_prefix))
     }
 
     /// Makes all written data durable, except a range dropped by a failed sync.
     fn sync(&mut self) {
-        if self.durable.len() > self.agreed {
+        if self.durable.len() > self.common_prefix {
             self.last_sync_from = Some(0);
-        } else if self.volatile.len() > self.agreed {
-            self.last_sync_from = Some(self.agreed);
+        } else if self.volatile.len() > self.common_prefix {
+            self.last_sync_from = Some(self.common_prefix);
         }
-        self.durable.truncate(self.agreed);
-        self.durable.extend_from_slice(&self.volatile[self.agreed..]);
-        self.agreed = self.volatile.len();
+        self.durable.truncate(self.common_prefix);
+        self.durable.extend_from_slice(&self.volatile[self.common_prefix..]);
+        self.common_prefix = self.volatile.len();
         if let Some((from, to)) = self.dropped {
             let to = to.min(self.durable.len());
             let from = from.min(to);
             self.durable[from..to].fill(0);
-            self.agreed = from;
+            self.common_prefix = from;
         }
     }
 
-    /// Sets both views to `left`. The settled length does not grow, because a program may not sync the surviving data
-    /// again.
-    fn settle(&mut self, left: Vec<u8>) {
+    /// Sets both views to `surviving`, the content after a power loss. The settled length does not grow, because the next process might
+    /// never sync that content again.
+    fn settle(&mut self, surviving: Vec<u8>) {
         self.last_sync_from = Some(self.settled());
-        self.agreed = left.len();
-        self.volatile.clone_from(&left);
-        self.durable = left;
+        self.common_prefix = surviving.len();
+        self.volatile.clone_from(&surviving);
+        self.durable = surviving;
         self.dropped = None;
     }
 }
@@ -100,9 +100,9 @@ pub struct Corrupted {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Damage {
     offset: usize,
-    was: Vec<u8>,
+    original: Vec<u8>,
     /// The corrupted bytes; empty if the file was truncated at `offset`.
-    is: Vec<u8>,
+    corrupted: Vec<u8>,
 }
 
 impl Corrupted {
@@ -119,7 +119,7 @@ impl Corrupted {
 impl Damage {
     /// Returns the exclusive end of the affected range.
     fn end(&self) -> usize {
-        if self.is.is_empty() { usize::MAX } else { self.offset + self.is.len() }
+        if self.corrupted.is_empty() { usize::MAX } else { self.offset + self.corrupted.len() }
     }
 
     fn overlaps(&self, other: &Damage) -> bool {
@@ -128,19 +128,27 @@ impl Damage {
 
     fn between(before: &[u8], after: &[u8]) -> Option<Damage> {
         if after.len() < before.len() {
-            return Some(Damage { offset: after.len(), was: before[after.len()..].to_vec(), is: Vec::new() });
+            return Some(Damage {
+                offset: after.len(),
+                original: before[after.len()..].to_vec(),
+                corrupted: Vec::new(),
+            });
         }
         let differs = |at: &usize| before[*at] != after[*at];
         let (first, last) = ((0..before.len()).find(differs)?, (0..before.len()).rfind(differs)?);
-        Some(Damage { offset: first, was: before[first..=last].to_vec(), is: after[first..=last].to_vec() })
+        Some(Damage {
+            offset: first,
+            original: before[first..=last].to_vec(),
+            corrupted: after[first..=last].to_vec(),
+        })
     }
 
     fn repair(&self, view: &mut Vec<u8>) {
-        let end = self.offset + self.is.len();
-        if self.is.is_empty() && view.len() == self.offset {
-            view.extend_from_slice(&self.was);
-        } else if !self.is.is_empty() && view.get(self.offset..end) == Some(&self.is[..]) {
-            view[self.offset..end].copy_from_slice(&self.was);
+        let end = self.offset + self.corrupted.len();
+        if self.corrupted.is_empty() && view.len() == self.offset {
+            view.extend_from_slice(&self.original);
+        } else if !self.corrupted.is_empty() && view.get(self.offset..end) == Some(&self.corrupted[..]) {
+            view[self.offset..end].copy_from_slice(&self.original);
         }
     }
 }
@@ -217,30 +225,30 @@ fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
     if file.dropped.is_some() {
         return file.durable.clone();
     }
-    let rest = file.volatile[file.agreed..].iter().zip(&file.durable[file.agreed..]);
-    let common = file.agreed + rest.take_while(|(a, b)| a == b).count();
+    let rest = file.volatile[file.common_prefix..].iter().zip(&file.durable[file.common_prefix..]);
+    let common = file.common_prefix + rest.take_while(|(a, b)| a == b).count();
     if common == file.volatile.len() && common == file.durable.len() {
         return file.durable.clone();
     }
     // An unsynced truncation may or may not have happened.
     let base = if file.durable.len() > common && choose(1) == 0 { file.durable.len() } else { common };
-    let mut left = file.durable[..base].to_vec();
+    let mut surviving = file.durable[..base].to_vec();
     if base == common {
         let unsynced = &file.volatile[common..];
         let kept = usize::try_from(choose(unsynced.len() as u64)).unwrap_or(0);
         for block in unsynced[..kept].chunks(BLOCK_BYTES) {
             match choose(SimulatedDisk::HOLE_LIMIT) {
-                0 => left.extend(std::iter::repeat_n(0, block.len())),
-                _ => left.extend_from_slice(block),
+                0 => surviving.extend(std::iter::repeat_n(0, block.len())),
+                _ => surviving.extend_from_slice(block),
             }
         }
     }
-    left
+    surviving
 }
 
 impl SimulatedDisk {
-    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block. Other choices have this
-    /// limit only by coincidence.
+    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block. The limits of other choices are lengths or
+    /// counts, which may happen to equal this value.
     pub const HOLE_LIMIT: u64 = 3;
 
     /// Creates an empty disk.
@@ -277,8 +285,8 @@ impl SimulatedDisk {
         }
         state.volatile_names = state.durable_names.clone();
         for file in state.files.values_mut() {
-            let left = tear(file, choose);
-            file.settle(left);
+            let surviving = tear(file, choose);
+            file.settle(surviving);
         }
         state.drop_unlinked();
         (state.fail_append, state.fail_sync, state.fail_next_sync) = (None, None, None);
@@ -345,7 +353,7 @@ impl SimulatedDisk {
             Damage::between(&before, view)
         };
         let (volatile, durable) = (damage(&mut file.volatile), damage(&mut file.durable));
-        file.agreed = file.agreed.min(file.volatile.len()).min(file.durable.len());
+        file.common_prefix = file.common_prefix.min(file.volatile.len()).min(file.durable.len());
         let is_any = volatile.is_some() || durable.is_some();
         is_any.then_some(Corrupted { file: id, volatile, durable })
     }
@@ -450,7 +458,7 @@ impl Disk for SimulatedDisk {
         state.spend_operation()?;
         let file = state.file(name)?;
         file.volatile.truncate(length);
-        file.agreed = file.agreed.min(length);
+        file.common_prefix = file.common_prefix.min(length);
         Ok(())
     }
 
@@ -464,7 +472,7 @@ impl Disk for SimulatedDisk {
         let failure = state.fail_next_sync.take();
         let file = state.file(name)?;
         if let Some(kind) = failure {
-            let from = file.dropped.map_or(file.agreed, |(from, _)| from);
+            let from = file.dropped.map_or(file.common_prefix, |(from, _)| from);
             file.dropped = Some((from, file.volatile.len()));
             return Err(kind.error());
         }
@@ -555,7 +563,7 @@ mod tests {
         (0..3).for_each(|_| disk.append("a", &[1; 100]).unwrap());
         disk.sync("a").unwrap();
         disk.sync("a").unwrap();
-        assert_eq!(settled(&disk), 100, "a sync that makes nothing durable is none");
+        assert_eq!(settled(&disk), 100, "a sync without new data does not count");
         disk.lose_power(&mut |_| 0);
         assert_eq!(settled(&disk), 100);
         disk.append("a", &[1; 100]).unwrap();
@@ -563,9 +571,13 @@ mod tests {
         assert_eq!(settled(&disk), 400);
         disk.append("a", &[1; 100]).unwrap();
         disk.lose_power(&mut |limit| limit);
-        assert_eq!((settled(&disk), disk.length("a").unwrap()), (400, 600), "what survived was not synced");
+        assert_eq!(
+            (settled(&disk), disk.length("a").unwrap()),
+            (400, 600),
+            "data that survived was never synced"
+        );
         disk.truncate("a", 500).unwrap();
-        assert_eq!(settled(&disk), 0, "its end may have been synced last");
+        assert_eq!(settled(&disk), 0, "the new end may be in the last sync");
         disk.sync("a").unwrap();
         assert_eq!(settled(&disk), 0);
         disk.append("a", &[1; 100]).unwrap();
@@ -582,7 +594,7 @@ mod tests {
             disk.sync("a").unwrap();
             let corrupted = disk.corrupt("a", corrupt).unwrap();
             disk.lose_power(&mut |_| 0);
-            assert_ne!(disk.read("a").unwrap(), content, "it is durable");
+            assert_ne!(disk.read("a").unwrap(), content, "the corruption survives a power loss");
             (disk, corrupted)
         };
         let corruptions: [fn(&mut Vec<u8>); 3] =
@@ -592,7 +604,7 @@ mod tests {
             disk.repair(&found);
             assert_eq!(disk.read("a").unwrap(), content);
             disk.lose_power(&mut |_| 0);
-            assert_eq!(disk.read("a").unwrap(), content, "durably");
+            assert_eq!(disk.read("a").unwrap(), content, "the repair survives a power loss");
             let (mut disk, found) = corrupted(corrupt);
             disk.truncate("a", 0).unwrap();
             disk.append("a", &[9; 50]).unwrap();
@@ -614,11 +626,11 @@ mod tests {
     fn power_loss_may_keep_a_later_block_and_lose_an_earlier_one() {
         let mut disk = with_file();
         disk.append("a", &[7; 2 * BLOCK_BYTES]).unwrap();
-        let mut answers = [0, 2 * BLOCK_BYTES as u64, 0, 1].into_iter();
-        disk.lose_power(&mut |_| answers.next().unwrap());
-        let left = disk.read("a").unwrap();
-        assert!(left[..BLOCK_BYTES].iter().all(|byte| *byte == 0));
-        assert!(left[BLOCK_BYTES..].iter().all(|byte| *byte == 7));
+        let mut choices = [0, 2 * BLOCK_BYTES as u64, 0, 1].into_iter();
+        disk.lose_power(&mut |_| choices.next().unwrap());
+        let surviving = disk.read("a").unwrap();
+        assert!(surviving[..BLOCK_BYTES].iter().all(|byte| *byte == 0));
+        assert!(surviving[BLOCK_BYTES..].iter().all(|byte| *byte == 7));
     }
 
     #[test]
@@ -629,7 +641,7 @@ mod tests {
         disk.create("b").unwrap();
         assert!(disk.append("a", b"half").is_err());
         assert!(disk.append("a", b"none").is_err() && disk.sync("a").is_err() && disk.remove("a").is_err());
-        assert!(disk.start_process(), "it died");
+        assert!(disk.start_process(), "the previous process crashed");
         assert_eq!(disk.read("a").unwrap(), b"wholeha");
         assert_eq!(disk.list().unwrap(), ["a", "b"]);
         disk.lose_power(&mut |_| 0);
@@ -655,7 +667,7 @@ mod tests {
         assert!(disk.sync("a").is_err());
         disk.append("a", b"more").unwrap();
         disk.sync("a").unwrap();
-        assert_eq!(disk.read("a").unwrap(), b"safelostmore", "the page cache still has it");
+        assert_eq!(disk.read("a").unwrap(), b"safelostmore", "the page cache still has the dropped data");
         disk.lose_power(&mut |limit| limit);
         assert_eq!(disk.read("a").unwrap(), b"safe\0\0\0\0more");
         disk.truncate("a", 2).unwrap();
@@ -664,7 +676,7 @@ mod tests {
         assert!(disk.sync("a").is_err());
         disk.sync("a").unwrap();
         disk.lose_power(&mut |limit| limit);
-        assert_eq!(disk.read("a").unwrap(), b"sa\0\0\0\0", "also behind a cut");
+        assert_eq!(disk.read("a").unwrap(), b"sa\0\0\0\0", "the same holds after a truncation");
     }
 
     #[test]

@@ -60,8 +60,8 @@ pub struct Stamped {
 pub enum Body {
     /// A client's command.
     Client(Command),
-    /// Advances log time, so that leases expire without client writes. `revoked` lists leases to revoke
-    /// unconditionally; only a defect fills it.
+    /// Advances log time, so that leases expire without client writes. `revoked` lists leases to revoke unconditionally; it is empty unless
+    /// a defect is enabled.
     Tick { revoked: Vec<LeaseId> },
 }
 

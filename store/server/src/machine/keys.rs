@@ -69,7 +69,7 @@ pub(super) struct Summary {
     swept: Revision,
 }
 
-/// All keys, all versions.
+/// The key space, with all retained versions of each key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     current: OrdMap<Bytes, Arc<Record>>,
@@ -109,9 +109,9 @@ impl Keys {
         self.current.get(key)
     }
 
-    /// Resolves `asked` to a readable revision; `None` means the latest.
-    pub(super) fn readable(&self, asked: Option<Revision>) -> Result<Revision, RevisionProblem> {
-        match asked {
+    /// Resolves `requested` to a readable revision; `None` means the latest.
+    pub(super) fn readable(&self, requested: Option<Revision>) -> Result<Revision, RevisionProblem> {
+        match requested {
             None => Ok(self.at.revision),
             Some(revision) if revision > self.at.revision => {
                 Err(RevisionProblem::Future { current: self.at.revision })

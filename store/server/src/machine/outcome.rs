@@ -15,7 +15,7 @@ pub enum Outcome {
     Done(Written),
     /// Not executed: the session is unknown or has expired.
     SessionExpired,
-    /// Not executed: a later operation of the session already was.
+    /// Not executed: a later operation of the same session has already been executed.
     SequencePassed,
     /// Not executed: the command cannot be decoded.
     Malformed,
@@ -26,7 +26,7 @@ pub enum Outcome {
 /// The result of an executed write, whether or not it changed anything.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// The write's log index. 0 if a defect replied without knowing it.
+    /// The write's log index. 0 if a defect made the node reply before the write had an index.
     pub index: LogIndex,
     /// The revision after the write.
     pub revision: Revision,

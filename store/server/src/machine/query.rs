@@ -62,8 +62,8 @@ impl Machine {
     /// it).
     pub fn read(&self, query: &Query) -> Reading {
         let keys = &self.state.keys;
-        let readable = |asked: &Option<Revision>| {
-            keys.readable(asked.filter(|_| !self.setting.defects.has(Defect::TxnReadsLatest)))
+        let readable = |requested: &Option<Revision>| {
+            keys.readable(requested.filter(|_| !self.setting.defects.has(Defect::TxnReadsLatest)))
         };
         let found = match query {
             Query::Revision => Found::Revision,
@@ -94,7 +94,7 @@ impl Machine {
         max_bytes: usize,
     ) -> Result<ChangeBatch, Revision> {
         let keys = &self.state.keys;
-        // The revision at the mark is readable, but its changes are gone.
+        // The revision at the compaction mark can still be read, but its list of changes has been discarded.
         let first = keys.compacted().next();
         if from < first && keys.compacted() > Revision(0) {
             return Err(first);

@@ -16,8 +16,8 @@
 //! Evicting an *established* session is always safe, because its later writes are refused. Evicting any other session
 //! could execute an in-flight retry of its first write twice. Therefore:
 //!
-//! - An established session expires after [`SessionLimits::ttl_ms`] of idle log time. Any other session expires after
-//!   that or [`SessionLimits::first_write_ms`], whichever is longer.
+//! - An established session expires after [`SessionLimits::ttl_ms`] of idle log time. Any other session expires after `ttl_ms` or
+//!   [`SessionLimits::first_write_ms`], whichever is longer.
 //! - If the table is full, a new session evicts the least recently used one that is established or has been idle for
 //!   [`SessionLimits::first_write_ms`]. If there is none, it is refused definitely ([`Outcome::TooManySessions`]).
 //!
@@ -112,8 +112,8 @@ impl Sessions {
 
     /// Evicts the sessions that have expired at `now_ms`.
     pub(super) fn expire(&mut self, limits: &SessionLimits, now_ms: u64) {
-        let any_ms = limits.ttl_ms.max(limits.first_write_ms);
-        while let Some(id) = self.lru().filter(|id| self.is_unused_for(*id, any_ms, now_ms)) {
+        let longest_ttl_ms = limits.ttl_ms.max(limits.first_write_ms);
+        while let Some(id) = self.lru().filter(|id| self.is_unused_for(*id, longest_ttl_ms, now_ms)) {
             self.remove(id);
         }
         while let Some(id) =

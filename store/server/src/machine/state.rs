@@ -14,7 +14,7 @@ use super::{
     Body, Command, Commit, LeaseId, MachineOptions, Operation, Outcome, Revision, Stamped, Step, Transaction,
 };
 
-/// Changes swept per applied entry; see [`Keys::sweep`]. Only a transaction can add more than this.
+/// Number of changes swept per applied entry; see [`Keys::sweep`]. Only a transaction can add more changes than this in one entry.
 const SWEEP_PER_ENTRY: usize = 64;
 
 /// Replica-local context. A correct machine never uses it, because replicas would diverge.
@@ -80,7 +80,8 @@ impl State {
     /// Executes a command unless it is a duplicate.
     fn execute_once(&mut self, command: Command, index: LogIndex, setting: &Setting) -> Outcome {
         let now_ms = self.clock_ms(setting, Defect::DedupExpiryClock);
-        let remembers = setting.context.proposed_here || !setting.defects.has(Defect::DedupNotReplicated);
+        let records_session =
+            setting.context.proposed_here || !setting.defects.has(Defect::DedupNotReplicated);
         match self.sessions.deduplicate(&command.write_id, &setting.options.sessions, now_ms) {
             None => {}
             Some(Outcome::Done(_)) if setting.defects.has(Defect::NoRequestDeduplication) => {}
@@ -94,7 +95,7 @@ impl State {
         }
         let done = self.execute(command.operation, setting);
         let outcome = Outcome::Done(Written { index, revision: self.keys.revision(), done });
-        if remembers {
+        if records_session {
             self.sessions.record(&command.write_id, outcome.clone(), index, now_ms);
             self.sessions.expire(&setting.options.sessions, now_ms);
         }
@@ -199,7 +200,7 @@ impl State {
             let before = self.keys.get(key).and_then(|record| record.lease);
             self.leases.reattach(key, before, value.as_ref().and_then(|value| value.lease));
         }
-        // Only log time may enter the state.
+        // Replicas would diverge if a local clock entered the state, so a correct store uses log time here.
         let now_ms = self.clock_ms(setting, Defect::NondeterministicApply);
         self.keys.commit(writes, now_ms);
     }

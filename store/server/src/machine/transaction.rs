@@ -2,9 +2,9 @@
 //!
 //! # Single-entry transactions
 //!
-//! The steps run on an `Overlay` of the transaction's own writes over the state. If a step fails, the overlay is
-//! dropped; otherwise its writes become one revision. Commands are applied in log order and answered afterwards, so
-//! these transactions are strictly serializable: the log is a serial order consistent with real time.
+//! The steps run on an `Overlay` of the transaction's own writes over the state. If a step fails, the overlay is dropped; otherwise its
+//! writes become one revision. Commands are applied in log order and acknowledged afterwards, so these transactions are strictly
+//! serializable: the log is a serial order consistent with real time.
 //!
 //! # Interactive transactions
 //!
@@ -141,16 +141,16 @@ impl<'a> Overlay<'a> {
 
     /// Reads a range, merging the transaction's writes over the state. O(result limit + writes).
     fn range(&self, query: &RangeQuery) -> RangeResult {
-        let below = self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(*key));
-        let mut below = below.map(|(key, record)| (key, Arc::clone(record))).peekable();
+        let stored = self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(*key));
+        let mut stored = stored.map(|(key, record)| (key, Arc::clone(record))).peekable();
         let own = self.writes.keys().filter(|key| query.contains(key));
         let mut own = own.filter_map(|key| Some((key, self.get(key)?))).peekable();
         let mut collected = RangeCollector::new(query, self.remaining_result_bytes);
         loop {
-            let item = match (below.peek(), own.peek()) {
-                (Some((left, _)), Some((right, _))) if left < right => below.next(),
+            let item = match (stored.peek(), own.peek()) {
+                (Some((left, _)), Some((right, _))) if left < right => stored.next(),
                 (_, Some(_)) => own.next(),
-                (_, None) => below.next(),
+                (_, None) => stored.next(),
             };
             match item {
                 Some((key, record)) if collected.add(key, &record) => {}

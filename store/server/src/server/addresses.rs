@@ -1,5 +1,6 @@
-//! The addresses of the nodes. They come from the command line, from the configurations in the log, and from peers that introduce
-//! themselves, which is how a joining or lagging node learns where to answer an unknown leader. The first address of a node wins.
+//! The addresses of the nodes. They come from the command line, from the configurations in the log, and from peers that announce their own
+//! address when they connect. The last source lets a joining or lagging node reply to a leader that it does not know yet. The first address
+//! learned for a node is kept.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -110,7 +110,7 @@ impl Connections {
             *size += 1;
             *oldest = (*oldest).min((usage.last_used.load(Ordering::Relaxed), *id));
         }
-        // `max_by_key` returns the last maximum, so a tie goes against the less privileged class.
+        // `max_by_key` returns the last maximum, so on a tie the less privileged class loses a connection.
         if let Some((_, (_, id))) = classes.iter().rev().max_by_key(|(size, _)| *size) {
             debug!("connection limit reached; evicting a connection");
             open.remove(id);

@@ -30,7 +30,7 @@ pub enum DataDirError {
     OtherNode { directory: PathBuf, found: NodeId, expected: NodeId },
     #[error("the data directory {directory} is in use by another process")]
     InUse { directory: PathBuf },
-    /// The flags name other members than those recorded at creation, and the log has no configuration yet.
+    /// The flags name initial members that differ from those recorded at the first start, and the log has no configuration yet.
     #[error(
         "this node was created with {recorded}, but started with {asked}. Restarting cannot change the membership; use \
          `labrys-store ctl members`. Until the first such change, start the node with the ids that it was created with \
@@ -109,7 +109,7 @@ impl Identity {
     }
 }
 
-/// Formats `members` as the flag that gives them.
+/// Formats `members` as the command-line flag that specifies them.
 fn as_flag(members: &BTreeMap<u64, String>) -> String {
     if members.is_empty() {
         return "--join".to_owned();
@@ -159,7 +159,7 @@ pub fn open(
     Ok(OpenedDirectory { disk, identity, lock })
 }
 
-/// Returns the error for a start with other initial members than the recorded ones.
+/// Returns the error for a start whose initial members differ from the recorded ones.
 pub fn other_members(identity: &Identity, members: &BTreeMap<u64, String>) -> DataDirError {
     DataDirError::OtherMembers { recorded: as_flag(&identity.members), asked: as_flag(members) }
 }

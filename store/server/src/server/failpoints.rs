@@ -1,4 +1,4 @@
-//! Failpoints: named places where a node can be made to pause, fail or exit.
+//! Failpoints: named points in the code where a node can be made to pause, fail or exit.
 //!
 //! They exist to test consistency testers: an external signal almost never lands between the two lines that matter.
 //! They follow gofail (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`, `raftBeforeFollowerSend`) and fail-rs
@@ -25,7 +25,7 @@ use tracing::warn;
 
 use crate::exit::Exit;
 
-/// Ten minutes, which is effectively forever.
+/// Maximum length of a pause: ten minutes, which is longer than any test needs.
 const MAX_PAUSE_MS: u64 = 600_000;
 
 /// Declares each failpoint with its variant, name and description.

@@ -28,8 +28,8 @@ const BATCH_BYTES: usize = 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const PING_INTERVAL: Duration = Duration::from_millis(300);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// The reconnection backoff doubles from this value up to the maximum. Jitter shortens it by up to half, so that the
-/// nodes do not all dial a returning peer at once.
+/// Initial reconnection backoff. It doubles after each failure, up to `MAX_BACKOFF`. Jitter shortens it by up to half, so that the nodes do
+/// not all dial a returning peer at once.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(400);
 /// HTTP/2 window size, enough for several batches.
@@ -50,8 +50,9 @@ impl Link {
     }
 }
 
-/// The headers with the id and address of a stream's sender.
+/// The header that carries the id of a stream's sender.
 const NODE_HEADER: &str = "labrys-node";
+/// The header that carries the sender's address.
 const ADDRESS_HEADER: &str = "labrys-address";
 const MAX_ADDRESS_BYTES: usize = 256;
 
@@ -198,7 +199,7 @@ fn batches_of(messages: &mut Vec<Message>) -> Vec<Vec<Message>> {
             last_bytes = 0;
         }
         last_bytes += bytes;
-        batches.last_mut().expect("there is always one").push(message);
+        batches.last_mut().expect("`batches` starts with one batch").push(message);
     }
     batches
 }

@@ -71,16 +71,16 @@ impl Services {
     /// Streams changes until the watcher disconnects, the node stops, or the next revision is compacted.
     async fn send_changes(
         &self,
-        asked: WatchRequest,
+        request: WatchRequest,
         sender: &mpsc::Sender<Result<WatchReply, Status>>,
     ) -> Option<()> {
         let mut revisions = self.handle.revisions();
-        let mut next = self.handle.inspect(move |node| node.replica().watch_from(asked.from)).await?;
+        let mut next = self.handle.inspect(move |node| node.replica().watch_from(request.from)).await?;
         // The first batch is sent even if it is empty, so that the watcher has a revision to resume from.
         let mut reported: Option<Revision> = None;
         loop {
             revisions.borrow_and_update();
-            let range = asked.range.clone();
+            let range = request.range.clone();
             let changes = self.handle.inspect(move |node| {
                 node.replica().machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES)
             });

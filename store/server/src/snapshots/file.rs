@@ -18,7 +18,7 @@ pub(super) const HEADER_BYTES: u64 = 8;
 const TAIL_BYTES: u64 = 12;
 const MAGIC: [u8; 4] = *b"LbrS";
 const VERSION: u32 = 1;
-/// A footer holds only a configuration and a few numbers.
+/// Upper bound on the footer's size, which is generous: a footer holds only a configuration and a few numbers.
 const MAX_FOOTER_BYTES: u64 = 16 * 1024 * 1024;
 /// Buffer size for reads and writes.
 const CHUNK_BYTES: usize = 1024 * 1024;

@@ -1,7 +1,7 @@
 //! Snapshot files: writing, receiving, reading and recovery.
 //!
-//! A file is written under a temporary name, synced and renamed, and then the directory is synced. A file with a final
-//! name, `snapshot-INDEX-TERM.snap`, is therefore complete. `file` has the format.
+//! A file is written under a temporary name, synced and renamed, and then the directory is synced. A file with a final name,
+//! `snapshot-INDEX-TERM.snap`, is therefore complete. The `file` module describes the format.
 //!
 //! # Corruption
 //!
@@ -110,9 +110,9 @@ impl SnapshotStore {
         else {
             return Ok(());
         };
-        let joins = entries.first().is_some_and(|first| first.index <= base.next());
-        let reaches = entries.iter().any(|entry| (entry.index, entry.term) == (*index, *term));
-        if joins && reaches {
+        let has_no_gap = entries.first().is_some_and(|first| first.index <= base.next());
+        let reaches_snapshot = entries.iter().any(|entry| (entry.index, entry.term) == (*index, *term));
+        if has_no_gap && reaches_snapshot {
             return Ok(());
         }
         Err(StorageError::IrreplaceableSnapshot { file: file.clone(), detail: detail.clone(), index: *index })
@@ -180,7 +180,7 @@ impl SnapshotStore {
             return Ok(Received::Damaged);
         }
         body.end(self.disk.as_mut(), &snapshot)?;
-        // Decode it before committing to it, because it may replace the log.
+        // Decode the snapshot before making it durable, because it may then replace the log.
         let machine = self.restore(RECEIVING, &snapshot)?;
         self.sync_and_rename(RECEIVING.to_owned(), &snapshot_name(snapshot.index(), snapshot.term()))?;
         Ok(Received::Whole(Box::new(machine)))

@@ -32,7 +32,7 @@ fn open_with(disk: &SimulatedDisk, defects: Defects) -> SnapshotStore {
 
 fn take(store: &mut SnapshotStore, index: u64) -> Result<Snapshot, StorageError> {
     let taken = store.take(point(index), &machine(index).snapshot(), &|| true)?;
-    Ok(taken.expect("it was not cancelled"))
+    Ok(taken.expect("the snapshot was not cancelled"))
 }
 
 /// Returns the index of the snapshot recovered with these log entries, and the number skipped.
@@ -116,8 +116,8 @@ fn any_flipped_bit_is_noticed_and_refused_unless_the_log_has_everything() {
             StorageError::UnusableSnapshot { .. } if is_version => {}
             StorageError::IrreplaceableSnapshot { .. } => {
                 assert!(error.to_string().contains(&name) && error.to_string().contains("backup"), "{error}");
-                assert_eq!(newest(&disk, &whole).unwrap(), (0, 1), "the log has all that it had");
-                assert!(newest(&disk, &whole[..3]).is_err(), "it ends too early");
+                assert_eq!(newest(&disk, &whole).unwrap(), (0, 1), "the log covers the snapshot");
+                assert!(newest(&disk, &whole[..3]).is_err(), "this log ends before the snapshot");
             }
             other => panic!("byte {offset}: {other}"),
         }
@@ -149,7 +149,7 @@ fn received_snapshot_is_durable_and_usable_after_the_last_chunk() {
     let mut store = open(&leader);
     let snapshot = take(&mut store, 9).unwrap();
     let bytes = bytes_of(&store, &snapshot);
-    assert!(store.read(LogIndex(8), 0, 1).unwrap().is_none(), "there is none");
+    assert!(store.read(LogIndex(8), 0, 1).unwrap().is_none(), "there is no snapshot at index 8");
 
     let disk = SimulatedDisk::new();
     let mut follower = open(&disk);
@@ -158,12 +158,12 @@ fn received_snapshot_is_durable_and_usable_after_the_last_chunk() {
     assert!(matches!(part, Received::Part { end } if end == half as u64));
     assert!(matches!(follower.receive(&snapshot, 1, &bytes[1..]).unwrap(), Received::Damaged));
     let Received::Whole(restored) = follower.receive(&snapshot, half as u64, &bytes[half..]).unwrap() else {
-        panic!("that was all of it");
+        panic!("the last chunk did not complete the snapshot");
     };
     assert_eq!(restored.digest(LogIndex(9)), machine(9).digest(LogIndex(9)));
     disk.lose_power(&mut |_| 0);
     assert_eq!(newest(&disk, &[]).unwrap(), (9, 0));
-    assert_eq!(bytes_of(&open(&disk), &snapshot), bytes, "it can be sent on");
+    assert_eq!(bytes_of(&open(&disk), &snapshot), bytes, "the received snapshot can be sent to another node");
 }
 
 #[test]
@@ -184,8 +184,8 @@ fn corrupt_or_incomplete_received_snapshot_leaves_no_file() {
 #[test]
 fn cancelled_snapshot_is_not_recovered() {
     let disk = SimulatedDisk::new();
-    let given_up = open(&disk).take(point(4), &machine(4).snapshot(), &|| false).unwrap();
-    assert_eq!((given_up, newest(&disk, &[]).unwrap()), (None, (0, 0)));
+    let cancelled = open(&disk).take(point(4), &machine(4).snapshot(), &|| false).unwrap();
+    assert_eq!((cancelled, newest(&disk, &[]).unwrap()), (None, (0, 0)));
 }
 
 #[test]

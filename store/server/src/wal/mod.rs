@@ -4,11 +4,11 @@
 //! followed by `fdatasync` before the next frame is begun. Two things follow:
 //!
 //! - entries and hard state that belong together are found together after a crash, or not at all;
-//! - a damaged frame with a good frame behind it *had been* durable. That is a failing medium, not a torn write, and it is
-//!   refused ([`StorageError::CorruptLog`]): cutting the log there would silently lose votes and acknowledged entries (Alagappan
-//!   et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame with nothing behind it is
-//!   taken for the write that the crash interrupted, and cut off with a warning. A medium that damages the very last
-//!   frame after it had been synced cannot be told from that; it is the known limit of a log without a second copy.
+//! - a damaged frame followed by an intact frame *had been* durable. That is a failing medium, not a torn write, and it is refused
+//!   ([`StorageError::CorruptLog`]): truncating the log there would silently lose votes and acknowledged entries (Alagappan et al.,
+//!   *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame at the end of the log is assumed to be the write
+//!   that the crash interrupted, and is truncated with a warning. Corruption of the very last frame after its sync is indistinguishable
+//!   from such a torn write. This is a known limitation of a log without a second copy.
 //!
 //! Frames are stored in segments such as `wal-0000000001-00000000000000000001.log`, named by the segment's number and
 //! the next log index at its creation. A segment is synced before the next is created, and the directory is synced
@@ -138,7 +138,7 @@ impl Wal {
         if self.failed {
             return Err(StorageError::FailedBefore);
         }
-        // Only a success clears it.
+        // Assume failure, so that any early return leaves the log unusable. Only success clears the flag.
         self.failed = true;
         if self.segment.bytes >= self.options.segment_bytes {
             self.begin_segment()?;
@@ -159,8 +159,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Deletes the oldest such segment, and returns false if there is none. Lets the caller interleave writes with slow
-    /// deletions.
+    /// Deletes the oldest segment if all its entries are at or below `up_to`, and returns whether it did. Lets the caller interleave writes
+    /// with slow deletions.
     pub fn compact_one(&mut self, up_to: LogIndex) -> Result<bool, StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);
@@ -205,7 +205,7 @@ impl Wal {
         self.hard_state = batch.hard_state.unwrap_or(self.hard_state);
     }
 
-    /// The previous segment is durable already: every frame was synced when it was written.
+    /// Starts a new segment. The previous one needs no sync, because every frame was synced when it was written.
     fn begin_segment(&mut self) -> Result<(), StorageError> {
         let number = self.segment.number + 1;
         let next = Segment { number, name: segment_name(number, self.next_index), ..Segment::default() };

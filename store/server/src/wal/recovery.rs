@@ -4,9 +4,9 @@
 //! the page cache. After a *failed* sync, no later sync will write it, because the kernel has marked those pages clean
 //! (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
 //!
-//! The node acknowledges whatever it recovers, so recovery rewrites the last segment into a new file and atomically
-//! replaces it. Earlier segments were synced before it was created. With a plain sync instead, the simulator found
-//! zeros in the middle of the log after a power loss.
+//! The node acknowledges whatever it recovers, so recovery rewrites the last segment into a new file and atomically replaces it. Earlier
+//! segments were synced before it was created. When recovery only synced the segment instead, the simulator found zeros in the middle of
+//! the log after a power loss.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -44,7 +44,7 @@ impl fmt::Display for Repair {
 /// The recovered log. If `segments` is empty, the caller must create the first one.
 pub(super) struct RecoveredLog {
     pub hard_state: HardState,
-    /// Consecutive entries. They start after 1 if the log was compacted or reset by a snapshot.
+    /// Consecutive entries. They start above index 1 if the log was compacted or reset by a snapshot.
     pub entries: Vec<Entry>,
     pub repairs: Vec<Repair>,
     pub segments: VecDeque<Segment>,

@@ -187,7 +187,7 @@ fn compaction_deletes_whole_segments_and_preserves_the_hard_state() {
     assert!(names.len() < before && names.len() > 1, "{names:?}");
     let mut opened = open(&disk);
     let first = opened.recovered.entries[0].index;
-    assert!(first.0 > 1 && first.0 <= 13, "only what is at or below 12 was dropped: {first}");
+    assert!(first.0 > 1 && first.0 <= 13, "only entries up to 12 may be dropped: {first}");
     assert!(names[0].ends_with(&format!("-{:020}.log", first.0)), "{names:?} begins with {first}");
     assert_eq!(opened.recovered.entries.last(), Some(&entry(20, 1, 40)));
     assert_eq!(opened.recovered.hard_state, batch(7, vec![]).hard_state.unwrap());
@@ -209,7 +209,7 @@ fn crash_during_compaction_leaves_no_gap() {
             let entries = open(&disk).recovered.entries;
             assert!(entries[0].index <= LogIndex(19), "{operations}: {}", entries[0].index);
             assert_eq!(entries.last(), Some(&entry(20, 1, 40)));
-            assert!(was_killed || entries[0].index > LogIndex(10), "the last of them is done");
+            assert!(was_killed || entries[0].index > LogIndex(10), "an uninterrupted compaction finishes");
         }
     }
 }
@@ -219,8 +219,8 @@ fn log_reset_by_a_snapshot_is_recovered() {
     let disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     wal.write(&[batch(1, vec![entry(1, 1, 8), entry(2, 1, 8)])]).unwrap();
-    let anew = PersistBatch { reset_after: Some(LogIndex(9)), ..batch(2, vec![entry(10, 2, 8)]) };
-    wal.write(&[anew]).unwrap();
+    let reset = PersistBatch { reset_after: Some(LogIndex(9)), ..batch(2, vec![entry(10, 2, 8)]) };
+    wal.write(&[reset]).unwrap();
     assert_eq!(open(&disk).recovered.entries, [entry(10, 2, 8)]);
     wal.write(&[PersistBatch { reset_after: Some(LogIndex(30)), ..batch(3, vec![]) }]).unwrap();
     assert!(open(&disk).recovered.entries.is_empty());
@@ -365,7 +365,7 @@ fn recovered_state_survives_a_power_loss_for_every_crash_point() {
             );
         }
     }
-    // The start syncs the directory; each of the two segments costs four operations, each of the six groups two.
+    // Startup syncs the directory (one operation). Each of the two segments takes four operations, and each of the six groups takes two.
     assert_eq!(kills, 5 * (1 + 2 * 4 + 6 * 2), "every operation was a crash point");
 }
 
@@ -427,7 +427,7 @@ fn rotated_log_is_compacted_one_segment_at_a_time_and_reopens() {
     let mut dropped = 0;
     while wal.compact_one(LogIndex(6)).unwrap() {
         dropped += 1;
-        assert_eq!(disk.list().unwrap().len(), wal.closed.len() + 1, "one at a time");
+        assert_eq!(disk.list().unwrap().len(), wal.closed.len() + 1, "one segment is deleted at a time");
     }
     assert!(dropped >= 3 && wal.closed.is_empty() && wal.bytes() < before, "{dropped}");
     let hard_state = wal.hard_state;

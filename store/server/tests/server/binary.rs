@@ -16,7 +16,7 @@ use labrys_store::machine::{Condition, Done, Operation, Step, Transaction};
 use labrys_store::raft::{LogIndex, Message, MessageBody, NodeId, Term};
 use nix::sys::signal::Signal;
 
-/// Writes until the node stops answering, and returns the number of acknowledged writes.
+/// Writes until the node stops replying, and returns the number of acknowledged writes.
 fn write_until_exit(address: &str) -> usize {
     block_on(async {
         let mut client = client(address);
@@ -45,7 +45,7 @@ fn assert_has_writes(data_dir: &Path, acknowledged: usize) {
 }
 
 #[test]
-fn wrong_flags_are_one_line_and_exit_code_2() {
+fn wrong_flags_print_one_line_and_exit_with_code_2() {
     let base = ["--id", "1", "--peers", "1=127.0.0.1:1", "--data-dir", "/nonexistent/labrys"];
     let with = |more: &[&'static str]| [&base[..], more].concat();
     for (arguments, expected) in [
@@ -67,7 +67,7 @@ fn wrong_flags_are_one_line_and_exit_code_2() {
 }
 
 #[test]
-fn timing_that_cannot_work_is_exit_code_2() {
+fn invalid_timing_exits_with_code_2() {
     let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
     let data_dir = directory.path().display().to_string();
     let peers = format!("1={address}");
@@ -92,7 +92,7 @@ fn defects_are_listed_and_logged() {
 }
 
 #[test]
-fn an_address_in_use_is_exit_code_3() {
+fn an_address_in_use_exits_with_code_3() {
     let directory = tempfile::tempdir().unwrap();
     let holder = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut node = Node::start(&single(&holder.local_addr().unwrap().to_string(), directory.path()), false);
@@ -101,7 +101,7 @@ fn an_address_in_use_is_exit_code_3() {
 }
 
 #[test]
-fn the_data_directory_of_another_node_is_exit_code_4() {
+fn the_data_directory_of_another_node_exits_with_code_4() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     Node::start(&single(&address, directory.path()), false).event("leader");
@@ -117,7 +117,7 @@ fn the_data_directory_of_another_node_is_exit_code_4() {
 }
 
 #[test]
-fn a_damaged_log_is_exit_code_5_and_names_file_and_offset() {
+fn a_damaged_log_exits_with_code_5_and_names_file_and_offset() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     let node = Node::start(&single(&address, directory.path()), false);
@@ -144,7 +144,7 @@ fn a_damaged_log_is_exit_code_5_and_names_file_and_offset() {
 /// The node runs on a small tmpfs in its own user, mount and PID namespaces, so that nothing outlives it. Its data is
 /// copied out before the tmpfs disappears.
 #[test]
-fn a_full_disk_is_exit_code_6_and_loses_nothing_acknowledged() {
+fn a_full_disk_exits_with_code_6_and_loses_nothing_acknowledged() {
     const NAMESPACE: [&str; 3] = ["unshare", "-rmpf", "--kill-child"];
     let directory = tempfile::tempdir().unwrap();
     let (disk, copy) = (directory.path().join("disk"), directory.path().join("copy"));
@@ -167,7 +167,7 @@ fn a_full_disk_is_exit_code_6_and_loses_nothing_acknowledged() {
 
 /// A file size limit simulates a disk that fails writes without being full.
 #[test]
-fn a_disk_that_fails_is_exit_code_7_and_loses_nothing_acknowledged() {
+fn a_disk_that_fails_exits_with_code_7_and_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     // The signal is ignored so that the write itself fails. The unit is 512 bytes or 1024, depending on the shell.
@@ -186,7 +186,7 @@ fn a_disk_that_fails_is_exit_code_7_and_loses_nothing_acknowledged() {
 
 /// Two peers both claim to lead term 5. The node cannot continue safely, so it exits.
 #[test]
-fn a_broken_invariant_is_exit_code_8() {
+fn a_broken_invariant_exits_with_code_8() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     let members = BTreeMap::from([(1, address.clone()), (2, free_address()), (3, free_address())]);
@@ -218,7 +218,7 @@ fn a_broken_invariant_is_exit_code_8() {
 }
 
 #[test]
-fn sigterm_ends_a_node_with_exit_code_0() {
+fn sigterm_stops_a_node_with_exit_code_0() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::start(&single(&free_address(), directory.path()), false);
     let leader = node.event("leader");
@@ -263,7 +263,7 @@ async fn done(client: &mut StoreClient, operation: Operation) -> Done {
 
 /// A lock holder's lease expires while the leader is paused. Its fenced write must fail afterwards.
 #[test]
-fn a_paused_leader_becomes_a_follower_when_it_continues_and_nothing_is_lost() {
+fn a_paused_leader_becomes_a_follower_when_it_resumes_and_nothing_is_lost() {
     let directory = tempfile::tempdir().unwrap();
     let listeners: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let addresses: Vec<String> =
@@ -297,7 +297,7 @@ fn a_paused_leader_becomes_a_follower_when_it_continues_and_nothing_is_lost() {
         let next = loop {
             match done(&mut client, acquire(lease)).await {
                 Done::LockAcquired { token } => break token,
-                busy => assert!(Instant::now() < deadline, "the first lease does not end: {busy:?}"),
+                busy => assert!(Instant::now() < deadline, "the first lease does not expire: {busy:?}"),
             }
         };
         assert!(next > token);

@@ -37,7 +37,7 @@ fn clients_of_any_node_see_each_others_writes() {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_when_leaders_die_and_come_back() {
+fn nothing_acknowledged_is_lost_when_leaders_crash_and_restart() {
     block_on(async {
         let mut cluster = Cluster::start(3);
         let mut client = cluster.client(0);
@@ -98,7 +98,7 @@ fn retry_is_executed_once() {
             outcomes.push(client.write(swap, TIMEOUT).await.unwrap());
             cluster.client(0).write(Operation::delete("x"), TIMEOUT).await.unwrap();
         }
-        assert_eq!(outcomes[0], outcomes[1], "the retry gets the first answer, index and all");
+        assert_eq!(outcomes[0], outcomes[1], "the retry gets the original reply, including its index");
         assert_eq!(cluster.client(0).get("x", TIMEOUT).await.unwrap(), None);
     });
 }
@@ -133,7 +133,7 @@ fn with_follower_read_a_client_stays_with_its_follower() {
         client.put("x", "1", TIMEOUT).await.unwrap();
         let settled = cluster.settled().await[0].applied_index;
         assert_eq!(client.get("x", TIMEOUT).await.unwrap(), Some(bytes("1")));
-        // Without a quorum, only a node that reads its local state can answer.
+        // Without a quorum, only a node that reads its local state can serve reads.
         let others: Vec<u64> = (1..=3).filter(|id| *id != leader % 3 + 1).collect();
         others.into_iter().for_each(|id| cluster.kill(id));
         for _ in 0..20 {
@@ -199,12 +199,12 @@ fn lagging_node_gets_a_snapshot_and_all_nodes_restart_from_snapshots() {
         for id in 1..=3 {
             let deadline = std::time::Instant::now() + TIMEOUT;
             let first_segment = "wal-0000000001-00000000000000000001.log";
-            let is_tidy = || {
+            let is_compacted = || {
                 // The follower that installed a snapshot has little log to compact.
                 let has_dropped = id == follower || files(&cluster, id, "wal-")[0] != first_segment;
                 has_dropped && files(&cluster, id, "snapshot-").len() == 1
             };
-            while !is_tidy() {
+            while !is_compacted() {
                 assert!(std::time::Instant::now() < deadline, "node {id}: {:?}", files(&cluster, id, ""));
                 tokio::task::yield_now().await;
             }

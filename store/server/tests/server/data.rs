@@ -54,7 +54,7 @@ fn lease_expires_without_client_writes_even_across_a_leader_change() {
             }
             let deadline = Instant::now() + TIMEOUT;
             while client.get("x", TIMEOUT).await.unwrap().is_some() {
-                assert!(Instant::now() < deadline, "{round}, the key does not end with its lease");
+                assert!(Instant::now() < deadline, "{round}, the key outlives its lease");
             }
         }
     });
@@ -117,7 +117,7 @@ fn watch_sees_every_change_once_in_order_across_disconnects_and_crashes() {
 
 #[test]
 fn with_watch_gap_on_reconnect_a_resumed_watch_misses_changes() {
-    let sees_what_was_before = |defects| {
+    let sees_earlier_change = |defects| {
         block_on(async {
             let cluster = Cluster::start_with(1, defects);
             cluster.client(0).put("x", "1", TIMEOUT).await.unwrap();
@@ -125,8 +125,8 @@ fn with_watch_gap_on_reconnect_a_resumed_watch_misses_changes() {
             matches!(watch.next(TIMEOUT).await, Ok(WatchEvent::Changes(_)))
         })
     };
-    assert!(sees_what_was_before(Defects::NONE));
-    assert!(!sees_what_was_before(Defects::NONE.with(Defect::WatchGapOnReconnect)));
+    assert!(sees_earlier_change(Defects::NONE));
+    assert!(!sees_earlier_change(Defects::NONE.with(Defect::WatchGapOnReconnect)));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn slow_watcher_gets_the_oldest_available_revision() {
 }
 
 #[test]
-fn the_largest_revision_reaches_a_watch_and_the_largest_transaction_its_client() {
+fn revisions_of_the_maximum_size_reach_a_watch() {
     block_on(async {
         let cluster = Cluster::start(1);
         let mut client = cluster.client(0);
@@ -195,7 +195,9 @@ fn the_largest_revision_reaches_a_watch_and_the_largest_transaction_its_client()
         let append = |key: &str| Step::Append { key: bytes(key), suffix: bytes("1") };
         let revision = transact(&mut client, keys.iter().map(|(key, _)| append(key)).collect()).await;
         let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(revision)).unwrap();
-        let WatchEvent::Changes(seen) = watch.next(TIMEOUT).await.unwrap() else { panic!("nothing") };
+        let WatchEvent::Changes(seen) = watch.next(TIMEOUT).await.unwrap() else {
+            panic!("expected changes")
+        };
         let sizes = seen.changes.iter().map(|change| change.record.as_ref().unwrap().value.len());
         assert_eq!(sizes.collect::<Vec<_>>(), keys.map(|(_, bytes)| bytes));
 
@@ -220,17 +222,17 @@ fn proxy(to: String) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let is_black_hole = Arc::<AtomicBool>::default();
-    let swallows = Arc::clone(&is_black_hole);
+    let drops_traffic = Arc::clone(&is_black_hole);
     std::thread::spawn(move || {
         while let Ok((near, _)) = listener.accept() {
             let far = TcpStream::connect(&to).unwrap();
             for (from, to) in [(&near, &far), (&far, &near)] {
                 let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-                let swallows = Arc::clone(&swallows);
+                let drops_traffic = Arc::clone(&drops_traffic);
                 std::thread::spawn(move || {
                     let mut buffer = [0; 4096];
                     while let Ok(count @ 1..) = from.read(&mut buffer) {
-                        if !swallows.load(Ordering::Relaxed) && to.write_all(&buffer[..count]).is_err() {
+                        if !drops_traffic.load(Ordering::Relaxed) && to.write_all(&buffer[..count]).is_err() {
                             break;
                         }
                     }

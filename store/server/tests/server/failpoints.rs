@@ -10,7 +10,7 @@ use labrys_store::client::{ClientOptions, StatusClient, StoreClient};
 use labrys_store::raft::{NodeId, ReadMode};
 use labrys_store::server::failpoints::{Action, FailpointCommand, Point, PointStatus};
 
-/// Longer than any test runs; tests clear it.
+/// A pause that is longer than any test. Tests end it by clearing the failpoint.
 const PAUSE: Action = Action::Pause(Duration::from_secs(300));
 
 async fn command(address: &str, command: FailpointCommand) -> Vec<PointStatus> {
@@ -70,7 +70,7 @@ fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
 
 /// At each failpoint on the write path, the node exits with the failpoint code and recovers all acknowledged writes.
 #[test]
-fn a_node_ends_at_its_failpoint_and_keeps_what_it_acknowledged() {
+fn a_node_exits_at_its_failpoint_and_keeps_acknowledged_writes() {
     block_on(async {
         let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
         let points = [
@@ -116,7 +116,7 @@ fn a_node_ends_at_its_failpoint_and_keeps_what_it_acknowledged() {
 }
 
 #[test]
-fn an_error_before_an_answer_refuses_a_read_and_leaves_a_write_in_doubt() {
+fn an_error_before_a_reply_refuses_a_read_and_leaves_a_write_in_doubt() {
     block_on(async {
         let cluster = Cluster::start_adjusted(1, |options| options.failpoints = true);
         cluster.leader().await;
@@ -128,7 +128,7 @@ fn an_error_before_an_answer_refuses_a_read_and_leaves_a_write_in_doubt() {
         assert!(!error.definite, "{error}");
         assert!(client.get("x", Duration::from_secs(3)).await.is_err());
         command(address, FailpointCommand::Clear { point: None }).await;
-        assert_eq!(client.get("x", TIMEOUT).await.unwrap().unwrap(), "1", "it was applied");
+        assert_eq!(client.get("x", TIMEOUT).await.unwrap().unwrap(), "1", "the write was applied");
         assert!(status_of(address, Point::BeforeReadAnswer).await.hits > 0);
     });
 }

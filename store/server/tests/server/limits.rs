@@ -61,7 +61,7 @@ fn overload_is_refused_definitely() {
             assert!(Instant::now() < deadline, "{} done, {} refused", done.len(), refused.len());
         }
         let status = &cluster.settled().await[0];
-        assert_eq!(status.last_index - before, done.len() as u64, "one entry for each that was done");
+        assert_eq!(status.last_index - before, done.len() as u64, "one entry per successful write");
         let mut client = cluster.client(0);
         for (numbers, exists) in [(done, true), (refused, false)] {
             for number in numbers {
@@ -147,7 +147,7 @@ fn a_node_is_healthy_while_it_knows_a_leader() {
         let until = async |expected: u16| {
             let deadline = Instant::now() + TIMEOUT;
             while fetch(&address, "/health").await.0 != expected {
-                assert!(Instant::now() < deadline, "it is not {expected}");
+                assert!(Instant::now() < deadline, "/health never returned {expected}");
             }
         };
         until(200).await;

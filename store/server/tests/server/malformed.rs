@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Every method of the service but `Deliver`.
 const METHODS: [&str; 5] = ["Ask", "Watch", "Status", "TakeSnapshot", "Failpoints"];
-/// More than the allocator retains, and far less than the lengths that the inputs claim.
+/// Limit on the node's memory growth: more than the allocator retains, and far less than the lengths that the inputs claim.
 const MAX_GROWTH_KIB: u64 = 64 * 1024;
 const CASES: usize = 200;
 
@@ -101,7 +101,7 @@ fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
             call(&mut grpc, "Deliver", [&[0xff; 9][..], &[1], &message].concat()).await;
         });
     }
-    // Each step is two bytes encoded, and about a hundred decoded.
+    // Each step takes two bytes when encoded, and about a hundred when decoded.
     let then = vec![Step::Get { key: Bytes::new() }; 1_000_000];
     let operation = Operation::Transaction(Transaction { then, ..Transaction::default() });
     let write_id = WriteId { session: SessionId(1), sequence: 1, established: false };
@@ -115,5 +115,5 @@ fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
     });
     let grown = peak_kib(&node).saturating_sub(before);
     assert!(grown < MAX_GROWTH_KIB, "the node has grown by {grown} KiB");
-    assert_eq!(node.child.try_wait().unwrap(), None, "the node has ended");
+    assert_eq!(node.child.try_wait().unwrap(), None, "the node exited");
 }

@@ -15,17 +15,17 @@ async fn ctl(endpoints: &str, arguments: &[&str]) -> (i32, Value) {
     command.args(["ctl", "--timeout-ms", "20000", "--endpoints", endpoints]).args(arguments);
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap().trim_end().to_owned();
-    let (answer, error) = (text(output.stdout), text(output.stderr));
+    let (stdout_text, error) = (text(output.stdout), text(output.stderr));
     assert!(error.lines().count() <= 1, "one line: {error}");
-    let shown = if error.is_empty() { serde_json::from_str(&answer).unwrap() } else { json!(error) };
-    (output.status.code().unwrap(), shown)
+    let printed = if error.is_empty() { serde_json::from_str(&stdout_text).unwrap() } else { json!(error) };
+    (output.status.code().unwrap(), printed)
 }
 
 /// Runs a `ctl` command that must succeed.
 async fn done(cluster: &Cluster, arguments: &[&str]) -> Value {
-    let (code, shown) = ctl(&cluster.addresses().join(","), arguments).await;
-    assert_eq!(code, DONE, "{arguments:?}: {shown}");
-    shown
+    let (code, printed) = ctl(&cluster.addresses().join(","), arguments).await;
+    assert_eq!(code, DONE, "{arguments:?}: {printed}");
+    printed
 }
 
 /// Returns the id and role of each member.
@@ -57,18 +57,18 @@ fn node_is_added_promoted_and_made_leader_and_another_is_removed() {
         assert_eq!(done(&cluster, &["transfer-leader", "4"]).await, json!({ "leader": 4 }));
         assert_eq!(done(&cluster, &["--only", "members", "list"]).await["node"], 1);
         client.put("x", "2", TIMEOUT).await.unwrap();
-        let leaves = first_leader.to_string();
-        done(&cluster, &["members", "remove", &leaves]).await;
+        let removed_id = first_leader.to_string();
+        done(&cluster, &["members", "remove", &removed_id]).await;
         cluster.kill(first_leader);
         cluster.peers.remove(&first_leader);
-        let left: Vec<u64> = (1..=4).filter(|id| *id != first_leader).collect();
-        assert_eq!(roles(&cluster).await, voters(&left));
+        let remaining: Vec<u64> = (1..=4).filter(|id| *id != first_leader).collect();
+        assert_eq!(roles(&cluster).await, voters(&remaining));
 
         // The configuration is recovered from the log, regardless of the flags.
         cluster.kill(4);
         cluster.restart(4);
         cluster.leader().await;
-        assert_eq!(roles(&cluster).await, voters(&left));
+        assert_eq!(roles(&cluster).await, voters(&remaining));
         let mut client = cluster.client(0);
         assert_eq!(client.get("x", TIMEOUT).await.unwrap().as_deref(), Some(&b"2"[..]));
         cluster.settled().await;
@@ -92,9 +92,9 @@ fn joint_change_replaces_several_nodes_including_the_leader() {
             cluster.kill(id);
             cluster.peers.remove(&id);
         }
-        let left: Vec<u64> = (1..=5).filter(|id| ![leader, other].contains(id)).collect();
+        let remaining: Vec<u64> = (1..=5).filter(|id| ![leader, other].contains(id)).collect();
         cluster.leader().await;
-        assert_eq!(roles(&cluster).await, voters(&left));
+        assert_eq!(roles(&cluster).await, voters(&remaining));
         cluster.client(1).put("x", "1", TIMEOUT).await.unwrap();
     });
 }
@@ -134,14 +134,14 @@ fn invalid_commands_are_refused_definitely_with_a_reason() {
             (&["failpoint", "set", "before-step", "pause 0"], 2, "1 to 600000"),
             (&["failpoint", "list"], 1, "LABRYS_FAILPOINTS=1"),
         ] {
-            let (code, shown) = ctl(&endpoints, arguments).await;
-            assert_eq!(code, expected, "{arguments:?}: {shown}");
-            assert!(shown.as_str().unwrap().contains(reason), "{arguments:?}: {shown}");
+            let (code, printed) = ctl(&endpoints, arguments).await;
+            assert_eq!(code, expected, "{arguments:?}: {printed}");
+            assert!(printed.as_str().unwrap().contains(reason), "{arguments:?}: {printed}");
         }
         assert_eq!(roles(&cluster).await, voters(&[1]));
         assert_eq!(done(&cluster, &["transfer-leader", "1"]).await, json!({ "leader": 1 }));
-        let (code, shown) = ctl("nowhere", &["get", "x"]).await;
-        assert!(code == 2 && shown.as_str().unwrap().contains("host:port"), "{code}: {shown}");
+        let (code, printed) = ctl("nowhere", &["get", "x"]).await;
+        assert!(code == 2 && printed.as_str().unwrap().contains("host:port"), "{code}: {printed}");
     });
 }
 
@@ -153,9 +153,9 @@ fn a_leadership_transfer_that_fails_leaves_the_leader_in_place() {
         let target = leader % 3 + 1;
         cluster.kill(target);
         let endpoints = cluster.addresses().join(",");
-        let (code, shown) = ctl(&endpoints, &["transfer-leader", &target.to_string()]).await;
-        assert_ne!(code, DONE, "{shown}");
-        assert!(shown.as_str().unwrap().contains("not taken over in time"), "{shown}");
+        let (code, printed) = ctl(&endpoints, &["transfer-leader", &target.to_string()]).await;
+        assert_ne!(code, DONE, "{printed}");
+        assert!(printed.as_str().unwrap().contains("not taken over in time"), "{printed}");
         let mut client = cluster.client(usize::try_from(leader).unwrap() - 1);
         client.put("x", "1", TIMEOUT).await.unwrap();
         assert_ne!(cluster.leader().await, target, "the target is down");

@@ -168,18 +168,18 @@ fn client_needs_both_the_certificate_and_the_token() {
         nodes.done(&user, verb);
     }
 
-    let plain = SecurityFiles { token_file: token.clone(), ..SecurityFiles::default() };
+    let plaintext = SecurityFiles { token_file: token.clone(), ..SecurityFiles::default() };
     let anonymous = SecurityFiles { tls_certificate: None, tls_key: None, ..user.clone() };
     let foreign =
         SecurityFiles { token_file: token, tls_ca: node.tls_ca.clone(), ..stranger.sign("foreign", &[]) };
-    let misled = SecurityFiles { tls_ca: stranger.sign("other", &[]).tls_ca, ..user.clone() };
+    let wrong_ca = SecurityFiles { tls_ca: stranger.sign("other", &[]).tls_ca, ..user.clone() };
     for (files, expected) in [
         (SecurityFiles { token_file: None, ..user.clone() }, "missing token"),
         (SecurityFiles { token_file: wrong, ..user.clone() }, "wrong token"),
-        (plain, "the other side may require TLS"),
+        (plaintext, "the other side may require TLS"),
         (anonymous, "the other side requires a certificate"),
         (foreign, "the CA of the other side has not signed the certificate"),
-        (misled, "the CA in --tls-ca has not signed the certificate"),
+        (wrong_ca, "the CA in --tls-ca has not signed the certificate"),
     ] {
         let deadline = Instant::now() + TIMEOUT;
         // A closed connection may lose the TLS alert, so retry. `ctl` shows only its last attempt, so most timeouts are
@@ -211,12 +211,12 @@ fn peer_with_other_credentials_is_refused_and_both_sides_log_why() {
     let token = |name: &str, secret: &str| written(directory.path(), name, secret);
     let node = SecurityFiles { token_file: token("token", SECRET), ..signed.clone() };
     let other_token = SecurityFiles { token_file: token("other", "another"), ..signed };
-    let plain = SecurityFiles { token_file: node.token_file.clone(), ..SecurityFiles::default() };
-    for (odd, of_node, of_odd) in
-        [(&other_token, "wrong token", "wrong token"), (&plain, "uses plaintext", "may require TLS")]
+    let plaintext = SecurityFiles { token_file: node.token_file.clone(), ..SecurityFiles::default() };
+    for (outsider, node_error, outsider_error) in
+        [(&other_token, "wrong token", "wrong token"), (&plaintext, "uses plaintext", "may require TLS")]
     {
-        let mut nodes = Nodes::start(&[&node, &node, odd]);
-        for (process, peer, expected) in [(0, 3, of_node), (1, 3, of_node), (2, 1, of_odd)] {
+        let mut nodes = Nodes::start(&[&node, &node, outsider]);
+        for (process, peer, expected) in [(0, 3, node_error), (1, 3, node_error), (2, 1, outsider_error)] {
             let is_of_peer = |line: &serde_json::Value| line["peer"] == peer;
             let (_, line) = nodes.processes[process].event_matching("peer_refused", is_of_peer);
             assert!(line["error"].as_str().unwrap().contains(expected), "{line}");

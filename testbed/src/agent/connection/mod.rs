@@ -30,8 +30,8 @@ pub trait Transport: Send + Sync {
     /// Opens a channel to the node's agent, starting the agent if necessary.
     ///
     /// Before anything that may block, an implementation registers a callback with `watchdog` that closes both
-    /// directions. It reports activity until it returns; after that, the caller does. An error is one sentence that
-    /// says what failed, where, and how to fix it.
+    /// directions. The implementation reports activity to `watchdog` until it returns; after that, the caller reports it. An error is
+    /// one sentence that says what failed, where, and how to fix it.
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError>;
 }
 
@@ -78,7 +78,7 @@ struct PendingRequest {
     /// The incarnation of the agent that the request was sent to.
     sent_to: Option<ProcessIdentity>,
     is_idempotent: bool,
-    answer: Option<Result<Response, CallError>>,
+    response: Option<Result<Response, CallError>>,
 }
 
 #[derive(Default)]
@@ -101,7 +101,7 @@ struct Shared {
     timing: Timing,
     state: Mutex<State>,
     changed: Condvar,
-    /// Has its own lock because a write may block, and the watchdog must be reachable in the meantime.
+    /// Has its own lock because a write may block, and other threads must be able to get the watchdog from `state` in the meantime.
     writer: Mutex<Option<Box<dyn Write + Send>>>,
 }
 
@@ -186,21 +186,23 @@ impl AgentConnection {
         let is_idempotent = is_idempotent(&work);
         let line = line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
         let sent_to = state.incarnation;
-        state.pending.insert(id, PendingRequest { line: line.clone(), sent_to, is_idempotent, answer: None });
+        state
+            .pending
+            .insert(id, PendingRequest { line: line.clone(), sent_to, is_idempotent, response: None });
         drop(state);
         shared.write(&line);
         let state = lock(&shared.state);
         let waits = |state: &mut State| {
-            state.closed.is_none() && state.pending.get(&id).is_some_and(|pending| pending.answer.is_none())
+            state.closed.is_none() && state.pending.get(&id).is_some_and(|pending| pending.response.is_none())
         };
         let waited = shared.changed.wait_timeout_while(state, response_timeout, waits);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let pending = state.pending.remove(&id);
-        match pending.and_then(|pending| pending.answer) {
-            Some(answer) => answer,
+        match pending.and_then(|pending| pending.response) {
+            Some(response) => response,
             None => Err(CallError(state.closed.clone().unwrap_or_else(|| {
                 let node = &shared.setup.node;
-                format!("{node}: the agent has not answered for {} s", response_timeout.as_secs())
+                format!("{node}: the agent has not responded for {} s", response_timeout.as_secs())
             }))),
         }
     }
@@ -215,7 +217,7 @@ impl AgentConnection {
 fn is_idempotent(work: &Work) -> bool {
     match work {
         Work::Nemesis(Request::Apply { .. }) => false,
-        Work::Nemesis(_) | Work::Finish { .. } => true,
+        Work::Nemesis(_) | Work::ShutDown { .. } => true,
         Work::Host(work) => !work.is_mutating() || matches!(work, HostWork::WriteFile { append: false, .. }),
     }
 }

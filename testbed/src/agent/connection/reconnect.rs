@@ -47,15 +47,15 @@ impl Shared {
     fn handshake(&self, watchdog: &Arc<Watchdog>) -> Result<Reader, ConnectError> {
         let Channel { mut writer, reader, close_reason } = self.transport.open(watchdog)?;
         let activity = Arc::clone(watchdog);
-        let reader = ActivityReader { reader, note: move || activity.record_activity() };
+        let reader = ActivityReader { reader, on_activity: move || activity.record_activity() };
         let mut reader: Reader = BufReader::new(Box::new(reader));
         let node = &self.setup.node;
         let temporary = |reason: String| ConnectError { reason, is_final: false };
         let hello =
             line(&ToAgent::Hello(self.setup.clone())).map_err(|error| temporary(error.to_string()))?;
         let message = writer.write_all(hello.as_bytes()).and_then(|()| writer.flush());
-        let answer = message.and_then(|()| read_line(&mut reader, self.timing.max_line_bytes));
-        let read = answer.as_ref().ok().cloned().flatten().and_then(|text| serde_json::from_str(&text).ok());
+        let reply = message.and_then(|()| read_line(&mut reader, self.timing.max_line_bytes));
+        let read = reply.as_ref().ok().cloned().flatten().and_then(|text| serde_json::from_str(&text).ok());
         let (incarnation, undone) = match read {
             Some(FromAgent::Welcome { incarnation, undone }) => (incarnation, undone),
             Some(FromAgent::Refused { reason }) => {
@@ -66,7 +66,7 @@ impl Shared {
             }
             _ => {
                 watchdog.cut();
-                let detail = answer.err().map(|error| format!(" ({error})")).unwrap_or_default();
+                let detail = reply.err().map(|error| format!(" ({error})")).unwrap_or_default();
                 return Err(temporary(format!(
                     "{node}: the agent did not start{detail}: {}",
                     close_reason()
@@ -76,7 +76,7 @@ impl Shared {
         watchdog.set_timeout(self.timing.idle_timeout);
         // Hold the writer until the resend is done, so that a concurrent request is either resent here or written to
         // the new writer. Otherwise it would be lost until its timeout.
-        let mut held = lock(&self.writer);
+        let mut writer_guard = lock(&self.writer);
         let mut state = lock(&self.state);
         state.incarnation = Some(incarnation);
         let now = Instant::now();
@@ -84,22 +84,22 @@ impl Shared {
             tracing::warn!(node, fault = report.fault_id, "a restarted agent undid a fault early");
             state.ended_early.entry(report.fault_id).or_insert((report, now));
         }
-        let mut again = String::new();
-        for pending in state.pending.values_mut().filter(|pending| pending.answer.is_none()) {
-            let is_another = pending.sent_to.is_some_and(|sent_to| sent_to != incarnation);
-            if is_another && !pending.is_idempotent {
+        let mut resend = String::new();
+        for pending in state.pending.values_mut().filter(|pending| pending.response.is_none()) {
+            let has_agent_restarted = pending.sent_to.is_some_and(|sent_to| sent_to != incarnation);
+            if has_agent_restarted && !pending.is_idempotent {
                 let reason = format!("{node}: the agent exited, and its successor undid its faults");
-                pending.answer = Some(Err(CallError(reason)));
+                pending.response = Some(Err(CallError(reason)));
             } else {
                 pending.sent_to = Some(incarnation);
-                again.push_str(&pending.line);
+                resend.push_str(&pending.line);
             }
         }
         drop(state);
         self.changed.notify_all();
         // If the write fails, the reader notices and reconnects.
-        let is_written = writer.write_all(again.as_bytes()).and_then(|()| writer.flush()).is_ok();
-        *held = is_written.then_some(writer);
+        let is_written = writer.write_all(resend.as_bytes()).and_then(|()| writer.flush()).is_ok();
+        *writer_guard = is_written.then_some(writer);
         Ok(reader)
     }
 
@@ -157,7 +157,7 @@ impl Shared {
                 Ok(None) | Err(_) => return,
             };
             match serde_json::from_str(&text) {
-                Ok(FromAgent::Response { id, answer }) => self.answered(id, answer),
+                Ok(FromAgent::Response { id, answer }) => self.record_response(id, answer),
                 // Receiving it has already reset the watchdog.
                 Ok(_) => {}
                 Err(error) => return malformed(error.to_string()),
@@ -165,14 +165,14 @@ impl Shared {
         }
     }
 
-    fn answered(&self, id: u64, answer: Response) {
+    fn record_response(&self, id: u64, answer: Response) {
         let mut state = lock(&self.state);
-        if matches!(answer, Response::Finished(_)) {
+        if matches!(answer, Response::CleanedUp(_)) {
             // The agent is exiting. Reconnecting would start a new one.
             state.closed.get_or_insert_with(|| "the agent has exited as requested".to_owned());
         }
         if let Some(pending) = state.pending.get_mut(&id) {
-            pending.answer = Some(Ok(answer));
+            pending.response = Some(Ok(answer));
         }
         drop(state);
         self.changed.notify_all();

@@ -53,7 +53,7 @@ pub fn serve(listener: &UnixListener, programs: Programs) -> Result<()> {
     let agent = Arc::new(Agent::new(programs));
     let accepted = agent.accept_loop(listener);
     agent.end("its socket failed", false);
-    agent.link.answers.wait_until_empty(FLUSH_TIMEOUT);
+    agent.link.responses.wait_until_empty(FLUSH_TIMEOUT);
     accepted
 }
 
@@ -136,7 +136,8 @@ impl Agent {
     }
 
     fn heartbeat_deadline(&self) -> Instant {
-        // Get the timeout first: it may block during setup, and activity in the meantime must count.
+        // Read the timeout before the time of the last activity: that call blocks while a session is being created, and activity in
+        // the meantime must count.
         let heartbeat_timeout = self.heartbeat_timeout();
         *lock(&self.received) + heartbeat_timeout
     }
@@ -148,15 +149,15 @@ impl Agent {
     fn handle_connection(self: &Arc<Self>, number: u64, stream: &UnixStream) {
         let _ = stream.set_write_timeout(Some(WRITE_TIMEOUT));
         let _ = stream.set_read_timeout(Some(HANDSHAKE_TIMEOUT));
-        let note = || {
+        let on_activity = || {
             if self.link.is_latest(number) {
                 self.record_activity();
             }
         };
-        let mut reader = BufReader::new(ActivityReader { reader: stream, note });
+        let mut reader = BufReader::new(ActivityReader { reader: stream, on_activity });
         match next(&mut reader) {
             Some(ToAgent::Hello(setup)) if self.welcome(number, stream, &setup) => {}
-            Some(ToAgent::End { force }) => return self.handle_exit_request(stream, force),
+            Some(ToAgent::Heal { force }) => return self.handle_exit_request(stream, force),
             _ => return,
         }
         // From here on, heartbeats detect a dead peer.
@@ -172,7 +173,7 @@ impl Agent {
                     self.link.send(&FromAgent::Heartbeat);
                 }
                 ToAgent::Request { id, work } => self.take(id, work),
-                ToAgent::Hello(_) | ToAgent::End { .. } => break,
+                ToAgent::Hello(_) | ToAgent::Heal { .. } => break,
             }
         }
         if self.link.lost(number) {
@@ -187,7 +188,7 @@ impl Agent {
             Err(reason) => {
                 let _ = write_message(stream, &FromAgent::Refused { reason });
                 if matches!(*lock(&self.lifecycle), Lifecycle::Uninitialized) {
-                    // This agent will never have a run.
+                    // The first handshake failed, so this agent will never serve a run.
                     self.end("it rejected the first handshake", false);
                 }
                 return false;
@@ -212,11 +213,11 @@ impl Agent {
     /// Handles an exit request from `labrys heal`. Unless `force` is set, refuses while the harness is connected, and
     /// gives a harness that just disconnected the heartbeat timeout to reconnect.
     fn handle_exit_request(&self, stream: &UnixStream, force: bool) {
-        let _guard = self.link.answers.enter();
-        let may_come_back = !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
-        let reply = match may_come_back && self.link.wait_for_connection(self.heartbeat_deadline()) {
+        let _guard = self.link.responses.enter();
+        let harness_may_reconnect = !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
+        let reply = match harness_may_reconnect && self.link.wait_for_connection(self.heartbeat_deadline()) {
             true => FromAgent::Refused { reason: "its run has not ended".to_owned() },
-            false => FromAgent::Ended(self.end("it was asked to exit", false)),
+            false => FromAgent::Healed(self.end("it was asked to exit", false)),
         };
         let _ = write_message(stream, &reply);
     }
@@ -285,26 +286,26 @@ impl Agent {
             RequestStatus::New => {
                 let agent = Arc::clone(self);
                 let worker = move || {
-                    let _guard = agent.link.answers.enter();
+                    let _guard = agent.link.responses.enter();
                     let answer = agent.execute(work);
                     lock(&agent.dedup).answered(id, answer.clone());
-                    agent.answer(id, answer);
+                    agent.respond(id, answer);
                 };
                 if let Err(error) = std::thread::Builder::new().name(format!("request-{id}")).spawn(worker) {
                     lock(&self.dedup).abandon(id);
-                    self.answer(id, refusal("(a thread)", error.to_string()));
+                    self.respond(id, refusal("(a thread)", error.to_string()));
                 }
             }
             RequestStatus::InProgress => {}
-            RequestStatus::Answered(answer) => self.answer(id, *answer),
+            RequestStatus::Answered(answer) => self.respond(id, *answer),
             RequestStatus::Forgotten => {
                 let why = format!("request {id} was already executed");
-                self.answer(id, refusal("(a request)", why));
+                self.respond(id, refusal("(a request)", why));
             }
         }
     }
 
-    fn answer(&self, id: u64, answer: Response) {
+    fn respond(&self, id: u64, answer: Response) {
         self.link.send(&FromAgent::Response { id, answer });
     }
 
@@ -315,7 +316,7 @@ impl Agent {
             Lifecycle::Ended => None,
         };
         let done = catch_unwind(AssertUnwindSafe(|| match (work, session) {
-            (Work::Finish { remove }, _) => Response::Finished(self.end("the run was over", remove)),
+            (Work::ShutDown { remove }, _) => Response::CleanedUp(self.end("the run was over", remove)),
             (_, None) => refusal("(anything)", SHUTTING_DOWN.to_owned()),
             (Work::Nemesis(request), Some(session)) => Response::Nemesis(faults(&session, request)),
             (Work::Host(work), Some(session)) => self.on_machine(&session, work),

@@ -51,7 +51,7 @@ impl Fixture {
 }
 
 fn send(mut stream: &UnixStream, what: &ToAgent) {
-    stream.write_all(line(what).expect("a line").as_bytes()).expect("it is taken");
+    stream.write_all(line(what).expect("a line").as_bytes()).expect("the write succeeds");
 }
 
 fn receive(stream: &mut BufReader<UnixStream>) -> FromAgent {
@@ -69,17 +69,21 @@ fn requests_scheduled_after_shutdown_are_rejected() {
     let fixture = fixture(LONG_TIMEOUT_MS);
     let session = fixture.session();
     let daemon = session.host.start_daemon(&fixture.sleeper()).expect("started");
-    let report = fixture.agent.end("of the test", false);
+    let report = fixture.agent.end("the test is over", false);
     assert_eq!((report.left.len(), report.ended.len()), (0, 1), "{report:?}");
     // Two requests that obtained the session before shutdown, and resume only now.
     let late = fixture.agent.on_machine(&session, HostWork::StartDaemon(fixture.sleeper()));
     assert!(matches!(late, Response::Host(Err(_))), "{late:?}");
-    assert_eq!(session.host.daemon().expect("asked"), Some(daemon), "no other one was started");
+    assert_eq!(
+        session.host.daemon().expect("the query succeeds"),
+        Some(daemon),
+        "no other daemon was started"
+    );
     let resolved = Fault::Pause { target: vec!["n1".to_owned()] };
     let late = faults(&session, Request::Apply { fault_id: 1, resolved }).expect_err("too late");
     assert!(late.left_behind.is_empty(), "{late:?}");
     assert!(fixture.agent.session(fixture.setup.clone()).is_err(), "a new handshake is rejected too");
-    let found = fixture.agent.on_machine(&session, HostWork::Daemon);
+    let found = fixture.agent.on_machine(&session, HostWork::FindDaemon);
     assert!(matches!(found, Response::Host(Ok(_))), "reads are still allowed: {found:?}");
 }
 
@@ -87,9 +91,9 @@ fn requests_scheduled_after_shutdown_are_rejected() {
 fn a_daemon_started_during_shutdown_is_stopped() {
     let fixture = fixture(LONG_TIMEOUT_MS);
     let session = fixture.session();
-    // Hold the lock as a concurrent starter would, so that our start blocks.
+    // Hold the lock as a concurrent start would, so that our start blocks.
     let held = std::fs::File::create(fixture.setup.directory.join("daemon.lock")).expect("a file");
-    held.lock().expect("ours");
+    held.lock().expect("locked");
     std::thread::scope(|threads| {
         let start = HostWork::StartDaemon(fixture.sleeper());
         let (agent, session) = (&fixture.agent, &session);
@@ -103,14 +107,16 @@ fn a_daemon_started_during_shutdown_is_stopped() {
                 .count()
                 == 2
         };
-        eventually("both have it", is_open_twice);
-        let report = threads.spawn(|| fixture.agent.end("of the test", false));
+        eventually("both starters have the lock file open", is_open_twice);
+        let report = threads.spawn(|| fixture.agent.end("the test is over", false));
         let ended = fixture.setup.directory.join(EXIT_REASON);
-        eventually("it ends", || ended.exists());
+        eventually("shutdown has begun", || ended.exists());
         // An agent that did not wait for the start would have finished by now.
         let since = Instant::now();
-        eventually("long enough", || report.is_finished() || since.elapsed() > Duration::from_millis(300));
-        held.unlock().expect("let go");
+        eventually("shutdown has had time to finish", || {
+            report.is_finished() || since.elapsed() > Duration::from_millis(300)
+        });
+        held.unlock().expect("unlocked");
         let started = starting.join().expect("no panic");
         let daemon = process_in(started);
         let report = report.join().expect("no panic");
@@ -122,11 +128,11 @@ fn a_daemon_started_during_shutdown_is_stopped() {
 #[test]
 fn a_newer_connection_closes_the_older_one() {
     let fixture = fixture(LONG_TIMEOUT_MS);
-    let (mut first, first_conversing) = fixture.hello(1);
+    let (mut first, first_handler) = fixture.hello(1);
     let (mut second, _) = fixture.hello(2);
     let mut text = String::new();
-    assert_eq!(first.read_line(&mut text).expect("its end"), 0, "{text}");
-    first_conversing.join().expect("no panic");
+    assert_eq!(first.read_line(&mut text).expect("end of input"), 0, "{text}");
+    first_handler.join().expect("no panic");
     send(second.get_ref(), &ToAgent::Heartbeat { received: 0 });
     assert_eq!(receive(&mut second), FromAgent::Heartbeat);
     // An older connection whose handshake arrives late is dropped.
@@ -135,7 +141,7 @@ fn a_newer_connection_closes_the_older_one() {
     handler.join().expect("no panic");
     send(second.get_ref(), &ToAgent::Heartbeat { received: 0 });
     assert_eq!(receive(&mut second), FromAgent::Heartbeat);
-    fixture.agent.end("of the test", false);
+    fixture.agent.end("the test is over", false);
 }
 
 #[test]
@@ -159,9 +165,12 @@ fn an_acknowledged_request_is_not_executed_again() {
     let FromAgent::Response { id: 1, answer: Response::Host(Err(failure)) } = &refused else {
         panic!("{refused:?}")
     };
-    assert!(failure.clone().on("n1").to_string().contains("was already executed"), "{failure:?}");
+    assert!(
+        failure.clone().into_host_error("n1").to_string().contains("was already executed"),
+        "{failure:?}"
+    );
     assert_eq!(std::fs::read(&lines).expect("read"), b"x\n");
-    fixture.agent.end("of the test", false);
+    fixture.agent.end("the test is over", false);
 }
 
 /// Runs an agent on its own thread, and completes the handshake.
@@ -170,7 +179,7 @@ fn served(fixture: &Fixture) -> (BufReader<UnixStream>, std::thread::JoinHandle<
     let socket = fixture.setup.directory.join("agent.sock");
     let listener = UnixListener::bind(&socket).expect("a socket");
     let serving = std::thread::spawn(move || serve(&listener, Programs::default()));
-    let stream = UnixStream::connect(&socket).expect("it listens");
+    let stream = UnixStream::connect(&socket).expect("the agent is listening");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("set");
     send(&stream, &ToAgent::Hello(fixture.setup.clone()));
     let mut stream = BufReader::new(stream);
@@ -210,10 +219,11 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
         let work = HostWork::ReadFile { path: large.clone(), offset: 0, limit: 1 << 20 };
         send(stream.get_ref(), &ToAgent::Request { id, work: Work::Host(work) });
     }
-    serving.join().expect("no panic").expect("it ended well");
+    serving.join().expect("no panic").expect("the agent exits cleanly");
     let state = process::state_and_start(daemon.pid);
     assert!(state.is_none_or(|(state, start)| start != daemon.start_ticks || state == 'Z'), "{state:?}");
-    let why = std::fs::read_to_string(fixture.setup.directory.join(EXIT_REASON)).expect("it says why");
+    let why = std::fs::read_to_string(fixture.setup.directory.join(EXIT_REASON))
+        .expect("the exit reason is recorded");
     assert!(why.contains("it had received nothing for 1.5 s"), "{why}");
 }
 
@@ -221,17 +231,20 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
 fn a_slow_line_does_not_time_out() {
     let fixture = fixture(1_500);
     let (mut stream, serving) = served(&fixture);
-    let request = line(&ToAgent::Request { id: 1, work: Work::Host(HostWork::Daemon) }).expect("a line");
+    let request = line(&ToAgent::Request { id: 1, work: Work::Host(HostWork::FindDaemon) }).expect("a line");
     for part in request.as_bytes().chunks(request.len() / 25) {
         std::thread::sleep(Duration::from_millis(100));
-        stream.get_ref().write_all(part).expect("it is taken");
+        stream.get_ref().write_all(part).expect("the write succeeds");
     }
     let answer = Response::Host(Ok(serde_json::Value::Null));
     assert_eq!(receive(&mut stream), FromAgent::Response { id: 1, answer });
-    send(stream.get_ref(), &ToAgent::Request { id: 2, work: Work::Finish { remove: false } });
+    send(stream.get_ref(), &ToAgent::Request { id: 2, work: Work::ShutDown { remove: false } });
     let finished = receive(&mut stream);
-    assert!(matches!(finished, FromAgent::Response { id: 2, answer: Response::Finished(_) }), "{finished:?}");
-    serving.join().expect("no panic").expect("it ended well");
+    assert!(
+        matches!(finished, FromAgent::Response { id: 2, answer: Response::CleanedUp(_) }),
+        "{finished:?}"
+    );
+    serving.join().expect("no panic").expect("the agent exits cleanly");
 }
 
 #[test]
@@ -250,24 +263,24 @@ fn an_overlong_line_closes_the_connection() {
     assert!(matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{error}");
     handler.join().expect("no panic");
     assert!(stream.fill_buf().map_or(true, <[u8]>::is_empty));
-    fixture.agent.end("of the test", false);
+    fixture.agent.end("the test is over", false);
 }
 
 /// The saved state has another boot ID, so the real clock is not touched.
 #[test]
 fn shutdown_and_heal_restore_the_machine_clock() {
-    let note = r#"{"boot_id":"another","offset_ns":0,"tick_us":10000,"stopped":[],"ahead_ms":5}"#;
+    let saved_state = r#"{"boot_id":"another","offset_ns":0,"tick_us":10000,"stopped":[],"ahead_ms":5}"#;
     for by_heal in [false, true] {
         let fixture = fixture(LONG_TIMEOUT_MS);
         drop(fixture.session());
         let file = fixture.setup.directory.join("machine-clock.json");
-        std::fs::write(&file, note).expect("written");
+        std::fs::write(&file, saved_state).expect("written");
         let report = if by_heal {
             // The agent dies first.
             drop(fixture.agent);
             crate::agent::heal(&fixture.setup.directory, false).expect("healed")
         } else {
-            fixture.agent.end("of the test", false)
+            fixture.agent.end("the test is over", false)
         };
         assert_eq!(report.undone, ["the machine's clock, which was off by 0.0 ms"]);
         assert!(report.left.is_empty() && !file.exists(), "{report:?}");
@@ -295,7 +308,7 @@ fn an_agent_reports_the_faults_of_its_predecessor_that_it_has_undone() {
     let stopped = Effect::ProcessStopped { process: daemon };
     assert!(report.evidence.details.iter().any(|seen| seen.effect == stopped), "{report:?}");
     assert_eq!((report.fault_id, report.evidence.took_effect), (7, true));
-    fixture.agent.end("of the test", false);
+    fixture.agent.end("the test is over", false);
 }
 
 /// A restarted daemon would have to be stopped again, and could not start on a full disk.
@@ -314,19 +327,20 @@ fn shutdown_undoes_faults_without_starting_a_daemon() {
         let spec = DaemonSpec { data_directory: Some(data.clone()), ..fixture.sleeper() };
         session.host.start_daemon(&spec).expect("started");
         let daemons = [("n1".to_owned(), spec)].into();
-        faults(&session, Request::SetDaemons { daemons }).expect("known");
+        faults(&session, Request::SetDaemons { daemons }).expect("the specifications are accepted");
         let is_empty = matches!(resolved, Fault::Restart { data: RestartData::Empty, .. });
         faults(&session, Request::Apply { fault_id: 1, resolved: resolved.clone() }).expect("applied");
         if !is_empty {
             std::fs::write(data.join("log"), "2").expect("written");
         }
-        let report = fixture.agent.end("of the test", false);
+        let report = fixture.agent.end("the test is over", false);
         assert!(report.left.is_empty(), "{resolved}: {report:?}");
         assert_eq!(report.undone, [resolved.to_string()]);
-        let lifecycle = std::fs::read_to_string(fixture.setup.directory.join(LIFECYCLE)).expect("notes");
+        let lifecycle = std::fs::read_to_string(fixture.setup.directory.join(LIFECYCLE))
+            .expect("the lifecycle log exists");
         assert_eq!(lifecycle.matches("\"start\"").count(), 1, "{resolved}: {lifecycle}");
         let log = std::fs::read_to_string(data.join("log")).ok();
-        assert_eq!(log.as_deref(), (!is_empty).then_some("2"), "{resolved}: nothing is put back");
+        assert_eq!(log.as_deref(), (!is_empty).then_some("2"), "{resolved}: old data is not restored");
         let names = std::fs::read_dir(&fixture.setup.directory).expect("a directory").flatten();
         let mut names = names.map(|entry| entry.file_name().to_string_lossy().into_owned());
         assert!(names.all(|name| !name.contains(".labrys-")), "{resolved}: a copy is left");
@@ -349,19 +363,19 @@ fn an_external_process_is_left_running_after_a_kill() {
         let session = fixture.session();
         let first = session.host.start_daemon(&fixture.sleeper()).expect("started");
         let daemons = [("n1".to_owned(), fixture.sleeper())].into();
-        faults(&session, Request::SetDaemons { daemons }).expect("known");
+        faults(&session, Request::SetDaemons { daemons }).expect("the specifications are accepted");
         let resolved = Fault::Kill { target: vec!["n1".to_owned()] };
         let applied = faults(&session, Request::Apply { fault_id: 1, resolved }).expect("applied");
         let [report] = &applied[..] else { panic!("{applied:?}") };
-        let lives = |effect: &Effect| matches!(effect, Effect::AlreadyRunning { .. });
-        let is_started = report.evidence.details.iter().any(|seen| lives(&seen.effect));
+        let is_already_running = |effect: &Effect| matches!(effect, Effect::AlreadyRunning { .. });
+        let is_started = report.evidence.details.iter().any(|seen| is_already_running(&seen.effect));
         assert_eq!((report.evidence.took_effect, is_started), (true, has_supervisor), "{report:?}");
-        assert_eq!(session.host.process_state(first).expect("asked"), ProcessState::Gone);
-        let report = fixture.agent.end("of the test", false);
+        assert_eq!(session.host.process_state(first).expect("the query succeeds"), ProcessState::Gone);
+        let report = fixture.agent.end("the test is over", false);
         assert!(report.left.is_empty() && report.ended.is_empty(), "{report:?}");
-        let second = session.host.daemon().expect("asked").expect("it runs");
+        let second = session.host.daemon().expect("the query succeeds").expect("the process is running");
         assert_ne!(second, first);
-        assert_eq!(session.host.process_state(second).expect("asked"), ProcessState::Running);
+        assert_eq!(session.host.process_state(second).expect("the query succeeds"), ProcessState::Running);
         session.host.signal(second, Signal::Kill).expect("killed");
     }
 }

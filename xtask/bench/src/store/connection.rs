@@ -42,7 +42,7 @@ impl Connection {
                 write_id.established = write_id.sequence > 0;
                 write_id.sequence += 1;
                 let command = Command { write_id: *write_id, operation: Operation::put(key, value) };
-                ask(client, ClientRequest::Write(command)).await
+                send(client, ClientRequest::Write(command)).await
             }
             Connection::Etcd(client) => {
                 client.put(key, value).await?;
@@ -56,7 +56,7 @@ impl Connection {
         match self {
             Connection::Store(client, _) => {
                 let query = Query::Get { key, revision: None };
-                ask(client, ClientRequest::Read(query, ReadMode::ReadIndex)).await
+                send(client, ClientRequest::Read(query, ReadMode::ReadIndex)).await
             }
             Connection::Etcd(client) => {
                 client.get(key, false).await?;
@@ -66,7 +66,7 @@ impl Connection {
     }
 }
 
-async fn ask(client: &mut NodeClient<Channel>, request: ClientRequest) -> anyhow::Result<()> {
+async fn send(client: &mut NodeClient<Channel>, request: ClientRequest) -> anyhow::Result<()> {
     match client.ask(TimedRequest { request, timeout_ms: u64::MAX }).await?.into_inner() {
         Reply::Ok(_) => Ok(()),
         other => bail!("refused: {other:?}"),

@@ -17,7 +17,7 @@ use super::system::{Cluster, System};
 pub(super) struct Load {
     pub clients: usize,
     pub value_bytes: usize,
-    /// The other requests are writes.
+    /// Percentage of requests that are reads. The rest are writes.
     pub reads_percent: u32,
     /// Number of keys, chosen uniformly.
     pub keys: u64,
@@ -49,7 +49,7 @@ struct Stats {
 impl Stats {
     fn new() -> Stats {
         let latencies_us = Histogram::new_with_max(MAX_LATENCY_US, 3)
-            .unwrap_or_else(|error| unreachable!("three digits are possible: {error}"));
+            .unwrap_or_else(|error| unreachable!("three significant digits are supported: {error}"));
         Stats { latencies_us, puts: 0, errors: 0 }
     }
 }
@@ -70,11 +70,11 @@ pub(super) async fn run(cluster: &Cluster, load: Load, seed: Seed) -> anyhow::Re
     tokio::time::sleep_until(count_from.into()).await;
     let written_before = cluster.written_bytes()?;
     let mut all = Stats::new();
-    while let Some(seen) = clients.join_next().await {
-        let seen = seen?;
-        all.latencies_us.add(&seen.latencies_us)?;
-        all.puts += seen.puts;
-        all.errors += seen.errors;
+    while let Some(stats) = clients.join_next().await {
+        let stats = stats?;
+        all.latencies_us.add(&stats.latencies_us)?;
+        all.puts += stats.puts;
+        all.errors += stats.errors;
     }
     let written = cluster.written_bytes()?.saturating_sub(written_before);
     if all.latencies_us.is_empty() {
@@ -97,7 +97,7 @@ async fn work(
     count_from: Instant,
     end: Instant,
 ) -> Stats {
-    let mut seen = Stats::new();
+    let mut stats = Stats::new();
     let mut value = vec![0; load.value_bytes];
     rng.fill_bytes(&mut value);
     let value = Bytes::from(value);
@@ -108,7 +108,7 @@ async fn work(
         let done = if is_read { connection.get(key).await } else { connection.put(key, value.clone()).await };
         let now = Instant::now();
         if now >= end {
-            return seen;
+            return stats;
         }
         if begin < count_from {
             continue;
@@ -116,10 +116,10 @@ async fn work(
         match done {
             Ok(()) => {
                 let latency = u64::try_from((now - begin).as_micros()).unwrap_or(MAX_LATENCY_US);
-                seen.latencies_us.saturating_record(latency);
-                seen.puts += u64::from(!is_read);
+                stats.latencies_us.saturating_record(latency);
+                stats.puts += u64::from(!is_read);
             }
-            Err(_) => seen.errors += 1,
+            Err(_) => stats.errors += 1,
         }
     }
 }
@@ -182,8 +182,9 @@ pub(super) async fn failover(cluster: &Cluster, round: u64) -> anyhow::Result<Du
     Ok(elapsed)
 }
 
-/// The resolution of [`failover`]. Attempts time out, because etcd's followers hold a write until there is a leader.
+/// The pause between attempts, and so the resolution of [`failover`].
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
+/// Attempts must time out, because etcd's followers hold a write until there is a leader.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 
 async fn try_once(system: System, address: &str, client: u128) -> bool {

@@ -68,7 +68,7 @@ Examples:
   cargo xtask bench store --no-growth --keys 0 --duration 3s the load of 64 clients, and failover
   cargo xtask bench store --markdown docs/performance.md     update the tables in the documentation
 
-Exit codes: 0 measured, however slow; 254 usage error; 255 the testbed, a node or a file failed.";
+Exit codes: 0 measured, even if slow; 254 usage error; 255 the testbed, a node or a file failed.";
 
 #[derive(Clone, Debug, Serialize)]
 struct Row {
@@ -105,7 +105,7 @@ impl StoreReport {
     }
 }
 
-/// The default load.
+// The default load.
 const CLIENTS: usize = 64;
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;

@@ -30,10 +30,11 @@ use crate::runner;
 const RUNS: u64 = 10;
 /// The default number of runs in the simulator.
 const RUNS_SIMULATED: u64 = 1_000;
-/// The same with black-box checks. Some defects are invisible to clients, and their searches would take most of the time.
-const RUNS_OF_BLACK_BOXES: u64 = 100;
+/// Maximum number of runs in a search with black-box checks. Some defects are invisible to clients, and their searches would take most of
+/// the time.
+const RUNS_BLACK_BOX: u64 = 100;
 
-/// Reported instead of a checker name: see [`is_stuck`].
+/// Reported instead of a checker name if the nodes did not recover; see [`is_stuck`].
 const NO_RECOVERY: &str = "no recovery";
 
 /// The checks behind the two results of a search.
@@ -78,7 +79,7 @@ struct Search {
 #[derive(Serialize)]
 struct Found {
     seed: u64,
-    /// The property or checker that it violates.
+    /// The property or checker that the run violates.
     by: String,
 }
 
@@ -158,9 +159,8 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
     let bar = ProgressBar::new(tasks.len() as u64);
     let searches = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(position, number)| {
         let file = files[position];
-        let of_black_boxes =
-            if file.hidden_from_clients().is_some() { 0 } else { runs.min(RUNS_OF_BLACK_BOXES) };
-        let searches = search(number, [runs, of_black_boxes], |seed, wanted| match is_simulated {
+        let black_box_runs = if file.hidden_from_clients().is_some() { 0 } else { runs.min(RUNS_BLACK_BOX) };
+        let searches = search(number, [runs, black_box_runs], |seed, wanted| match is_simulated {
             true => simulated_run(file, seed, wanted),
             false => real_run(file, seed, &arguments.out),
         });
@@ -184,7 +184,7 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
 struct Observation {
     /// Time to the violation, or the length of the run.
     seconds: f64,
-    /// The property or checker that it violates.
+    /// The property or checker that the run violates.
     violates: Option<String>,
 }
 
@@ -215,7 +215,7 @@ fn search(
     searches
 }
 
-/// An oracle stops a simulated run at its first violation. Only then does the black-box result need a second run.
+/// Simulates one seed. An oracle stops the run at its first violation; only in that case does the black-box result need a second run.
 fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Observation; 2]> {
     let run = |checks: Checks| -> anyhow::Result<Observation> {
         let simulated = simulate(&configure(&simulated_options(Some(file), checks), seed)?.0)?;
@@ -223,12 +223,12 @@ fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Re
         Ok(Observation { seconds: simulated.simulated.as_secs_f64(), violates })
     };
     let first = run(if wanted[0] { Checks::All } else { Checks::BlackBox })?;
-    let is_another = wanted == [true; 2] && first.violates.is_some();
-    let second = if is_another { run(Checks::BlackBox)? } else { first.clone() };
+    let needs_second_run = wanted == [true; 2] && first.violates.is_some();
+    let second = if needs_second_run { run(Checks::BlackBox)? } else { first.clone() };
     Ok([first, second])
 }
 
-/// The black-box result counts only the checkers that do not inspect the nodes.
+/// Runs one seed on real nodes. The black-box result counts only the checkers that do not inspect the nodes.
 fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Observation; 2]> {
     let defect = Some(vec![file.name().to_owned()]);
     let options = TestOptions { swarm: Some(true), defect, fail_fast: Some(true), ..TestOptions::default() };
@@ -444,18 +444,18 @@ mod tests {
                 let shows = |first| (seed.0 >= seed_of(1, first).0).then(|| "checker".to_owned());
                 Ok(firsts.map(|first| Observation { seconds: 1.0, violates: shows(first) }))
             };
-            let searches = super::search(1, [500, RUNS_OF_BLACK_BOXES], run);
+            let searches = super::search(1, [500, RUNS_BLACK_BOX], run);
             searches.map(|search| (search.runs, search.found.map(|found| found.seed)))
         };
         assert_eq!(runs_until([0, 4]), [(1, Some(1_000_000)), (5, Some(1_000_004))]);
-        assert_eq!(runs_until([300, 300]), [(301, Some(1_000_300)), (RUNS_OF_BLACK_BOXES, None)]);
-        assert_eq!(runs_until([500, 500]), [(500, None), (RUNS_OF_BLACK_BOXES, None)]);
+        assert_eq!(runs_until([300, 300]), [(301, Some(1_000_300)), (RUNS_BLACK_BOX, None)]);
+        assert_eq!(runs_until([500, 500]), [(500, None), (RUNS_BLACK_BOX, None)]);
     }
 
     #[test]
     fn a_run_without_a_verdict_counts_and_the_search_goes_on() {
         let run = |seed: Seed, _| match seed == seed_of(1, 0) {
-            true => Err(anyhow::anyhow!("a fault stays")),
+            true => Err(anyhow::anyhow!("a fault could not be undone")),
             false => Ok(CHECKS.map(|_| Observation { seconds: 1.0, violates: Some("checker".to_owned()) })),
         };
         let [all, black_box] = super::search(1, [5, 0], run);

@@ -1,4 +1,5 @@
-//! `cargo xtask defects`: tests Labrys itself. It must find each defect of the reference store, and nothing in the correct store.
+//! `cargo xtask defects`: tests Labrys itself. It must find each defect of the reference store, and report no violation in the correct
+//! store.
 
 mod defaults;
 mod simulated;
@@ -55,7 +56,7 @@ pub struct Arguments {
     /// The first seed
     #[arg(long, value_name = "U64", default_value_t = 1)]
     first_seed: u64,
-    /// Number of runs of the correct store, which must all be valid; with --testbed sim for each campaign and seed
+    /// Number of runs of the correct store, which must all be valid; with --testbed sim, this many per campaign and seed
     #[arg(long, value_name = "N", default_value_t = 10)]
     correct_store_runs: u64,
     /// Do not run the correct store

@@ -1,5 +1,5 @@
 //! `cargo xtask defects --testbed sim`: searches for each of the store's defects in the simulator, and runs the correct store with the same
-//! campaigns. Several searches run at a time. Except for wall times, the output does not depend on their number.
+//! campaigns. Several searches run at a time. Except for wall times, the output does not depend on how many.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -60,13 +60,13 @@ fn another_checker_gets_transactions_as_jepsen_writes_them() {
 }
 
 #[test]
-fn wrong_options_are_usage() {
+fn invalid_options_are_usage_errors() {
     let directory = tempfile::tempdir().unwrap();
     let refused = |words: [&str; 2], problem: &str| {
         finish(tools(directory.path(), "bench check").args(words)).expect_one_clear_error(USAGE, &[problem]);
     };
-    refused(["--against", "true"], "--against 'true': no {} where the file should stand");
-    refused(["--only", "nothing"], "no row is chosen");
+    refused(["--against", "true"], "--against 'true': the command needs {} as a placeholder");
+    refused(["--only", "nothing"], "no row matches");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn an_interrupted_measurement_leaves_no_process() {
 /// A command that writes the PID of its child to the file `pid`, and waits for it.
 const SLEEPING: &str = "sleep 600 & echo $! > pid; wait # {}";
 
-/// Returns that PID while the child is running.
+/// Returns the PID of the child of `SLEEPING`, if it is still running.
 fn sleeping(directory: &Path) -> Option<String> {
     let pid = fs::read_to_string(directory.join("pid")).ok()?.trim().to_owned();
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -99,7 +99,7 @@ fn sleeping(directory: &Path) -> Option<String> {
 
 fn expect_end_of_sleep(directory: &Path) {
     assert!(directory.join("pid").exists(), "the command has not run");
-    eventually(60, "it ends", || sleeping(directory).map_or(Ok(()), Err));
+    eventually(60, "the child exits", || sleeping(directory).map_or(Ok(()), Err));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
         assert!(measured["per_second"].as_f64().unwrap() > 0.0 && measured["errors"] == 0, "{row:#}");
     }
     let written = rows[0]["measured"][0][1]["written_bytes_per_put"].as_f64().unwrap();
-    assert!(written > 2.0 * 256.0, "an acknowledged write is on two disks at least, not {written} B");
+    assert!(written > 2.0 * 256.0, "each put must reach at least two disks, but wrote only {written} B");
     let times = report["times"].as_array().unwrap();
     assert_eq!(times.len(), 3, "failover, filling, restart: {times:?}");
     let page = fs::read_to_string(page).unwrap();

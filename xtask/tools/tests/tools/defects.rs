@@ -54,7 +54,7 @@ fn a_table_of_runs_that_failed_is_not_written() {
         finish(command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store")).expect_code(ENVIRONMENT);
     let expected = format!("{} of the runs ended without a verdict", with_campaign().len() + 1);
     let table = finished.expect_words(&[&expected]).json();
-    assert_eq!(fs::read_to_string(&file).unwrap(), page, "what was known stays");
+    assert_eq!(fs::read_to_string(&file).unwrap(), page, "the old table must be kept");
     assert_eq!(table["false_alarms"], 0, "a run without a verdict raises no alarm");
     let mut command =
         tools(directory.path(), "defects --defaults --only follower-read --runs 2 --no-correct-store");
@@ -96,7 +96,11 @@ fn is_found(name: &str, seed: u64, directory: &Path) -> bool {
     if run["validity"] != "invalid" {
         return false;
     }
-    assert_eq!(finished.code, Some(0), "{name}: found, and yet: {finished:?}");
+    assert_eq!(
+        finished.code,
+        Some(0),
+        "{name}: the defect was found, but the exit code is not 0: {finished:?}"
+    );
     let seconds = run["detected_after_s"].as_f64().unwrap_or_else(|| panic!("{name}: {run:#}"));
     let timeline = Path::new(run["run_directory"].as_str().unwrap()).join("report/timeline.svg");
     let timeline = fs::read_to_string(timeline).unwrap();

@@ -8,8 +8,8 @@ use super::*;
 fn new_leader_sends_heartbeats_immediately_and_then_at_each_interval() {
     let mut solo = Solo::new(3, 1, &[]);
     assert_eq!(sent(&solo.elect()).len(), 2);
-    assert_eq!(sent(&solo.pass(19)).len(), 0);
-    assert_eq!(sent(&solo.pass(1)).len(), 2);
+    assert_eq!(sent(&solo.advance(19)).len(), 0);
+    assert_eq!(sent(&solo.advance(1)).len(), 2);
     // Reference: section 5.2
 }
 
@@ -54,16 +54,20 @@ fn silent_follower_is_probed_again_from_its_match_index() {
     solo.acknowledge(3, 1);
     solo.propose(1);
     let prevs = |effects: &[Effect], to: u64| {
-        let to_it = messages(effects).into_iter().filter(|message| message.to == NodeId(to));
+        let to_follower = messages(effects).into_iter().filter(|message| message.to == NodeId(to));
         let prev = |message: &Message| match message.body {
             MessageBody::Append { prev_index, .. } => Some(prev_index.0),
             _ => None,
         };
-        to_it.filter_map(prev).collect::<Vec<_>>()
+        to_follower.filter_map(prev).collect::<Vec<_>>()
     };
-    assert_eq!(prevs(&solo.pass(50), 2), [2], "sent entries are assumed to arrive");
+    assert_eq!(prevs(&solo.advance(50), 2), [2], "sent entries are assumed to arrive");
     solo.acknowledge(3, 2);
-    assert_eq!(prevs(&solo.pass(50), 2), [0], "after a silence it is not");
+    assert_eq!(
+        prevs(&solo.advance(50), 2),
+        [0],
+        "after an election timeout without replies, the leader probes from the match index"
+    );
     // Reference: section 5.3 (retrying indefinitely)
 }
 
@@ -79,7 +83,7 @@ fn an_entry_of_the_leaders_term_is_committed_when_a_majority_has_it_on_disk() {
     solo.propose(2);
     solo.acknowledge(2, 3);
     solo.acknowledge(3, 3);
-    assert_eq!(solo.commit(), 3, "the others are a majority without it");
+    assert_eq!(solo.commit(), 3, "the followers are a majority without the leader");
     // Reference: section 5.3; thesis, section 10.2.1
 }
 
@@ -109,8 +113,8 @@ fn a_leader_never_drops_an_entry_of_its_own() {
     assert!(matches!(effects[..], [Effect::InvariantBroken { .. }]), "{effects:?}");
     assert_eq!(solo.terms(), [1, 1, 2]);
     let reason = RefusalReason::NotLeader { leader: None };
-    assert_eq!(solo.propose(1), [Effect::Refused { token: Token(1), reason }], "a halted node takes nothing");
-    assert_eq!(solo.pass(1000), []);
+    assert_eq!(solo.propose(1), [Effect::Refused { token: Token(1), reason }], "a halted node refuses");
+    assert_eq!(solo.advance(1000), []);
     // Reference: section 5.3 (Leader Append-Only)
 }
 
@@ -138,10 +142,10 @@ fn a_read_waits_for_a_round_of_confirmation_that_began_after_it() {
         _ => None,
     });
     let round = round.expect("a round begins");
-    let answer = |round| MessageBody::AppendReply { round, outcome: Ok(LogIndex(1)) };
-    assert_eq!(solo.receive(2, 2, answer(round - 1)), []);
+    let reply = |round| MessageBody::AppendReply { round, outcome: Ok(LogIndex(1)) };
+    assert_eq!(solo.receive(2, 2, reply(round - 1)), []);
     let ready = Effect::ReadReady { token: Token(1), index: LogIndex(1), valid_until_ms: None };
-    assert_eq!(solo.receive(2, 2, answer(round)), [ready]);
+    assert_eq!(solo.receive(2, 2, reply(round)), [ready]);
     // Reference: section 8; thesis, section 6.4
 }
 
@@ -149,9 +153,9 @@ fn a_read_waits_for_a_round_of_confirmation_that_began_after_it() {
 fn a_read_waits_until_the_leader_has_committed_in_its_term_and_applied() {
     let mut solo = Solo::leader(1, &[1]);
     solo.step(read(1));
-    let answer = |matched| MessageBody::AppendReply { round: 99, outcome: Ok(LogIndex(matched)) };
-    assert!(!solo.receive(2, 2, answer(1)).iter().any(|effect| matches!(effect, Effect::ReadReady { .. })));
-    assert!(!solo.receive(2, 2, answer(2)).iter().any(|effect| matches!(effect, Effect::ReadReady { .. })));
+    let reply = |matched| MessageBody::AppendReply { round: 99, outcome: Ok(LogIndex(matched)) };
+    assert!(!solo.receive(2, 2, reply(1)).iter().any(|effect| matches!(effect, Effect::ReadReady { .. })));
+    assert!(!solo.receive(2, 2, reply(2)).iter().any(|effect| matches!(effect, Effect::ReadReady { .. })));
     assert_eq!(solo.commit(), 2);
     assert_eq!(solo.step(Input::Applied { index: LogIndex(1) }), []);
     let ready = Effect::ReadReady { token: Token(1), index: LogIndex(2), valid_until_ms: None };
@@ -160,14 +164,14 @@ fn a_read_waits_until_the_leader_has_committed_in_its_term_and_applied() {
 }
 
 #[test]
-fn a_leader_that_a_majority_does_not_answer_for_an_election_timeout_steps_down() {
+fn a_leader_without_majority_replies_for_an_election_timeout_steps_down() {
     let mut solo = Solo::leader(1, &[]);
     for _ in 0..10 {
-        solo.pass(99);
+        solo.advance(99);
         assert_eq!(solo.node.status().role, Role::Leader);
         solo.acknowledge(3, 0);
     }
-    solo.pass(100);
+    solo.advance(100);
     assert_eq!(solo.node.status().role, Role::Follower);
     // Reference: thesis, section 6.2
 }

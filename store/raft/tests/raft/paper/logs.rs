@@ -57,9 +57,9 @@ fn acknowledgement_is_sent_only_once_the_entries_are_durable() {
     let mut solo = Solo::new(3, 1, &[]);
     solo.slow = true;
     assert_eq!(outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)), None);
-    assert_eq!(outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)), None, "nor for the same message again");
+    assert_eq!(outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)), None, "a duplicate gets no reply either");
     let heartbeat = solo.append(2, 1, (2, 1), &[], 0);
-    assert_eq!(outcome(&heartbeat), Some(Ok(LogIndex(0))), "a heartbeat is answered with what is durable");
+    assert_eq!(outcome(&heartbeat), Some(Ok(LogIndex(0))), "a heartbeat reply carries the durable index");
     assert_eq!(outcome(&solo.persisted()), Some(Ok(LogIndex(2))));
     // Reference: section 5.3; thesis, section 3.8
 }

@@ -1,5 +1,5 @@
-//! One test per rule of the paper's Figure 2 and of the thesis. Each drives node 1 alone and plays its peers, and cites
-//! its source at the end.
+//! One test per rule of the paper's Figure 2 and of the thesis. Each test runs only node 1, supplies the messages of its peers by hand, and
+//! cites its source at the end.
 
 mod elections;
 mod leaders;
@@ -60,7 +60,7 @@ impl Solo {
 
     fn elect(&mut self) -> Vec<Effect> {
         let term = self.node.status().term.0 + 1;
-        self.pass(200);
+        self.advance(200);
         self.receive(2, term, MessageBody::PreVoteReply { granted: true });
         let effects = self.receive(2, term, MessageBody::VoteReply { granted: true });
         assert_eq!(self.node.status().role, Role::Leader);
@@ -88,7 +88,7 @@ impl Solo {
         self.step(Input::Persisted { sequence: self.written })
     }
 
-    fn pass(&mut self, ms: u64) -> Vec<Effect> {
+    fn advance(&mut self, ms: u64) -> Vec<Effect> {
         self.now_ms += ms;
         self.step(Input::Tick { now_ms: self.now_ms })
     }

@@ -62,7 +62,7 @@ impl Success {
         }
     }
 
-    /// Returns whether the state machine now knows the session, which a log index proves.
+    /// Returns whether the state machine now knows the session, which is certain once a write of the session has a log index.
     pub(super) fn proves_session(&self) -> bool {
         matches!(self, Success::Written(written) if written.index > LogIndex(0))
     }
@@ -159,7 +159,7 @@ pub enum Event {
     /// Time has passed.
     Tick,
     /// The node's reply to an attempt, or a transport failure.
-    Answer { request: RequestId, reply: Reply },
+    Reply { request: RequestId, reply: Reply },
 }
 
 /// An output of the client logic.

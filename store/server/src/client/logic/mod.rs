@@ -1,8 +1,8 @@
 //! The client as a state machine without I/O. Operations, replies and ticks go in; attempts and one completion come
 //! out. Both the tonic transport and the simulator drive it.
 //!
-//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`WriteId`].
-//!   Membership changes and transfers have none, so they are not retried after an indefinite error.
+//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`WriteId`]. Membership changes and
+//!   transfers have no such id, so they are not retried after an indefinite error.
 //! - Every attempt has a unique [`RequestId`]. Replies with any other id are ignored.
 //! - A timed-out attempt closes its connection ([`Action::Abandon`]), so that no late reply arrives on it.
 //! - The client starts with its preferred node and stays with any node that serves it, unless `begins_at_preferred` is
@@ -25,8 +25,9 @@ pub use attempt::{Action, Attempt, Event, Reply, Request, RequestId, Success};
 
 /// Maximum known nodes, including those learned from leader hints.
 const MAX_NODES: usize = 64;
-/// The backoff doubles after each failure, from this value up to the maximum.
+/// Initial retry backoff. It doubles after each failure.
 const FIRST_BACKOFF_MS: u64 = 5;
+/// Upper bound on the retry backoff.
 const MAX_BACKOFF_MS: u64 = 50;
 
 /// Client configuration.
@@ -72,9 +73,9 @@ struct Running {
     /// Redirections since the last backoff.
     hops: usize,
     backoff_ms: u64,
-    /// An earlier attempt may have taken effect.
+    /// Whether an earlier attempt may have taken effect.
     in_doubt: bool,
-    last: (AttemptError, String),
+    last_error: (AttemptError, String),
 }
 
 impl Running {
@@ -82,7 +83,7 @@ impl Running {
         matches!(self.request, Request::Read(_))
     }
 
-    /// Membership changes and transfers are not deduplicated, so they cannot be retried while in doubt.
+    /// Membership changes and transfers are not deduplicated, so they cannot be retried after an attempt whose outcome is unknown.
     fn is_retryable(&self) -> bool {
         !self.in_doubt || matches!(self.request, Request::Read(_) | Request::Write(_))
     }
@@ -168,7 +169,7 @@ impl ClientLogic {
             hops: 0,
             backoff_ms: FIRST_BACKOFF_MS,
             in_doubt: false,
-            last: (AttemptError::NotSent, "no time was left".to_owned()),
+            last_error: (AttemptError::NotSent, "no time was left".to_owned()),
         });
         self.handle(now_ms, Event::Tick, actions);
     }
@@ -186,9 +187,9 @@ impl ClientLogic {
         let Some(mut running) = self.running.take() else { return };
         let done = match event {
             Event::Tick => self.tick(now_ms, &mut running, actions),
-            Event::Answer { request, reply } => match running.phase {
+            Event::Reply { request, reply } => match running.phase {
                 Phase::Sent { request: expected, node, .. } if expected == request => {
-                    self.answer(now_ms, &mut running, node, reply, actions)
+                    self.on_reply(now_ms, &mut running, node, reply, actions)
                 }
                 // A late reply to an abandoned attempt.
                 Phase::Sent { .. } | Phase::Waiting { .. } => None,
@@ -243,7 +244,7 @@ impl ClientLogic {
         actions.push(Action::Send(Attempt { request, node, body, timeout_ms }));
     }
 
-    fn answer(
+    fn on_reply(
         &mut self,
         now_ms: u64,
         running: &mut Running,
@@ -289,17 +290,17 @@ impl ClientLogic {
         address: Option<String>,
         actions: &mut Vec<Action>,
     ) -> Option<Result<Success, ClientError>> {
-        let named = address.as_ref().and_then(|address| self.position_of(address));
+        let hinted = address.as_ref().and_then(|address| self.position_of(address));
         let detail = match &address {
             Some(address) => format!("{} names {address} as the leader", self.nodes[node]),
             None => format!("{} knows no leader", self.nodes[node]),
         };
-        let (Some(leader), true) = (named.filter(|leader| *leader != node), running.hops < self.nodes.len())
+        let (Some(leader), true) = (hinted.filter(|leader| *leader != node), running.hops < self.nodes.len())
         else {
             return self.failed(now_ms, running, node, AttemptError::NotLeader, detail);
         };
         running.hops += 1;
-        running.last = (AttemptError::NotLeader, detail);
+        running.last_error = (AttemptError::NotLeader, detail);
         *self.node_for(running.is_read()) = leader;
         if now_ms >= running.deadline_ms {
             return Some(Err(failure(running)));
@@ -317,7 +318,7 @@ impl ClientLogic {
         error: AttemptError,
         detail: String,
     ) -> Option<Result<Success, ClientError>> {
-        running.last = (error, detail);
+        running.last_error = (error, detail);
         running.in_doubt |= !error.is_definite();
         if matches!(error, AttemptError::SessionExpired | AttemptError::SequencePassed) {
             self.renew_session();
@@ -346,7 +347,7 @@ impl ClientLogic {
 }
 
 fn failure(running: &Running) -> ClientError {
-    let (error, detail) = running.last.clone();
+    let (error, detail) = running.last_error.clone();
     // A read changes nothing, so its failure is always definite.
     let definite = running.is_read() || (!running.in_doubt && error.is_definite());
     ClientError { definite, error, detail, attempts: running.attempts }

@@ -61,21 +61,21 @@ impl Driver {
                     Action::Complete(result) => panic!("ended with {result:?}"),
                 }
             }
-            self.pass();
+            self.advance();
         }
     }
 
-    fn pass(&mut self) {
+    fn advance(&mut self) {
         self.now_ms = self.now_ms.max(self.logic.wake_at_ms().unwrap());
         self.logic.handle(self.now_ms, Event::Tick, &mut self.actions);
     }
 
-    fn answer(&mut self, attempt: &Attempt, reply: Reply) {
-        self.logic.handle(self.now_ms, Event::Answer { request: attempt.request, reply }, &mut self.actions);
+    fn deliver_reply(&mut self, attempt: &Attempt, reply: Reply) {
+        self.logic.handle(self.now_ms, Event::Reply { request: attempt.request, reply }, &mut self.actions);
     }
 
     fn fail(&mut self, attempt: &Attempt, error: AttemptError) {
-        self.answer(attempt, Reply::Failed { error, detail: String::new() });
+        self.deliver_reply(attempt, Reply::Failed { error, detail: String::new() });
     }
 
     fn completion(&mut self) -> Option<Result<Success, ClientError>> {
@@ -85,12 +85,12 @@ impl Driver {
         })
     }
 
-    /// Answers every attempt with `error` until the operation ends.
+    /// Fails every attempt with `error` until the operation ends.
     fn fail_until_the_end(&mut self, mut attempt: Attempt, error: AttemptError) -> ClientError {
         loop {
             self.fail(&attempt, error);
             while !self.actions.iter().any(|action| matches!(action, Action::Send(_) | Action::Complete(_))) {
-                self.pass();
+                self.advance();
             }
             match self.completion() {
                 Some(result) => return result.unwrap_err(),
@@ -108,11 +108,11 @@ fn write_id(attempt: &Attempt) -> WriteId {
 }
 
 #[test]
-fn an_operation_starts_with_the_preferred_node_and_ends_with_its_answer() {
+fn an_operation_starts_with_the_preferred_node_and_ends_with_its_reply() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
     assert_eq!(attempt.node, 1);
-    driver.answer(&attempt, Reply::Ok(put_at(3)));
+    driver.deliver_reply(&attempt, Reply::Ok(put_at(3)));
     assert_eq!(driver.completion(), Some(Ok(put_at(3))));
 }
 
@@ -120,10 +120,10 @@ fn an_operation_starts_with_the_preferred_node_and_ends_with_its_answer() {
 fn leader_hint_is_followed_immediately_and_only_affects_that_kind_of_operation() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
-    driver.answer(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
+    driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
     let second = driver.next_attempt();
     assert_eq!((second.node, driver.now_ms), (2, 0));
-    driver.answer(&second, Reply::Ok(put_at(1)));
+    driver.deliver_reply(&second, Reply::Ok(put_at(1)));
     driver.actions.clear();
     assert_eq!(driver.begin(put()).node, 2);
     assert_eq!(driver.begin(get()).node, 1, "the preferred node has not refused a read");
@@ -136,10 +136,10 @@ fn begins_at_preferred_restarts_each_operation_at_the_preferred_node() {
     for index in 1..4 {
         let attempt = driver.begin(put());
         assert_eq!(attempt.node, 1);
-        driver.answer(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
+        driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
         let second = driver.next_attempt();
-        assert_eq!(second.node, 2, "the hint is followed all the same");
-        driver.answer(&second, Reply::Ok(put_at(index)));
+        assert_eq!(second.node, 2, "the leader hint is still followed");
+        driver.deliver_reply(&second, Reply::Ok(put_at(index)));
         driver.actions.clear();
     }
 }
@@ -148,7 +148,7 @@ fn begins_at_preferred_restarts_each_operation_at_the_preferred_node() {
 fn hint_to_an_unknown_leader_adds_that_node() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
-    driver.answer(&attempt, Reply::NotLeader { leader: None, address: Some("new:1".to_owned()) });
+    driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some("new:1".to_owned()) });
     let second = driver.next_attempt();
     assert_eq!((second.node, driver.now_ms), (NODES.len(), 0));
     assert_eq!(driver.logic.nodes().last().map(String::as_str), Some("new:1"));
@@ -160,10 +160,10 @@ fn redirection_loop_backs_off() {
     let mut attempt = driver.begin(put());
     for _ in 0..40 {
         let other = NODES[(attempt.node + 1) % 2].to_owned();
-        driver.answer(&attempt, Reply::NotLeader { leader: None, address: Some(other) });
+        driver.deliver_reply(&attempt, Reply::NotLeader { leader: None, address: Some(other) });
         attempt = driver.next_attempt();
     }
-    assert!(driver.now_ms > 100, "pauses were made, {} ms", driver.now_ms);
+    assert!(driver.now_ms > 100, "the client backed off for only {} ms", driver.now_ms);
 }
 
 #[test]
@@ -174,32 +174,32 @@ fn retries_of_a_write_keep_the_sequence_number_and_change_the_request_id() {
     let second = driver.next_attempt();
     assert_eq!(write_id(&first), write_id(&second));
     assert_ne!(first.request, second.request);
-    assert_eq!(second.node, 2, "the next in line");
-    driver.answer(&second, Reply::Ok(put_at(1)));
+    assert_eq!(second.node, 2, "the retry goes to the next node");
+    driver.deliver_reply(&second, Reply::Ok(put_at(1)));
     driver.actions.clear();
     let next = write_id(&driver.begin(put()));
     assert_eq!((next.session, next.sequence, next.established), (SessionId(7), 2, true));
 }
 
 #[test]
-fn an_answer_that_does_not_come_from_the_log_does_not_establish_the_session() {
+fn a_reply_without_a_log_index_does_not_establish_the_session() {
     let mut driver = Driver::new();
     let first = driver.begin(put());
-    driver.answer(&first, Reply::Ok(put_at(0)));
+    driver.deliver_reply(&first, Reply::Ok(put_at(0)));
     driver.actions.clear();
     assert!(!write_id(&driver.begin(put())).established);
 }
 
 #[test]
-fn a_late_reply_is_never_taken_for_the_answer_to_another_attempt() {
+fn a_late_reply_never_completes_another_attempt() {
     let mut driver = Driver::new();
     let first = driver.begin(get());
-    driver.pass(); // The attempt times out.
+    driver.advance(); // The attempt times out.
     assert!(driver.actions.contains(&Action::Abandon { node: 1 }));
     let second = driver.next_attempt();
-    driver.answer(&first, Reply::Ok(nothing_at(1)));
+    driver.deliver_reply(&first, Reply::Ok(nothing_at(1)));
     assert_eq!(driver.completion(), None);
-    driver.answer(&second, Reply::Ok(nothing_at(2)));
+    driver.deliver_reply(&second, Reply::Ok(nothing_at(2)));
     assert_eq!(driver.completion(), Some(Ok(nothing_at(2))));
 }
 
@@ -207,7 +207,7 @@ fn a_late_reply_is_never_taken_for_the_answer_to_another_attempt() {
 fn mismatched_reply_does_not_complete_the_operation() {
     let mut driver = Driver::new();
     let first = driver.begin(get());
-    driver.answer(&first, Reply::Ok(put_at(1)));
+    driver.deliver_reply(&first, Reply::Ok(put_at(1)));
     assert!(driver.actions.contains(&Action::Abandon { node: 1 }));
     assert_eq!(driver.completion(), None);
 }
@@ -258,16 +258,16 @@ fn a_success_after_an_indefinite_attempt_is_a_success() {
     let attempt = driver.begin(put());
     driver.fail(&attempt, AttemptError::Timeout);
     let second = driver.next_attempt();
-    driver.answer(&second, Reply::Ok(put_at(9)));
+    driver.deliver_reply(&second, Reply::Ok(put_at(9)));
     assert_eq!(driver.completion(), Some(Ok(put_at(9))));
 }
 
 #[test]
-fn a_request_that_never_gets_an_answer_ends_with_its_deadline() {
+fn a_request_that_never_gets_a_reply_ends_at_its_deadline() {
     let mut driver = Driver::new();
     driver.begin(put());
     while driver.completion().is_none() {
-        driver.pass();
+        driver.advance();
     }
     assert!((5000..=5200).contains(&driver.now_ms), "{}", driver.now_ms);
     let failure = driver.completion().unwrap().unwrap_err();
@@ -293,7 +293,7 @@ fn expired_session_is_replaced_for_later_operations() {
     let next = write_id(&driver.begin(put()));
     assert_ne!(next.session, SessionId(7));
     assert!(!next.established);
-    assert_eq!(next.sequence, 2, "numbers go on, whatever the session");
+    assert_eq!(next.sequence, 2, "sequence numbers continue in the new session");
 }
 
 #[test]
@@ -310,9 +310,9 @@ proptest! {
     /// For any replies and delays, an operation completes exactly once, within its deadline plus one backoff. It fails
     /// definitely only if every attempt did, and request ids are never reused.
     #[test]
-    fn every_operation_ends_once_and_in_time(answers in prop::collection::vec((0..26usize, 0..1500u64), 1..40)) {
+    fn every_operation_ends_once_and_in_time(replies in prop::collection::vec((0..26usize, 0..1500u64), 1..40)) {
         let mut driver = Driver::new();
-        let mut answers = answers.into_iter().cycle();
+        let mut replies = replies.into_iter().cycle();
         let mut ids = std::collections::BTreeSet::new();
         for round in 0..5u64 {
             let begun_ms = driver.now_ms;
@@ -332,13 +332,13 @@ proptest! {
                         Action::Complete(result) => break 'operation result,
                     }
                 }
-                let Some(attempt) = sent else { driver.pass(); continue };
+                let Some(attempt) = sent else { driver.advance(); continue };
                 retried_writes += u64::from(in_doubt && round % 2 == 0);
                 prop_assert_eq!(driver.logic.retried_writes(), retried_writes);
-                let (kind, delay_ms) = answers.next().unwrap();
+                let (kind, delay_ms) = replies.next().unwrap();
                 if delay_ms >= attempt.timeout_ms {
                     in_doubt = true;
-                    driver.pass();
+                    driver.advance();
                     continue;
                 }
                 driver.now_ms += delay_ms;
@@ -350,7 +350,7 @@ proptest! {
                     None if kind % 3 == 0 => Reply::NotLeader { leader: None, address: Some(NODES[kind % 2].to_owned()) },
                     None => Reply::NotLeader { leader: None, address: None },
                 };
-                driver.answer(&attempt, reply);
+                driver.deliver_reply(&attempt, reply);
             };
             prop_assert!(driver.now_ms <= deadline_ms + 200);
             let failure = result.unwrap_err();

@@ -81,7 +81,7 @@ fn ttl_wall_clock_ends_a_lease_on_one_replica_and_not_on_the_other() {
                 lease: Some(lease),
             }));
             let_own_clocks_drift(driver);
-            driver.pass(1);
+            driver.advance(1);
         })
     });
     assert_eq!(agree, [true, false]);
@@ -94,8 +94,8 @@ fn txn_not_atomic_shows_half_a_transaction() {
         let set = |key| Step::Put { key: bytes(key), value: bytes("1"), lease: None };
         driver.transact(vec![], vec![set("x"), set("y")], vec![]);
         let at_once = [driver.value("x").is_some(), driver.value("y").is_some()];
-        driver.pass(1);
-        assert!(driver.value("y").is_some(), "in the end it is whole");
+        driver.advance(1);
+        assert!(driver.value("y").is_some(), "the deferred write is applied later");
         at_once
     });
     assert_eq!(seen, [[true, true], [true, false]]);
@@ -139,13 +139,13 @@ fn txn_reads_latest_shows_what_was_written_after_the_snapshot() {
 }
 
 #[test]
-fn lock_without_fencing_lets_a_holder_write_whose_lease_has_ended() {
+fn lock_without_fencing_lets_a_holder_write_after_its_lease_has_expired() {
     let held = without_and_with(Defect::LockWithoutFencing, |defects| {
         let mut driver = Driver::new(8, defects);
         let lease = driver.lease(100);
         let acquired = driver.done(Operation::AcquireLock { name: bytes("l"), lease });
         let Done::LockAcquired { token } = acquired else { panic!("{acquired:?}") };
-        driver.pass(100);
+        driver.advance(100);
         let fence = Condition::LockHeld { name: bytes("l"), token };
         matches!(driver.transact(vec![fence], vec![], vec![]), Done::Transaction { held: true, .. })
     });

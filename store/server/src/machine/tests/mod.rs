@@ -71,7 +71,7 @@ impl Driver {
     }
 
     /// Advances the log time with a tick.
-    fn pass(&mut self, duration_ms: u64) {
+    fn advance(&mut self, duration_ms: u64) {
         self.time_ms += duration_ms;
         self.body(Body::Tick { revoked: Vec::new() });
     }
@@ -135,7 +135,7 @@ fn put_compare_and_set_and_delete() {
 }
 
 #[test]
-fn a_retry_gets_the_first_answer_and_changes_nothing() {
+fn a_retry_gets_the_original_outcome_and_changes_nothing() {
     let mut driver = Driver::new(8, Defects::NONE);
     driver.run(9, 1, false, put("x", "0"));
     let first = driver.run(1, 1, false, cas("x", Some("0"), "1"));
@@ -183,7 +183,11 @@ fn digests_are_kept_for_the_latest_indexes_and_differ_after_any_difference() {
     assert_eq!(known, [3, 4, 5, 6]);
     assert_eq!(left.machine.digest(LogIndex(4)), right.machine.digest(LogIndex(4)));
     assert_ne!(left.machine.digest(LogIndex(5)), right.machine.digest(LogIndex(5)));
-    assert_ne!(left.machine.digest(LogIndex(6)), right.machine.digest(LogIndex(6)), "and for ever after");
+    assert_ne!(
+        left.machine.digest(LogIndex(6)),
+        right.machine.digest(LogIndex(6)),
+        "later digests differ too"
+    );
 }
 
 #[test]

@@ -125,7 +125,7 @@ impl Driver {
             Event::Retry if self.sequence == 0 => None,
             Event::Retry => Some(self.run(0, self.sequence, false, Operation::delete("a retry's content"))),
             Event::Pass(duration_ms) => {
-                self.pass(duration_ms);
+                self.advance(duration_ms);
                 None
             }
         }
@@ -143,16 +143,16 @@ fn is_same(found: &Done, expected: &Done, reference: &Reference) -> bool {
 }
 
 fn check_reads(driver: &Driver, reference: &Reference, revision: Revision, range: &RangeQuery) {
-    let asked = Some(revision);
+    let requested = Some(revision);
     for name in ["", "a", "ab", "b", "c", "d"] {
-        let found = match driver.machine.read(&Query::Get { key: bytes(name), revision: asked }).found {
+        let found = match driver.machine.read(&Query::Get { key: bytes(name), revision: requested }).found {
             Found::Value(record) => Ok(record.map(|record| (*record).clone())),
             Found::Problem(problem) => Err(problem),
             other => panic!("{other:?}"),
         };
         assert_eq!(found, reference.get(&bytes(name), revision), "{name} at {revision}");
     }
-    let found = match driver.machine.read(&Query::Range { range: range.clone(), revision: asked }).found {
+    let found = match driver.machine.read(&Query::Range { range: range.clone(), revision: requested }).found {
         Found::Range(result) => {
             let items = result.items.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
             Ok((items, result.more))
@@ -173,7 +173,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn ask(&mut self, driver: &Driver, reference: &Reference, max_revisions: usize, max_bytes: usize) {
+    fn poll(&mut self, driver: &Driver, reference: &Reference, max_revisions: usize, max_bytes: usize) {
         match driver.machine.changes(self.next, &self.range, max_revisions, max_bytes) {
             Ok(batch) => {
                 assert!(batch.through.next() >= self.next && batch.through <= driver.machine.revision());
@@ -244,10 +244,10 @@ proptest! {
             prop_assert_eq!(driver.machine.revision().0, reference.revision());
             check_reads(&driver, &reference, Revision(at), &range);
             check_reads(&driver, &reference, driver.machine.revision(), &range);
-            watcher.ask(&driver, &reference, max_revisions, max_bytes);
+            watcher.poll(&driver, &reference, max_revisions, max_bytes);
         }
         while watcher.next <= driver.machine.revision() {
-            watcher.ask(&driver, &reference, 3, 100);
+            watcher.poll(&driver, &reference, 3, 100);
         }
         let mut all = Watcher { range: watcher.range.clone(), next: Revision(1), seen: Vec::new() };
         for revision in 1..=reference.revision() {

@@ -40,7 +40,7 @@ fn new_session_is_refused_while_none_can_be_evicted() {
     assert_eq!(driver.run(3, 1, false, put("x", "3")), Outcome::TooManySessions);
     assert_eq!(driver.value("x"), Some(&b"2"[..]));
     driver.time_ms = 100;
-    assert!(is_done(&driver.run(3, 1, false, put("x", "3"))), "session 1 has waited long enough");
+    assert!(is_done(&driver.run(3, 1, false, put("x", "3"))), "session 1 has been idle long enough");
     assert_eq!(driver.run(4, 1, false, put("x", "4")), Outcome::TooManySessions);
     assert_eq!(driver.run(1, 2, true, put("x", "1")), Outcome::SessionExpired);
 }
@@ -76,7 +76,7 @@ fn short_ttl_does_not_evict_a_session_whose_first_write_may_be_retried() {
 enum Move {
     /// Begins its next write.
     Next,
-    /// Sends the same one again.
+    /// Sends the current write again.
     Retry,
     /// Begins a new session.
     Renew,
@@ -102,8 +102,8 @@ proptest! {
         // Session, sequence, established, time of the first attempt, and whether the write was executed.
         let mut clients: Vec<(u128, u64, bool, u64, bool)> = (0..5).map(|id| (id, 0, false, 0, false)).collect();
         let (mut next_session, mut expected) = (5, 0_i64);
-        for (client, action, hears, passed_ms) in moves {
-            driver.time_ms += passed_ms;
+        for (client, action, receives_reply, elapsed_ms) in moves {
+            driver.time_ms += elapsed_ms;
             let (session, sequence, established, sent_ms, is_counted) = &mut clients[client];
             match action {
                 Move::Renew => {
@@ -116,16 +116,16 @@ proptest! {
                 Move::Retry => {}
             }
             let increment = Operation::Step(Step::Increment { key: bytes("n"), by: 1 });
-            let (session, sequence, established_then) = (*session, *sequence, *established);
-            match driver.run(session, sequence, established_then, increment) {
+            let (session, sequence, was_established) = (*session, *sequence, *established);
+            match driver.run(session, sequence, was_established, increment) {
                 Outcome::Done(_) => {
                     let (_, _, established, _, is_counted) = &mut clients[client];
                     expected += i64::from(!*is_counted);
                     *is_counted = true;
-                    *established |= hears;
+                    *established |= receives_reply;
                 }
-                Outcome::TooManySessions => prop_assert!(!clients[client].4 && !established_then),
-                Outcome::SessionExpired => prop_assert!(established_then),
+                Outcome::TooManySessions => prop_assert!(!clients[client].4 && !was_established),
+                Outcome::SessionExpired => prop_assert!(was_established),
                 other => prop_assert!(false, "{:?}", other),
             }
             let value = driver.value("n").map_or(0, |value| std::str::from_utf8(value).unwrap().parse().unwrap());

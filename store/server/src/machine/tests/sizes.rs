@@ -46,7 +46,7 @@ fn small_appends_to_large_values_hit_the_write_limit() {
         driver.append_to(&["a", "b", "c"]),
         Done::Aborted { held: true, step: 2, problem: StepProblem::WritesTooLarge }
     );
-    assert_eq!(driver.value("a").unwrap().len(), 4_000, "nothing of it was done");
+    assert_eq!(driver.value("a").unwrap().len(), 4_000, "the transaction changed nothing");
     assert_eq!(
         driver.append_to(&["a", "a", "a"]),
         Done::Aborted { held: true, step: 2, problem: StepProblem::WritesTooLarge },
@@ -64,7 +64,7 @@ fn lease_expiry_is_split_into_bounded_revisions() {
         driver.done(Operation::Step(Step::Put { key, value: bytes(""), lease: Some(lease) }));
     }
     let before = driver.machine.revision();
-    driver.pass(1_000);
+    driver.advance(1_000);
     let all = RangeQuery { start: Bytes::new(), end: None, limit: 0 };
     let batch = driver.machine.changes(before.next(), &all, usize::MAX, usize::MAX).unwrap();
     let sizes: Vec<usize> = batch.revisions.iter().map(|revision| revision.changes.len()).collect();

@@ -1,4 +1,4 @@
-//! Example tests, and cases that `properties` does not reach. It covers all steps, conditions and conflicts.
+//! Example tests, and cases that the `properties` module does not reach. That module covers all steps, conditions and conflicts.
 
 use super::*;
 
@@ -56,9 +56,9 @@ fn every_revision_can_be_read_until_it_is_compacted() {
     assert_eq!(history(&driver)[2..], [gone.clone(), gone.clone(), Ok(None), some("3")]);
     assert_eq!(driver.at(4, "a"), some("2"));
     let watch = |from| driver.machine.changes(Revision(from), &all(""), 10, 1000).map(|batch| batch.through);
-    assert_eq!(watch(4), Err(Revision(5)), "the state at the mark is there, but not what led to it");
+    assert_eq!(watch(4), Err(Revision(5)), "the changes of the revision at the mark are gone");
     assert_eq!(watch(5), Ok(Revision(5)));
-    assert_eq!(driver.machine.state.keys.past_len(), 0, "nothing is kept that cannot be read");
+    assert_eq!(driver.machine.state.keys.past_len(), 0, "unreadable versions are freed");
 }
 
 #[test]
@@ -123,15 +123,15 @@ fn lease_expires_by_log_time_and_deletes_its_keys() {
     let other = driver.lease(1000);
     driver.done(put_with("moved", other));
     driver.done(Operation::Step(append("kept", "still with its lease")));
-    driver.pass(99);
+    driver.advance(99);
     assert_eq!(driver.done(Operation::RenewLease { lease }), Done::LeaseRenewed { ttl_ms: 100 });
-    driver.pass(99);
+    driver.advance(99);
     assert!(driver.value("kept").is_some());
     let before = driver.machine.revision();
-    driver.pass(1);
+    driver.advance(1);
     assert_eq!(driver.value("kept"), None);
     assert!(driver.value("moved").is_some() && driver.value("set anew").is_some());
-    assert_eq!(driver.machine.revision(), before.next(), "the end of a lease is a revision");
+    assert_eq!(driver.machine.revision(), before.next(), "a lease's expiry creates a revision");
     assert_eq!(driver.done(Operation::RenewLease { lease }), Done::LeaseUnknown);
     assert_eq!(driver.done(put_with("x", lease)), step(StepResult::Problem(StepProblem::LeaseUnknown)));
     assert_eq!(driver.done(Operation::RevokeLease { lease: other }), Done::LeaseRevoked);
@@ -177,7 +177,7 @@ fn lock_is_exclusive_and_tokens_increase() {
     let fenced = |token| vec![Condition::LockHeld { name: bytes("l"), token }];
     let held = |held| Done::Transaction { held, results: vec![] };
     assert_eq!(driver.transact(fenced(token), vec![], vec![]), held(true));
-    driver.pass(100);
+    driver.advance(100);
     assert_eq!(driver.transact(fenced(token), vec![], vec![]), held(false), "the lease has ended");
     assert_eq!(driver.done(acquire(first)), Done::LeaseUnknown);
     assert_eq!(driver.done(acquire(second)), Done::LockAcquired { token: LockToken(2) });

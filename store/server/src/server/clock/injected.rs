@@ -1,14 +1,12 @@
 //! Clock fault injection: makes the node's clock run fast or slow, freeze, or jump ahead.
 //!
-//! The injector atomically replaces the file named by `--clock-file` with a [`ClockCommand`]. The node polls it when it
-//! reads its clock, at most every [`CHECK_EVERY`], and acknowledges each new command by replacing `<file>.reading` with
-//! a [`Reading`]. That shows the injector, on the very clock that leases depend on, that the fault took effect and
-//! later healed.
+//! The injector atomically replaces the file named by `--clock-file` with a [`ClockCommand`]. The node polls it when it reads its clock, at
+//! most every [`CHECK_EVERY`], and acknowledges each new command by replacing `<file>.reading` with a [`Reading`]. The reading comes from
+//! the same clock that leases depend on, and proves to the injector that the fault took effect and was later healed.
 //!
-//! A file is used because an RPC would be open to every client, compete with the node's work, and fail during a
-//! partition or before startup, while a signal carries no data. Anyone who can write the file can already write the
-//! data directory. The file also applies to restarted processes, and can be edited by hand if the injector dies.
-//! Without the file, the clock is correct. The flag requires
+//! A file is used because an RPC would be open to every client, compete with the node's work, and fail during a partition or before
+//! startup, and because a signal carries no data. Anyone who can write the file can already write the data directory. The file also applies
+//! to restarted processes, and can be edited by hand if the injector dies. Without the file, the clock is correct. The flag requires
 //! [`CLOCK_FAULTS_VARIABLE`](crate::options::CLOCK_FAULTS_VARIABLE).
 //!
 //! Invariants: the clock never runs backwards. Commands change its rate or jump it forward, and any accumulated offset
@@ -68,8 +66,9 @@ struct Deviation {
 
 impl Deviation {
     fn reading_at(&self, machine: Duration) -> Duration {
-        let passed_ns = machine.saturating_sub(self.since).as_nanos() * u128::from(self.rate_permille) / 1000;
-        self.base.saturating_add(Duration::from_nanos(u64::try_from(passed_ns).unwrap_or(u64::MAX)))
+        let elapsed_ns =
+            machine.saturating_sub(self.since).as_nanos() * u128::from(self.rate_permille) / 1000;
+        self.base.saturating_add(Duration::from_nanos(u64::try_from(elapsed_ns).unwrap_or(u64::MAX)))
     }
 
     fn change(&mut self, machine: Duration, rate_permille: u64, jump: Duration) {
@@ -158,17 +157,17 @@ impl InjectedClock {
             after_ns: nanoseconds(after),
             is_first: !self.has_begun,
         };
-        if let Err(error) = self.answer(&reading) {
+        if let Err(error) = self.acknowledge(&reading) {
             let file = self.file.display();
             warn!(event = "clock_order", %file, %error, "cannot write the clock reading");
         }
     }
 
-    fn answer(&self, reading: &Reading) -> std::io::Result<()> {
+    fn acknowledge(&self, reading: &Reading) -> std::io::Result<()> {
         let file = reading_file(&self.file);
-        let draft = file.with_extension("draft");
-        std::fs::write(&draft, serde_json::to_vec(reading)?)?;
-        std::fs::rename(draft, file)
+        let temporary = file.with_extension("draft");
+        std::fs::write(&temporary, serde_json::to_vec(reading)?)?;
+        std::fs::rename(temporary, file)
     }
 }
 
@@ -229,15 +228,23 @@ mod tests {
         assert_eq!(fixture.clock.reading_at(ms(20)), ms(20));
         assert_eq!(fixture.clock.reading_at(ms(120)), ms(70));
         fixture.command(0, &[]);
-        assert_eq!(fixture.clock.reading_at(ms(220)), ms(120), "half as fast until the command was seen");
+        assert_eq!(
+            fixture.clock.reading_at(ms(220)),
+            ms(120),
+            "the old rate applies until the command is seen"
+        );
         assert_eq!(fixture.clock.reading_at(ms(900)), ms(120), "frozen");
         std::fs::remove_file(fixture.file()).unwrap();
         assert_eq!(fixture.clock.reading_at(ms(1_000)), ms(120));
-        assert_eq!(fixture.clock.reading_at(ms(1_100)), ms(220), "right again, and what it lost stays lost");
+        assert_eq!(
+            fixture.clock.reading_at(ms(1_100)),
+            ms(220),
+            "the rate is correct again, but the offset remains"
+        );
     }
 
     #[test]
-    fn a_command_is_answered_with_the_clock_readings_before_and_after_it() {
+    fn a_command_is_acknowledged_with_the_clock_readings_before_and_after_it() {
         let mut fixture = Fixture::new();
         let _ = fixture.clock.reading_at(ms(1));
         fixture.command(2_000, &[(7, 30)]);
@@ -257,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_process_keeps_the_clock_rate_but_makes_no_jump_of_its_predecessor() {
+    fn a_restarted_process_keeps_the_clock_rate_but_skips_earlier_jumps() {
         let mut fixture = Fixture::new();
         fixture.command(500, &[(1, 5_000)]);
         assert_eq!(fixture.clock.reading_at(ms(0)), ms(0));
@@ -272,7 +279,7 @@ mod tests {
         let mut fixture = Fixture::new();
         let _ = fixture.clock.reading_at(ms(10));
         fixture.command(0, &[]);
-        assert_eq!(fixture.clock.reading_at(ms(11)), ms(11), "not yet");
+        assert_eq!(fixture.clock.reading_at(ms(11)), ms(11), "the next poll is not due yet");
         assert_eq!(fixture.clock.reading_at(ms(12)), ms(12));
         assert_eq!(fixture.clock.reading_at(ms(13)), ms(12));
         for invalid in ["{", "[]", r#"{"serial":1}"#, "\u{0}"] {

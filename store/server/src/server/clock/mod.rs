@@ -1,9 +1,9 @@
-//! The node's clock: monotonic, and running during system suspend.
+//! The node's clock. It is monotonic, and keeps counting while the machine is suspended.
 //!
 //! [`std::time::Instant`] uses `CLOCK_MONOTONIC`, which stops during suspend. A suspended leader would wake up with its
 //! lease intact and serve stale reads, so this clock uses `CLOCK_BOOTTIME`.
 //!
-//! For testing, the clock can take [`injected`] faults, or follow the wall clock ([`Clock::start_wall`]).
+//! For testing, the clock can be subjected to [`injected`] faults, or follow the wall clock ([`Clock::start_wall`]).
 
 pub mod injected;
 
@@ -41,8 +41,8 @@ impl Clock {
     /// Starts a correct clock.
     pub fn start() -> Clock {
         let clock = |id| read(id).map(|zero| Clock { id, zero, fault: Fault::None });
-        let counts_suspension = clock(ClockId::CLOCK_BOOTTIME);
-        counts_suspension.or_else(|_| clock(ClockId::CLOCK_MONOTONIC)).expect("the system has a clock")
+        let boot_time = clock(ClockId::CLOCK_BOOTTIME);
+        boot_time.or_else(|_| clock(ClockId::CLOCK_MONOTONIC)).expect("CLOCK_MONOTONIC is always available")
     }
 
     /// Starts a clock that follows the commands in `file`.
@@ -54,13 +54,14 @@ impl Clock {
     /// Starts a clock that follows the wall clock, including its forward jumps. For testing only.
     pub fn start_wall() -> Clock {
         let id = ClockId::CLOCK_REALTIME;
-        let zero = read(id).expect("the system has a wall clock");
+        let zero = read(id).expect("CLOCK_REALTIME is always available");
         Clock { id, zero, fault: Fault::WallClock(Arc::default()) }
     }
 
     /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
-        let since_zero = || read(self.id).expect("the clock is still there").saturating_sub(self.zero);
+        let since_zero =
+            || read(self.id).expect("clock_gettime succeeded at startup").saturating_sub(self.zero);
         match &self.fault {
             Fault::None => since_zero(),
             // Read under the lock, so that readings are ordered.
@@ -68,9 +69,9 @@ impl Clock {
                 let mut injected = injected.lock().unwrap_or_else(PoisonError::into_inner);
                 injected.reading_at(since_zero())
             }
-            Fault::WallClock(furthest) => {
+            Fault::WallClock(highest_ns) => {
                 let now_ns = u64::try_from(since_zero().as_nanos()).unwrap_or(u64::MAX);
-                let before_ns = furthest.fetch_max(now_ns, Ordering::Relaxed);
+                let before_ns = highest_ns.fetch_max(now_ns, Ordering::Relaxed);
                 Duration::from_nanos(now_ns.max(before_ns))
             }
         }
@@ -101,7 +102,7 @@ mod tests {
         let mut clock = Clock::start_wall();
         let reached = clock.elapsed();
         clock.zero += Duration::from_secs(3_600);
-        assert_eq!(clock.elapsed(), reached, "as if it had been set back by an hour");
+        assert_eq!(clock.elapsed(), reached, "the reading is frozen after a step back of one hour");
         clock.zero -= Duration::from_secs(7_200);
         assert!(clock.clone().elapsed() >= Duration::from_secs(3_600));
     }

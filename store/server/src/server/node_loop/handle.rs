@@ -76,11 +76,11 @@ impl NodeHandle {
         &self,
         inspect: impl FnOnce(&mut NodeLoop) -> T + Send + 'static,
     ) -> Option<T> {
-        let (seen, answer) = oneshot::channel();
-        let mut input = LoopInput::Inspect(Box::new(move |node| drop(seen.send(inspect(node)))));
+        let (sender, receiver) = oneshot::channel();
+        let mut input = LoopInput::Inspect(Box::new(move |node| drop(sender.send(inspect(node)))));
         loop {
             match self.queue.try_send(input) {
-                Ok(()) => return answer.await.ok(),
+                Ok(()) => return receiver.await.ok(),
                 Err(TrySendError::Full(returned)) => input = returned,
                 Err(TrySendError::Disconnected(_)) => return None,
             }
@@ -93,7 +93,7 @@ impl NodeHandle {
         let _ = self.queue.send(LoopInput::Snapshot(event));
     }
 
-    /// Wakes the loop to check for durable batches. If the queue is full, it is awake anyway.
+    /// Wakes the loop to check for durable batches. If the queue is full, the loop is awake anyway.
     pub(in crate::server) fn wake(&self) {
         let _ = self.queue.try_send(LoopInput::Wake);
     }

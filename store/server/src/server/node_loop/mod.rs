@@ -58,7 +58,7 @@ pub struct NodeLoop {
 /// The components that the loop drives.
 pub struct NodeParts {
     pub id: NodeId,
-    /// Its time 0 must be the start of `clock`.
+    /// The replica. Its time 0 must be the moment at which `clock` started.
     pub replica: Replica,
     pub disk: Arc<DiskQueue>,
     pub addresses: Addresses,
@@ -139,7 +139,7 @@ impl NodeLoop {
             let latest = self.node.replica.machine().revision();
             self.revisions.send_if_modified(|revision| std::mem::replace(revision, latest) != latest);
             self.perform()?;
-            // Published only after the outputs that follow from it have been issued.
+            // Publish the snapshot index only after the outputs that result from the snapshot, such as log compaction, have been issued.
             let snapshot = self.node.replica.raft().status().snapshot;
             self.snapshot_index.send_if_modified(|index| std::mem::replace(index, snapshot) != snapshot);
             if stop {
@@ -181,8 +181,8 @@ impl NodeLoop {
         false
     }
 
-    /// Replies to a request, unless a defect has already answered it or the client is gone.
-    fn answer(&mut self, token: Token, reply: Reply) {
+    /// Replies to a request, unless a defect has already replied to it or the client is gone.
+    fn send_reply(&mut self, token: Token, reply: Reply) {
         let _ = self.waiting.remove(&token).map(|client| client.send(reply));
     }
 
@@ -290,11 +290,11 @@ impl NodeLoop {
                     let reply = self.apply_reply_failpoint(reply);
                     // Check the lease after the read: the process may have been paused since the last tick.
                     let is_valid = self.now_ms() < valid_until_ms;
-                    self.answer(token, if is_valid { reply } else { Reply::lease_expired() });
+                    self.send_reply(token, if is_valid { reply } else { Reply::lease_expired() });
                 }
                 ReplicaOutput::Answer { token, reply } => {
                     let reply = self.apply_reply_failpoint(reply);
-                    self.answer(token, reply);
+                    self.send_reply(token, reply);
                 }
                 ReplicaOutput::RoleChanged { term, role, leader } => self.role_changed(term, role, leader),
                 ReplicaOutput::RemovedFromCluster => warn!(

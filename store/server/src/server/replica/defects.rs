@@ -1,4 +1,4 @@
-//! The replica's defects that need more than one line.
+//! Implementations of the replica's defects that are too long to write inline.
 
 use bytes::Bytes;
 use labrys_raft::{Entry, LogIndex, Payload, Term, Token};
@@ -12,7 +12,7 @@ impl Replica {
         match operation {
             Operation::Step(Step::CompareAndSet { key, expected, value }) => match self.machine.get(&key) {
                 actual if actual == expected.as_ref() => Ok(Operation::put(key, value)),
-                actual => Err(without_the_log(StepResult::NotSwapped { actual: actual.cloned() })),
+                actual => Err(unlogged_outcome(StepResult::NotSwapped { actual: actual.cloned() })),
             },
             other => Ok(other),
         }
@@ -27,10 +27,10 @@ impl Replica {
 }
 
 /// Defect: acknowledges a write that the leader has only appended.
-pub(super) fn early_answer(token: Token) -> ReplicaOutput {
-    ReplicaOutput::Answer { token, reply: reply_of(without_the_log(StepResult::Put)) }
+pub(super) fn early_reply(token: Token) -> ReplicaOutput {
+    ReplicaOutput::Answer { token, reply: reply_of(unlogged_outcome(StepResult::Put)) }
 }
 
-fn without_the_log(result: StepResult) -> Outcome {
+fn unlogged_outcome(result: StepResult) -> Outcome {
     Outcome::Done(Written { index: LogIndex(0), revision: Revision(0), done: Done::Step(result) })
 }

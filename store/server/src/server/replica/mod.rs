@@ -1,9 +1,8 @@
 //! The Raft core joined with the state machine. Requests, messages and durability reports go in; disk batches, messages
 //! and replies come out. It uses no clock, disk, socket or thread, so the server and the simulator run the same code.
 //!
-//! The replica performs the [`labrys_raft::Effect`]s that need no I/O: it applies committed entries immediately, and
-//! answers proposals and reads. Its caller must perform the outputs in order, and report [`ReplicaInput::Persisted`]
-//! only after a batch is durable.
+//! The replica performs the [`labrys_raft::Effect`]s that need no I/O: it applies committed entries immediately, and replies to proposals
+//! and reads. Its caller must perform the outputs in order, and report [`ReplicaInput::Persisted`] only after a batch is durable.
 
 mod applying;
 mod defects;
@@ -25,7 +24,7 @@ use crate::client::{AttemptError, Success};
 use crate::machine::{Body, Command, LeaseId, Machine, Operation, Query, Revision, Stamped, Step};
 
 use applying::reply_of;
-use defects::early_answer;
+use defects::early_reply;
 pub use interface::{ClientRequest, ReplicaInput, ReplicaOutput};
 use snapshots::Snapshots;
 pub use snapshots::{SnapshotEvent, SnapshotJob, SnapshotPolicy};
@@ -45,11 +44,11 @@ pub struct Replica {
     ticks: u64,
     effects: Vec<Effect>,
     inputs: Vec<Input>,
-    /// Defect: the puts of this step to acknowledge early.
+    /// Defect: the puts proposed in this step, which are acknowledged before they commit.
     early: Vec<Token>,
     /// Defect: the state with all proposals applied.
     optimistic: Option<Machine>,
-    /// Defect: leases seen to be expired, whose revocation is not applied yet.
+    /// Defect: leases that this node saw expire, but whose revocation is not applied yet.
     overdue: Vec<LeaseId>,
     snapshots: Snapshots,
 }
@@ -134,7 +133,7 @@ impl Replica {
             self.effects = effects;
         }
         for token in self.early.drain(..) {
-            outputs.push(early_answer(token));
+            outputs.push(early_reply(token));
         }
         self.take_snapshot_if_due(outputs);
     }
@@ -240,9 +239,9 @@ impl Replica {
         }
     }
 
-    /// Returns the first revision of a watch: `asked`, or else the next one.
-    pub fn watch_from(&self, asked: Option<Revision>) -> Revision {
-        match asked {
+    /// Returns the first revision of a watch: `requested`, or else the next one.
+    pub fn watch_from(&self, requested: Option<Revision>) -> Revision {
+        match requested {
             Some(revision) if !self.defects.has(Defect::WatchGapOnReconnect) => revision,
             _ => self.machine.revision().next(),
         }

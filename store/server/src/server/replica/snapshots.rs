@@ -1,7 +1,7 @@
 //! The replica's snapshot logic: when to take one, and installing a received one.
 //!
-//! Taking a snapshot costs the replica an O(1) clone; it is serialized and synced in the background. A received
-//! snapshot arrives here as a ready state machine.
+//! Taking a snapshot costs the replica an O(1) clone; it is serialized and synced in the background. A received snapshot arrives here
+//! already decoded into a state machine.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Effect, Entry, Input, LogIndex, NodeId, Payload, Snapshot, SnapshotPoint, Token};
@@ -9,13 +9,13 @@ use labrys_raft::{Defect, Effect, Entry, Input, LogIndex, NodeId, Payload, Snaps
 use super::{Replica, ReplicaOutput};
 use crate::machine::{Machine, MachineSnapshot};
 
-/// The thresholds for taking a snapshot.
+/// The thresholds for taking a snapshot. Reaching either one triggers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotPolicy {
     /// Entries applied since the last snapshot.
     pub entries: u64,
-    /// Payload bytes applied since the last snapshot. That snapshot's size is used if it is larger, so that this
-    /// threshold never makes snapshots cost more I/O than the log.
+    /// Payload bytes applied since the last snapshot. If the last snapshot is larger than this, its size is the threshold instead, so that
+    /// this threshold never makes snapshots cost more I/O than the log.
     pub bytes: u64,
 }
 

@@ -73,9 +73,9 @@ impl Server {
         let security = &options.security;
         options.peers.values().try_for_each(|address| Remote::new(address, security).map(drop))?;
         let system = |action| move |source| StartError::System { action, source };
-        let founders = if options.join { BTreeMap::new() } else { options.peers.clone() };
+        let initial_members = if options.join { BTreeMap::new() } else { options.peers.clone() };
         let OpenedDirectory { disk: real_disk, identity, lock } =
-            data_dir::open(&options.data_dir, id, &founders)?;
+            data_dir::open(&options.data_dir, id, &initial_members)?;
         let mut options = options.clone();
         options.set_initial_members(&identity.members);
         let snapshot_disk = RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
@@ -84,8 +84,8 @@ impl Server {
             Box::new(snapshot_disk.with_failpoints(failpoints.clone())),
             &options,
         )?;
-        if !identity.has_initial_members(&founders) {
-            check_members(&identity, &replica, &founders)?;
+        if !identity.has_initial_members(&initial_members) {
+            check_members(&identity, &replica, &initial_members)?;
         }
         let (term, snapshot) = (replica.raft().status().term.0, replica.raft().status().snapshot.0);
 
@@ -134,11 +134,11 @@ impl Server {
             security: Arc::new(options.security),
         };
         let serving = async move {
-            let ended = tokio::select! {
-                ended = serve(listener, &services, shutdown_requested) => ended,
-                ended = serve_metrics(metrics_listener, &services) => ended,
+            let result = tokio::select! {
+                result = serve(listener, &services, shutdown_requested) => result,
+                result = serve_metrics(metrics_listener, &services) => result,
             };
-            if let Err(detail) = ended {
+            if let Err(detail) = result {
                 let _ = fatal_sender.send(Fatal::Serve { detail });
             }
         };
@@ -158,7 +158,7 @@ impl Server {
         }
     }
 
-    /// Shuts down gracefully: fails the pending requests and flushes the log.
+    /// Shuts down gracefully: fails pending requests and flushes the log.
     pub async fn stop(mut self) -> Result<(), Fatal> {
         self.stop_threads();
         if let Some(shutdown) = self.shutdown.take() {
@@ -228,10 +228,10 @@ fn clock(options: &ServerOptions) -> Clock {
 fn check_members(
     identity: &Identity,
     replica: &Replica,
-    asked: &BTreeMap<u64, String>,
+    requested: &BTreeMap<u64, String>,
 ) -> Result<(), StartError> {
     if replica.raft().membership_index() == LogIndex(0) && replica.raft().status().snapshot == LogIndex(0) {
-        return Err(data_dir::other_members(identity, asked).into());
+        return Err(data_dir::other_members(identity, requested).into());
     }
     info!(
         event = "peers_give_addresses_only",

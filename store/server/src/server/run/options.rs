@@ -85,7 +85,8 @@ impl ServerOptions {
 
     /// Makes `first` the initial voters. Addresses in `peers` override the recorded ones.
     pub(super) fn set_initial_members(&mut self, first: &BTreeMap<u64, String>) {
-        let address = |(id, then): (&u64, &String)| (NodeId(*id), self.peers.get(id).unwrap_or(then).clone());
+        let address =
+            |(id, recorded): (&u64, &String)| (NodeId(*id), self.peers.get(id).unwrap_or(recorded).clone());
         let voters = first.keys().copied().map(NodeId);
         self.raft.initial = Membership::of_voters(voters).with_addresses(first.iter().map(address));
     }

@@ -107,7 +107,7 @@ impl Cluster {
         self.peers.extend(own);
     }
 
-    /// Restarts a node on its old port, waiting for that to be free.
+    /// Restarts a node on its old port, waiting until the port is free.
     pub fn restart(&mut self, id: u64) {
         let deadline = Instant::now() + TIMEOUT;
         loop {

@@ -97,10 +97,10 @@ impl Fixture {
     }
 
     fn finish(self) -> crate::agent::protocol::CleanupReport {
-        let answer = self.connection.call(Work::Finish { remove: false }).expect("an answer");
-        self.agent.join().expect("no panic").expect("it ended well");
+        let answer = self.connection.call(Work::ShutDown { remove: false }).expect("a response");
+        self.agent.join().expect("no panic").expect("the agent exits cleanly");
         match answer {
-            Response::Finished(report) => report,
+            Response::CleanedUp(report) => report,
             other => panic!("{other:?}"),
         }
     }
@@ -115,21 +115,25 @@ fn a_remote_machine_works_like_a_local_host() {
     host.write_file(&file, &content).expect("written");
     assert!(host.read_file(&file).expect("read") == content, "what is read is what was written");
     assert_eq!(host.list_files(&fixture.setup.directory).expect("listed")[Path::new("deep/file")], 3_000_000);
-    let missing = host.read_file(Path::new("/no/such/file")).expect_err("not there");
+    let missing = host.read_file(Path::new("/no/such/file")).expect_err("the file does not exist");
     let is_not_found =
         matches!(&missing, HostError::File { source, .. } if source.kind() == ErrorKind::NotFound);
     assert!(is_not_found, "{missing}");
     assert_eq!(host.run("sh", &["-c", "echo out; echo err >&2"]).expect("run"), "out\n");
     let failed = host.run("sh", &["-c", "echo why >&2; exit 3"]).expect_err("exit 3").to_string();
     assert!(failed.starts_with("n1: `sh") && failed.contains("why"), "{failed}");
-    let late = host.run_within(Duration::from_millis(100), "sleep", &["60"]).expect_err("it takes longer");
-    assert!(late.to_string().contains("it did not end within 0.1 s"), "{late}");
+    let late =
+        host.run_within(Duration::from_millis(100), "sleep", &["60"]).expect_err("the command times out");
+    assert!(late.to_string().contains("it did not exit within 0.1 s"), "{late}");
 
-    assert_eq!(host.daemon().expect("asked"), None);
+    assert_eq!(host.daemon().expect("the query succeeds"), None);
     let daemon = host.start_daemon(&fixture.sleeper()).expect("started");
-    assert_eq!(host.daemon().expect("asked"), Some(daemon));
+    assert_eq!(host.daemon().expect("the query succeeds"), Some(daemon));
     assert!(
-        host.start_daemon(&fixture.sleeper()).expect_err("one lives").to_string().contains("still alive")
+        host.start_daemon(&fixture.sleeper())
+            .expect_err("a daemon is already running")
+            .to_string()
+            .contains("still alive")
     );
     host.signal(daemon, Signal::Stop).expect("stopped");
     eventually("stopped", || host.process_state(daemon).expect("state") == ProcessState::Stopped);
@@ -152,7 +156,7 @@ fn a_request_is_executed_once_however_often_its_connection_breaks() {
             });
         }
         for running in running {
-            running.join().expect("no panic").expect("it was run");
+            running.join().expect("no panic").expect("the command succeeds");
         }
     });
     assert_eq!(host.read_file(&lines).expect("read"), b"x\n".repeat(20));
@@ -166,7 +170,7 @@ fn a_fault_is_applied_by_the_agent_of_its_node() {
     let host = fixture.connection.clone();
     let mut agents = fixture.agents();
     let daemons = ["n1", "n2"].map(|node| (node.to_owned(), fixture.sleeper()));
-    agents.set_daemons(daemons.into()).expect("told");
+    agents.set_daemons(daemons.into()).expect("the specifications are accepted");
     let first = host.start_daemon(&fixture.sleeper()).expect("started");
     let nodes = || vec!["n1".to_owned()];
     let report = agents.apply(1, &Fault::Pause { target: nodes() }).expect("applied");
@@ -177,16 +181,16 @@ fn a_fault_is_applied_by_the_agent_of_its_node() {
     // A broken connection is invisible to the caller.
     fixture.connection.cut();
     agents.undo(2).expect("undone");
-    let second = host.daemon().expect("asked").expect("there is one");
+    let second = host.daemon().expect("the query succeeds").expect("a daemon is running");
     assert_ne!(second, first);
     let reports = agents.undo_all().expect("undone");
     assert_eq!(reports.iter().map(|report| report.fault_id).collect::<Vec<_>>(), [1]);
     let elsewhere =
         agents.apply(3, &Fault::Pause { target: vec!["n2".to_owned()] }).expect("nothing to do here");
     assert_eq!(elsewhere.evidence.details, []);
-    let stranger =
+    let unknown_node =
         agents.apply(4, &Fault::Pause { target: vec!["n9".to_owned()] }).expect_err("no such node");
-    assert!(stranger.to_string().contains("unknown node"), "{stranger}");
+    assert!(unknown_node.to_string().contains("unknown node"), "{unknown_node}");
     let journal = read_journal(&fixture.root.path().join("journal.jsonl")).expect("a journal");
     assert_eq!(
         (journal.outstanding.into_keys().collect::<Vec<_>>(), journal.undone),
@@ -214,17 +218,17 @@ fn an_agent_cleans_up_after_losing_its_harness() {
     let directory = fixture.setup.directory.clone();
     // Heartbeats alone keep the agent alive.
     let since = Instant::now();
-    eventually("longer than its silence", || since.elapsed() > 2 * heartbeat_timeout);
-    assert_eq!(host.process_state(daemon).expect("it is there"), ProcessState::Stopped);
+    eventually("twice the heartbeat timeout has passed", || since.elapsed() > 2 * heartbeat_timeout);
+    assert_eq!(host.process_state(daemon).expect("the agent is still alive"), ProcessState::Stopped);
     assert_eq!((fixture.connection.times_lost(), fixture.local.opened.load(Ordering::SeqCst)), (0, 1));
     // Prevent reconnection.
     fixture.local.refused.store(1, Ordering::SeqCst);
     fixture.connection.cut();
-    fixture.agent.join().expect("no panic").expect("it ended well");
+    fixture.agent.join().expect("no panic").expect("the agent exits cleanly");
     let state = crate::process::state_and_start(daemon.pid);
     assert!(state.is_none_or(|(state, _)| state == 'Z'), "{state:?}");
     assert!(read_journal(&directory.join(JOURNAL)).expect("a journal").outstanding.is_empty());
-    let why = std::fs::read_to_string(directory.join("ended.txt")).expect("it says why");
+    let why = std::fs::read_to_string(directory.join("ended.txt")).expect("the exit reason is recorded");
     assert!(why.contains("it had received nothing for 1.5 s"), "{why}");
     let healed = heal(&directory, false).expect("healed");
     assert_eq!((healed.left.len(), healed.undone.len(), healed.ended.len()), (0, 0, 0), "{healed:?}");
@@ -242,7 +246,7 @@ fn heal_ends_an_agent_that_has_a_harness_only_if_forced() {
     assert!(refused.contains("has not ended"), "{refused}");
     let report = heal(&directory, true).expect("ended");
     assert_eq!((report.left.len(), report.ended.len()), (0, 1), "{report:?}");
-    fixture.agent.join().expect("no panic").expect("it ended well");
+    fixture.agent.join().expect("no panic").expect("the agent exits cleanly");
     let again = heal(&directory, true).expect("healing once more finds nothing");
     assert_eq!(again, crate::agent::protocol::CleanupReport::default());
 }
@@ -252,7 +256,7 @@ fn heal_waits_for_a_disconnected_harness_to_reconnect() {
     let fixture = fixture_with(FREQUENT_HEARTBEATS, 2_000);
     fixture.connection.start_daemon(&fixture.sleeper()).expect("started");
     let directory = fixture.setup.directory.clone();
-    let lose_it = || {
+    let drop_connection = || {
         fixture.local.refused.store(1, Ordering::SeqCst);
         let before = fixture.connection.times_lost();
         eventually("the connection is lost", || {
@@ -260,21 +264,23 @@ fn heal_waits_for_a_disconnected_harness_to_reconnect() {
             fixture.connection.times_lost() > before
         });
     };
-    lose_it();
+    drop_connection();
     std::thread::scope(|threads| {
         let healing = threads.spawn(|| heal(&directory, false));
         // An agent that did not wait would have exited by now.
         let asked_at = Instant::now();
-        eventually("asked", || healing.is_finished() || asked_at.elapsed() > Duration::from_millis(300));
+        eventually("heal has had time to finish", || {
+            healing.is_finished() || asked_at.elapsed() > Duration::from_millis(300)
+        });
         fixture.local.refused.store(0, Ordering::SeqCst);
-        let refused = healing.join().expect("no panic").expect_err("it has come back").to_string();
+        let refused = healing.join().expect("no panic").expect_err("the harness has reconnected").to_string();
         assert!(refused.contains("has not ended"), "{refused}");
     });
-    fixture.connection.daemon().expect("the connection is there again");
-    lose_it();
+    fixture.connection.daemon().expect("the connection is restored");
+    drop_connection();
     let healed = heal(&directory, false).expect("the harness did not reconnect");
     assert_eq!((healed.left.len(), healed.ended.len()), (0, 1), "{healed:?}");
-    fixture.agent.join().expect("no panic").expect("it ended well");
+    fixture.agent.join().expect("no panic").expect("the agent exits cleanly");
 }
 
 #[test]

@@ -22,11 +22,12 @@ fn report(effects: impl IntoIterator<Item = Effect>) -> FaultReport {
 fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
     let cut = || Effect::LinkAffected { from: "n2".to_owned() };
     let dropped = || Effect::PacketsDropped { from: "n2".to_owned(), packets: 7, bytes: 700 };
-    let born = AtomicU64::new(0);
+    let next_pid = AtomicU64::new(0);
     let agent = fake_agent(move |stream| {
-        let pid = born.fetch_add(1, Ordering::SeqCst);
+        let pid = next_pid.fetch_add(1, Ordering::SeqCst);
         let undone = if pid == 0 { Vec::new() } else { vec![report([cut(), dropped()])] };
-        let incarnation = ProcessIdentity { pid: i32::try_from(pid).expect("few"), start_ticks: 1 };
+        let incarnation =
+            ProcessIdentity { pid: i32::try_from(pid).expect("the pid fits in an i32"), start_ticks: 1 };
         write_message(&stream, &FromAgent::Welcome { incarnation, undone });
         for line in BufReader::new(&stream).lines().map_while(Result::ok) {
             let message: ToAgent = serde_json::from_str(&line).expect("valid message");
@@ -50,7 +51,7 @@ fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
             .expect("agents");
     let resolved = Fault::Pause { target: vec!["n1".to_owned()] };
     assert!(!agents.apply(1, &resolved).expect("applied").evidence.took_effect);
-    eventually("another one has begun", || connection.ended_early(1).is_some());
+    eventually("the agent has restarted", || connection.ended_early(1).is_some());
     let report = agents.undo(1).expect("undone");
     let effects: Vec<&Effect> = report.evidence.details.iter().map(|seen| &seen.effect).collect();
     let [first, second, Effect::EndedEarly { by, .. }] = &effects[..] else { panic!("{effects:?}") };

@@ -68,7 +68,7 @@ fn a_stalled_agent_is_disconnected_even_if_all_writers_are_blocked() {
     let writing = std::thread::spawn(move || {
         host.run("true", &["x".repeat(8 << 20).as_str()]).expect_err("the agent does not read").to_string()
     });
-    eventually("it was cut twice", || connection.times_lost() >= 2);
+    eventually("the connection was closed twice", || connection.times_lost() >= 2);
     connection.close();
     let error = writing.join().expect("no panic");
     assert!(error.contains("the connection was closed"), "{error}");
@@ -92,7 +92,7 @@ fn a_slow_response_does_not_time_out() {
         std::mem::forget(stream);
     });
     let connection = agent.connect(LONG_TIMEOUT).expect("welcome");
-    let output = connection.run("true", &[]).expect("it has answered");
+    let output = connection.run("true", &[]).expect("the agent responds");
     assert_eq!((output.as_str(), connection.times_lost()), ("slow", 0));
 }
 
@@ -103,6 +103,6 @@ fn an_endless_line_is_an_error() {
         while stream.write_all(&[b'x'; 1 << 16]).is_ok() {}
     });
     let connection = agent.connect(LONG_TIMEOUT).expect("welcome");
-    let error = connection.run("true", &[]).expect_err("nonsense").to_string();
+    let error = connection.run("true", &[]).expect_err("the line is too long").to_string();
     assert!(error.contains("malformed message from the agent: a line of more than 1048576 bytes"), "{error}");
 }

@@ -22,7 +22,7 @@ struct Cluster {
     /// A node that gets no ticks.
     paused: Option<usize>,
     cut: Vec<NodeId>,
-    answers: BTreeMap<Token, Reply>,
+    replies: BTreeMap<Token, Reply>,
     next_token: u64,
 }
 
@@ -55,7 +55,7 @@ impl Cluster {
             ahead_ms: [0; 3],
             paused: None,
             cut: Vec::new(),
-            answers: BTreeMap::new(),
+            replies: BTreeMap::new(),
             next_token: 1,
         }
     }
@@ -80,22 +80,22 @@ impl Cluster {
                         }
                     }
                     ReplicaOutput::Answer { token, reply } => {
-                        self.answers.entry(token).or_insert(reply);
+                        self.replies.entry(token).or_insert(reply);
                     }
                     ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
                         assert!(self.now_ms < valid_until_ms);
-                        self.answers.entry(token).or_insert(reply);
+                        self.replies.entry(token).or_insert(reply);
                     }
                     ReplicaOutput::RoleChanged { .. } | ReplicaOutput::MembershipChanged { .. } => {}
                     ReplicaOutput::InvariantBroken { what } => panic!("{what}"),
                     ReplicaOutput::FollowerLostLog { follower, .. } => panic!("node {follower} lost its log"),
-                    other => panic!("nobody takes a snapshot: {other:?}"),
+                    other => panic!("unexpected output: {other:?}"),
                 }
             }
         }
     }
 
-    fn pass(&mut self, duration_ms: u64) {
+    fn advance(&mut self, duration_ms: u64) {
         for _ in 0..duration_ms / 5 {
             self.now_ms += 5;
             let paused = self.paused;
@@ -116,7 +116,7 @@ impl Cluster {
             if let Some(leader) = (0..3).find(leads) {
                 return leader;
             }
-            self.pass(20);
+            self.advance(20);
         }
         panic!("no leader");
     }
@@ -134,10 +134,10 @@ impl Cluster {
         token
     }
 
-    fn ask(&mut self, position: usize, request: ClientRequest) -> Reply {
+    fn call(&mut self, position: usize, request: ClientRequest) -> Reply {
         let token = self.request(position, request);
-        self.pass(100);
-        self.answers.get(&token).cloned().expect("an answer within 100 ms")
+        self.advance(100);
+        self.replies.get(&token).cloned().expect("a reply within 100 ms")
     }
 }
 
@@ -159,7 +159,7 @@ fn get() -> ClientRequest {
 }
 
 /// Returns whether `reply` is the result `expected` of a single step.
-fn is(reply: &Reply, expected: &StepResult) -> bool {
+fn has_result(reply: &Reply, expected: &StepResult) -> bool {
     matches!(reply, Reply::Ok(Success::Written(Written { done: Done::Step(result), .. })) if result == expected)
 }
 
@@ -176,34 +176,34 @@ fn value_of(reply: Reply) -> Option<Bytes> {
 fn a_write_is_applied_everywhere_with_one_digest_and_read_back() {
     let mut cluster = Cluster::new(Defects::NONE);
     let leader = cluster.leader();
-    assert!(is(&cluster.ask(leader, put(1, "1")), &StepResult::Put));
-    assert_eq!(value_of(cluster.ask(leader, get())), Some(Bytes::from_static(b"1")));
+    assert!(has_result(&cluster.call(leader, put(1, "1")), &StepResult::Put));
+    assert_eq!(value_of(cluster.call(leader, get())), Some(Bytes::from_static(b"1")));
     let digests = cluster.digests();
     assert!(digests[0].1.is_some() && digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
 }
 
 #[test]
-fn a_follower_names_the_leader() {
+fn a_follower_redirects_to_the_leader() {
     let mut cluster = Cluster::new(Defects::NONE);
     let leader = cluster.leader();
-    cluster.pass(50);
+    cluster.advance(50);
     let named = Reply::NotLeader { leader: Some(NodeId(leader as u64 + 1)), address: None };
     for request in [put(1, "1"), get()] {
-        assert_eq!(cluster.ask((leader + 1) % 3, request), named);
+        assert_eq!(cluster.call((leader + 1) % 3, request), named);
     }
 }
 
 #[test]
-fn a_leader_that_is_cut_off_answers_neither_writes_nor_reads() {
+fn a_leader_that_is_cut_off_serves_neither_writes_nor_reads() {
     let mut cluster = Cluster::new(Defects::NONE);
     let leader = cluster.leader();
     cluster.cut = vec![NodeId(leader as u64 + 1)];
     let write = cluster.request(leader, put(1, "1"));
     let read = cluster.request(leader, get());
-    assert!(cluster.answers.is_empty());
-    cluster.pass(500);
+    assert!(cluster.replies.is_empty());
+    cluster.advance(500);
     let lost = Reply::failed(AttemptError::LeadershipLost, "leadership was lost while it waited");
-    assert_eq!([&cluster.answers[&write], &cluster.answers[&read]], [&lost, &lost]);
+    assert_eq!([&cluster.replies[&write], &cluster.replies[&read]], [&lost, &lost]);
 }
 
 #[test]
@@ -212,74 +212,80 @@ fn with_async_replication_ack_a_cut_off_leader_acknowledges_a_write_that_is_then
     let leader = cluster.leader();
     cluster.cut = vec![NodeId(leader as u64 + 1)];
     let token = cluster.request(leader, put(1, "lost"));
-    assert!(is(&cluster.answers[&token], &StepResult::Put));
-    cluster.pass(500);
+    assert!(has_result(&cluster.replies[&token], &StepResult::Put));
+    cluster.advance(500);
     let next = cluster.leader();
-    assert_eq!(value_of(cluster.ask(next, get())), None);
+    assert_eq!(value_of(cluster.call(next, get())), None);
 }
 
 #[test]
 fn with_async_replication_ack_a_follower_still_refuses() {
     let mut cluster = Cluster::new(Defects::NONE.with(Defect::AsyncReplicationAck));
     let leader = cluster.leader();
-    let answer = cluster.ask((leader + 1) % 3, put(1, "1"));
-    assert!(matches!(answer, Reply::NotLeader { .. }), "{answer:?}");
+    let reply = cluster.call((leader + 1) % 3, put(1, "1"));
+    assert!(matches!(reply, Reply::NotLeader { .. }), "{reply:?}");
 }
 
 /// Two clients swap the same value; both requests reach the leader before either is committed.
 fn swap_twice(defects: Defects) -> [Reply; 2] {
     let mut cluster = Cluster::new(defects);
     let leader = cluster.leader();
-    cluster.ask(leader, put(9, "0"));
+    cluster.call(leader, put(9, "0"));
     let followers = [1, 2, 3].map(NodeId).into_iter().filter(|id| id.0 != leader as u64 + 1);
     cluster.cut = followers.collect();
     let first = cluster.request(leader, cas(1, "0", "1"));
     let second = cluster.request(leader, cas(2, "0", "2"));
     cluster.cut.clear();
-    cluster.pass(200);
-    [first, second].map(|token| cluster.answers[&token].clone())
+    cluster.advance(200);
+    [first, second].map(|token| cluster.replies[&token].clone())
 }
 
 #[test]
 fn only_one_of_two_conflicting_swaps_succeeds() {
     let [first, second] = swap_twice(Defects::NONE);
-    assert!(is(&first, &StepResult::Swapped), "{first:?}");
-    assert!(is(&second, &StepResult::NotSwapped { actual: Some(Bytes::from_static(b"1")) }), "{second:?}");
+    assert!(has_result(&first, &StepResult::Swapped), "{first:?}");
+    assert!(
+        has_result(&second, &StepResult::NotSwapped { actual: Some(Bytes::from_static(b"1")) }),
+        "{second:?}"
+    );
 }
 
 #[test]
 fn with_unacked_batch_reorder_two_clients_get_each_others_outcome() {
     let [first, second] = swap_twice(Defects::NONE.with(Defect::UnackedBatchReorder));
-    assert!(is(&first, &StepResult::NotSwapped { actual: Some(Bytes::from_static(b"1")) }), "{first:?}");
-    assert!(is(&second, &StepResult::Swapped), "{second:?}");
+    assert!(
+        has_result(&first, &StepResult::NotSwapped { actual: Some(Bytes::from_static(b"1")) }),
+        "{first:?}"
+    );
+    assert!(has_result(&second, &StepResult::Swapped), "{second:?}");
 }
 
 #[test]
 fn with_cas_evaluated_at_propose_both_succeed() {
-    for answer in swap_twice(Defects::NONE.with(Defect::CasEvaluatedAtPropose)) {
-        assert!(is(&answer, &StepResult::Put), "{answer:?}");
+    for reply in swap_twice(Defects::NONE.with(Defect::CasEvaluatedAtPropose)) {
+        assert!(has_result(&reply, &StepResult::Put), "{reply:?}");
     }
 }
 
 #[test]
-fn with_local_leader_read_a_cut_off_leader_answers_reads() {
+fn with_local_leader_read_a_cut_off_leader_serves_reads() {
     let mut cluster = Cluster::new(Defects::NONE.with(Defect::LocalLeaderRead));
     let leader = cluster.leader();
     cluster.cut = vec![NodeId(leader as u64 + 1)];
     let token = cluster.request(leader, get());
-    assert!(matches!(cluster.answers[&token], Reply::Ok(Success::Read(_))));
+    assert!(matches!(cluster.replies[&token], Reply::Ok(Success::Read(_))));
 }
 
 #[test]
-fn with_follower_read_a_follower_that_is_behind_answers_with_an_old_value() {
+fn with_follower_read_a_follower_that_lags_returns_a_stale_value() {
     let mut cluster = Cluster::new(Defects::NONE.with(Defect::FollowerRead));
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
-    cluster.ask(leader, put(1, "old"));
+    cluster.call(leader, put(1, "old"));
     cluster.cut = vec![NodeId(follower as u64 + 1)];
-    cluster.ask(leader, put(2, "new"));
+    cluster.call(leader, put(2, "new"));
     let token = cluster.request(follower, get());
-    assert_eq!(value_of(cluster.answers[&token].clone()), Some(Bytes::from_static(b"old")));
+    assert_eq!(value_of(cluster.replies[&token].clone()), Some(Bytes::from_static(b"old")));
 }
 
 /// Returns the event for a received snapshot of `entries` entries.
@@ -310,7 +316,7 @@ fn two_snapshots_in_one_batch_are_both_installed() {
     assert_eq!((replica.raft().status().applied, replica.machine().applied()), (LogIndex(8), LogIndex(8)));
 }
 
-fn taken(outputs: &[ReplicaOutput]) -> bool {
+fn takes_snapshot(outputs: &[ReplicaOutput]) -> bool {
     outputs.iter().any(|output| matches!(output, ReplicaOutput::Snapshot(SnapshotJob::Take { .. })))
 }
 
@@ -334,7 +340,7 @@ fn requested_snapshot_is_deferred_until_it_is_possible() {
             _ => None,
         });
         replica.handle(persisted, &mut outputs);
-        (replica.request_snapshot(), taken(&outputs))
+        (replica.request_snapshot(), takes_snapshot(&outputs))
     };
     let grown = Membership::of_voters([NodeId(1), NodeId(4)]);
     assert_eq!(append(1, Payload::Noop), (LogIndex(1), false));
@@ -347,8 +353,8 @@ fn unreadable_local_snapshot_is_replaced_once_there_is_newer_state() {
     let leader = cluster.leader();
     let mut outputs = Vec::new();
     cluster.replicas[leader].handle([ReplicaInput::Tick { now_ms: cluster.now_ms }], &mut outputs);
-    assert!(!taken(&outputs), "none is due");
+    assert!(!takes_snapshot(&outputs), "no snapshot is due");
     let damaged = SnapshotEvent::Other(Input::SnapshotUnreadable { index: LogIndex(1) });
     cluster.replicas[leader].handle([ReplicaInput::Snapshot(damaged)], &mut outputs);
-    assert!(taken(&outputs), "{outputs:?}");
+    assert!(takes_snapshot(&outputs), "{outputs:?}");
 }

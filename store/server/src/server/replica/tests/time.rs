@@ -13,12 +13,12 @@ impl Cluster {
             let leader = self.leader();
             let session = 1_000_000 + u128::from(self.next_token);
             let token = self.request(leader, write(session, operation.clone()));
-            self.pass(20);
-            if let Some(Reply::Ok(Success::Written(written))) = self.answers.get(&token) {
+            self.advance(20);
+            if let Some(Reply::Ok(Success::Written(written))) = self.replies.get(&token) {
                 return written.done.clone();
             }
         }
-        panic!("no leader carries out {operation:?}");
+        panic!("no leader executes {operation:?}");
     }
 
     fn grant(&mut self, ttl_ms: u64) -> LeaseId {
@@ -69,12 +69,12 @@ proptest! {
         let mut cluster = Cluster::new(Defects::NONE);
         cluster.ahead_ms = ahead_ms;
         cluster.leader();
-        let asked_ms = cluster.now_ms;
+        let requested_ms = cluster.now_ms;
         let lease = cluster.grant(TTL_MS);
-        cluster.pass(50);
+        cluster.advance(50);
         for event in events {
             match event {
-                Event::Pass(duration_ms) => cluster.pass(duration_ms),
+                Event::Pass(duration_ms) => cluster.advance(duration_ms),
                 Event::CutLeader => {
                     let leader = cluster.leader();
                     cluster.cut_off(leader);
@@ -82,8 +82,8 @@ proptest! {
                 Event::Heal => cluster.cut.clear(),
                 Event::Write => drop(cluster.write(Operation::put("x", "1"))),
             }
-            if cluster.now_ms < asked_ms + TTL_MS {
-                prop_assert_eq!(cluster.holders(lease), 3, "at {} ms of {}", cluster.now_ms - asked_ms, TTL_MS);
+            if cluster.now_ms < requested_ms + TTL_MS {
+                prop_assert_eq!(cluster.holders(lease), 3, "at {} ms of {}", cluster.now_ms - requested_ms, TTL_MS);
             }
         }
         cluster.cut.clear();
@@ -92,10 +92,10 @@ proptest! {
             if cluster.holders(lease) == 0 {
                 break;
             }
-            cluster.pass(100);
+            cluster.advance(100);
         }
-        prop_assert_eq!(cluster.holders(lease), 0, "it ends by the leader's tick");
-        cluster.pass(200);
+        prop_assert_eq!(cluster.holders(lease), 0, "the leader's tick expires the lease");
+        cluster.advance(200);
         let digests = cluster.digests();
         prop_assert!(digests.iter().all(|digest| *digest == digests[0]));
     }
@@ -111,10 +111,10 @@ fn survives_return_of_old_leader(defects: Defects) -> bool {
     cluster.cut_off(old);
     for _ in 0..8 {
         cluster.write(Operation::RenewLease { lease });
-        cluster.pass(1000);
+        cluster.advance(1000);
     }
     cluster.paused = None;
-    cluster.pass(5);
+    cluster.advance(5);
     cluster.cut.clear();
     // Partition each leader until the old one wins, which takes less than the TTL.
     cluster.write(Operation::RenewLease { lease });
@@ -124,11 +124,11 @@ fn survives_return_of_old_leader(defects: Defects) -> bool {
         cluster.cut_off(other);
         cluster.leader();
         cluster.cut.clear();
-        cluster.pass(100);
-        assert!(cluster.now_ms < renewed_ms + 4000, "the old leader does not come back");
+        cluster.advance(100);
+        assert!(cluster.now_ms < renewed_ms + 4000, "the old leader was not re-elected");
     }
     cluster.write(Operation::put("x", "1"));
-    cluster.pass(200);
+    cluster.advance(200);
     cluster.holders(lease) > 0
 }
 
@@ -144,8 +144,8 @@ fn stepdown(defects: Defects) -> bool {
     let leader = cluster.leader();
     cluster.cut_off(leader);
     let token = cluster.request(leader, put(1, "1"));
-    cluster.pass(500);
-    match &cluster.answers[&token] {
+    cluster.advance(500);
+    match &cluster.replies[&token] {
         Reply::Failed { error: AttemptError::LeadershipLost, detail } => detail.contains("never"),
         other => panic!("{other:?}"),
     }
@@ -164,10 +164,10 @@ fn uncommitted(defects: Defects) -> (Option<Option<Bytes>>, Option<Bytes>) {
     cluster.cut_off(leader);
     cluster.request(leader, put(1, "never committed"));
     let read = cluster.request(leader, get());
-    let shown = cluster.answers.get(&read).cloned().map(value_of);
-    cluster.pass(500);
+    let shown = cluster.replies.get(&read).cloned().map(value_of);
+    cluster.advance(500);
     let next = cluster.leader();
-    (shown, value_of(cluster.ask(next, get())))
+    (shown, value_of(cluster.call(next, get())))
 }
 
 #[test]
@@ -183,14 +183,14 @@ fn the_leader_proposes_one_tick_at_a_time_and_none_without_a_lease_that_is_due()
     let leader = cluster.leader();
     cluster.grant(TTL_MS);
     let before = cluster.replicas[leader].raft().status().last_index;
-    cluster.pass(500);
+    cluster.advance(500);
     assert_eq!(cluster.replicas[leader].raft().status().last_index, before, "nothing is due");
     let followers: Vec<NodeId> =
         (0..3).filter(|node| *node != leader).map(|node| NodeId(node as u64 + 1)).collect();
-    // Its tick cannot be committed for a while.
-    cluster.pass(TTL_MS - 580);
+    // The leader's tick cannot be committed while the followers are cut off.
+    cluster.advance(TTL_MS - 580);
     cluster.cut = followers;
     cluster.now_ms += 60; // Stays within the election timeout, so the leader does not step down.
-    cluster.pass(15);
+    cluster.advance(15);
     assert_eq!(cluster.replicas[leader].raft().status().last_index, LogIndex(before.0 + 1));
 }

@@ -1,4 +1,4 @@
-//! [`FaultsOverlapped`]: at least one fault took effect while an operation was in flight.
+//! [`OperationsDuringFaults`]: at least one fault took effect while an operation was in flight.
 //!
 //! A run is *unknown* if all its faults occurred while the clients were idle, or had no effect (a partition without traffic, a
 //! kill of a dead node). A fault whose events do not say whether it took effect counts as effective ([`crate::observer`]).
@@ -14,16 +14,16 @@ use crate::checker::{CheckError, Checker, Context};
 use crate::observer::{AppliedFault, applied_faults};
 use crate::verdict::{CheckVerdict, Validity};
 
-/// The checker `faults-overlapped`.
+/// The checker `operations-during-faults`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct FaultsOverlapped {
+pub struct OperationsDuringFaults {
     /// Whether faults were requested. If not, the check always passes.
     pub requested: bool,
 }
 
-impl Checker for FaultsOverlapped {
+impl Checker for OperationsDuringFaults {
     fn name(&self) -> &str {
-        "faults-overlapped"
+        "operations-during-faults"
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {

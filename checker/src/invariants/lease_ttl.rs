@@ -1,4 +1,4 @@
-//! [`LeasesLast`]: a lease and its key do not expire early, and they do expire without keep-alives.
+//! [`LeaseTtl`]: a lease and its key do not expire early, and they do expire without keep-alives.
 //!
 //! [`crate::models::Lease`] defines the operations and checks the properties that need no clock. This checker covers timing.
 //!
@@ -15,27 +15,27 @@
 //! *Soundness.* The system guarantees that a lease granted or renewed at time t lasts until at least t + TTL by its own clocks,
 //! and t is after the invocation. The observation took effect before its completion. If the renewal took effect before the
 //! observation, less than the TTL separates the two. If it took effect afterwards, the lease existed then, and since expired
-//! leases never return, it also existed at the observation. Either way the lease existed when it was observed to be gone. So did
-//! its key: a completed put had attached it to this lease and no other, and nothing else deletes keys. Late responses and retries
-//! do not affect the argument; an operation without a response promises nothing.
+//! leases never return, it also existed at the observation. Either way the lease existed when it was observed to be gone. Its key
+//! existed too: a completed put had attached it to this lease and no other, and nothing else deletes keys. Late responses and
+//! retries do not affect the argument; an operation without a response promises nothing.
 //!
 //! *Clocks.* All timestamps come from the harness's monotonic clock, while the system uses its nodes' clocks. They may drift
 //! apart by [`DRIFT_PERCENT`]. A clock disciplined by ntpd or systemd-timesyncd drifts by at most 0.05 %, and a crystal by 0.01
 //! %. chrony may slew by 8 % unless `maxslewrate` is lower, which matters on separate machines (see docs/workloads.md). After the
-//! first clock fault, promises are void for the rest of the run: the offset persists, and a node can bring it into play much
-//! later, when it becomes leader. Operations that complete after that fault starts are therefore not checked here. Other checkers
-//! still verify that replicas expire a lease at the same entry and that it stays expired. If the harness's machine is suspended
-//! during a run, its monotonic clock stops, and later expiries may look early.
+//! first clock fault, promises no longer apply for the rest of the run: the clock offset persists, and it can affect leases much
+//! later, when the skewed node becomes leader. Operations that complete after that fault starts are therefore not checked here.
+//! Other checkers still verify that replicas expire a lease at the same entry and that it stays expired. If the harness's machine
+//! is suspended during a run, its monotonic clock stops, and later expiries may look early.
 //!
 //! # Missing expiry
 //!
 //! Few systems bound how late a lease expires: a new leader may restart its TTL. Without faults, however, it must expire. A lease
 //! is *due* one TTL after its last acknowledged renewal or the last leader change. Before the first fault of a run, two reads
-//! that see its key more than [`EXPIRY_GRACE`] after it was due, and [`MIN_READ_GAP`] apart, are a violation. Two reads are required because the
-//! whole machine may stall, and the first response afterwards can precede the leader's expiry check. An update must also have
-//! been invoked after the lease was due and have succeeded before the first read: expiry needs consensus, and a system with
-//! stalled disks may serve reads but commit nothing. A lease with an indeterminate keep-alive is not checked, because that
-//! keep-alive may take effect at any time.
+//! that see its key more than [`EXPIRY_GRACE`] after it was due, and [`MIN_READ_GAP`] apart, are a violation. Two reads are
+//! required because the whole machine may stall, and the first response afterwards can precede the leader's expiry check. An
+//! update must also have been invoked after the lease was due and have succeeded before the first read: expiry needs consensus,
+//! and a system with stalled disks may serve reads but commit nothing. A lease with an indeterminate keep-alive is not checked,
+//! because that keep-alive may take effect at any time.
 //!
 //! A history without lease operations is valid, with the statistic `leases` at 0. O(n log n) for n operations.
 
@@ -55,12 +55,12 @@ pub const DRIFT_PERCENT: u64 = 1;
 /// How long a lease may outlive its TTL in the absence of faults.
 pub const EXPIRY_GRACE: Duration = Duration::from_secs(10);
 
-/// Minimum distance between the two reads that prove a missing expiry.
+/// Minimum time between the two reads that prove a missing expiry.
 pub const MIN_READ_GAP: Duration = Duration::from_secs(2);
 
-/// The checker `leases-last`.
+/// The checker `lease-ttl`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LeasesLast;
+pub struct LeaseTtl;
 
 /// The times and event indices of an operation's invocation and completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,11 +151,11 @@ impl KeyState {
     }
 
     fn state(&mut self, lease: i64) -> &mut LeaseState {
-        let place = self.leases.partition_point(|(other, _)| *other < lease);
-        if self.leases.get(place).is_none_or(|(other, _)| *other != lease) {
-            self.leases.insert(place, (lease, LeaseState::default()));
+        let position = self.leases.partition_point(|(other, _)| *other < lease);
+        if self.leases.get(position).is_none_or(|(other, _)| *other != lease) {
+            self.leases.insert(position, (lease, LeaseState::default()));
         }
-        &mut self.leases[place].1
+        &mut self.leases[position].1
     }
 
     /// Returns the key's lease, if it was only ever put with one.
@@ -190,8 +190,9 @@ pub(super) fn guaranteed_ns(ttl_ns: u64) -> u64 {
 
 /// Successful operations other than reads. Each proves that the system could commit.
 struct Updates {
-    /// Sorted invocation times. `first_to_ns[i]` is the earliest completion among updates `i..`.
+    /// Sorted invocation times.
     from_ns: Vec<u64>,
+    /// `first_to_ns[i]` is the earliest completion among updates `i..`.
     first_to_ns: Vec<u64>,
 }
 
@@ -252,7 +253,7 @@ fn early_expiry(
     None
 }
 
-/// Returns a violation if reads before `trusted_until_ns` see the key long after its lease was due. `leaders_ns` has the sorted
+/// Returns a violation if reads before `trusted_until_ns` see the key long after its lease was due. `leaders_ns` contains the sorted
 /// times of leader changes.
 fn missing_expiry(
     key: &KeyState,
@@ -301,9 +302,9 @@ pub(super) fn first_faults_ns(history: &History) -> (u64, u64) {
     (first_ns(&is_clock_fault), first_ns(&|_| true))
 }
 
-impl Checker for LeasesLast {
+impl Checker for LeaseTtl {
     fn name(&self) -> &str {
-        "leases-last"
+        "lease-ttl"
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
@@ -324,7 +325,7 @@ impl Checker for LeasesLast {
             }
         }
         // Report in order of detection.
-        sort_by_numbers(&mut violations, |violations| (violations.events.last().copied().unwrap_or(0), 0));
+        sort_by_numbers(&mut violations, |violation| (violation.events.last().copied().unwrap_or(0), 0));
         let violations =
             violations.into_iter().map(|Violation { what, events }| Evidence::Broken { what, events });
         let counts = vec![("leases", leases.into()), ("promises", promises.into()), ("ends", checked.into())];
