@@ -47,7 +47,7 @@ fn a_panic_in_a_log_is_a_finding_unless_the_description_allows_it() {
     test_with(panic, "")
         .expect_code(INVALID)
         .expect_words(&["n1 says: thread compactor panicked at log.rs:7 (line 1 of its log)"]);
-    let patterns = "logs = { allowed = ['compactor'], states = { compaction = 'compactor', snapshot = 'sent a snapshot' } }";
+    let patterns = "logs.allowed = ['compactor']\nstates = { compaction.log = 'compactor', snapshot.log = 'sent a snapshot' }";
     test_with(panic, patterns).expect_code(0).expect_words(&["states that no node reached: snapshot\n"]);
 }
 
@@ -166,7 +166,77 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
         "os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')",
         "os.rename('new', 'state')",
     );
+    test(flawed, "kind = 'kill'").expect_code(0);
     let at_points = "kind = 'io-point', action = 'kill'";
     test(flawed, at_points).expect_code(INVALID).expect_words(&["kill at unlink data/state"]);
     test(atomic, at_points).expect_code(0).expect_words(&["I/O points so far: kill at 2 of 3"]);
+}
+
+/// Runs a server that executes the Python statements `at_start` before it loads its values, with one fault at 1 s.
+fn test_saving_server(at_start: &str, fault: &str) -> (Finished, TempDir) {
+    let directory = example("start = ['python3', '{system}/server.py', '{address}', '{data}']");
+    let server = SAVING_SERVER
+        .replace("{save}", "os.rename('new', 'state')")
+        .replace("values = json", &format!("{at_start}\nvalues = json"));
+    fs::write(directory.path().join("db/server.py"), server).unwrap();
+    let faults = format!("faults = [{{ at-ms = 1000, duration-ms = 2500, target = 'all', {fault} }}]");
+    fs::write(directory.path().join("f.toml"), faults).unwrap();
+    let test = "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 3600ms";
+    (run(directory.path(), test), directory)
+}
+
+#[requires("python3")]
+#[test]
+fn a_kill_at_an_io_point_of_the_start_up_finds_a_file_that_is_moved_away() {
+    let at_start = "os.path.exists('state') and (os.rename('state', 'old'), os.rename('old', 'state'))";
+    let at_point = "kind = 'io-point', action = 'kill', point = 'rename data/old', restart-after-ms = 1";
+    test_saving_server(at_start, at_point)
+        .0
+        .expect_code(INVALID)
+        .expect_words(&["kill at rename data/old, with a restart"]);
+    test_saving_server(at_start, "kind = 'kill'").0.expect_code(0);
+}
+
+#[requires("python3")]
+#[test]
+fn a_corruption_hits_the_kind_of_file_at_which_it_is_aimed() {
+    // The data of a file's last sync is spared, so each file is synced twice.
+    let at_start = "for name, size in [('index-7', 8), ('bulk', 99999)] * 2:
+    with open(name, 'a+b', 0) as file: file.seek(0); file.read(); file.write(b'x' * size); os.fsync(file)";
+    let aimed = "kind = 'io-point', action = 'corrupt', point = 'write data/index-#', restart-after-ms = 1";
+    let (finished, directory) = test_saving_server(at_start, aimed);
+    finished.expect_code(0);
+    let schedule = fs::read_to_string(directory.path().join("labrys-runs/latest/schedule.jsonl")).unwrap();
+    assert!(schedule.contains("data/index-7") && schedule.contains(r#""took_effect":true"#), "{schedule}");
+}
+
+#[requires("python3")]
+#[test]
+fn faults_wait_for_named_states_and_a_campaign_counts_them() {
+    let directory = example(
+        "start = ['./v1', '{address}', '{data}']
+        [states]
+        writing.log = '^first write'
+        marked.file = '{data}/*.mark'
+        snapshot = { command = ['false'], needs = '--option snapshots=often' }",
+    );
+    // Each start has a new file, so a kill loses all values.
+    let announce =
+        "(until grep -qs . $2/values-*; do sleep 0.1; done; sleep 0.5; echo first write; touch $2/a.mark) &";
+    write_program(directory.path(), "v1", announce, "values-$(date +%s%N)");
+    let test = |trigger: &str, options: &str| {
+        let fault = format!(
+            "faults = [{{ at-ms = 0, duration-ms = 100, {trigger}, kind = 'kill', target = 'all' }}]"
+        );
+        fs::write(directory.path().join("f.toml"), fault).unwrap();
+        let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --time-limit 2s --faults f.toml";
+        run(directory.path(), &format!("{test} {options}"))
+    };
+    test("after = 'writing'", "").expect_code(INVALID);
+    test("while = 'marked'", "--test-count 2 --jobs 2 --keep-going").expect_code(INVALID).expect_words(&[
+        "reached: marked, 2 × in 2 of 2 runs",
+        "never reached: snapshot; try --option snapshots=often",
+    ]);
+    test("after = 'snapshot'", "").expect_words(&["its trigger (after snapshot) did not occur"]);
+    test("after = 'typo'", "").expect_one_clear_error(USAGE, &["`typo`", "`marked`"]);
 }

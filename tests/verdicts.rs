@@ -185,7 +185,12 @@ fn no_disguise_makes_a_valid_history_invalid() {
 
 #[test]
 fn check_gives_the_verdict_of_a_simulated_run_of_every_workload() {
-    let workloads = labrys_workloads::WORKLOADS.iter().map(|row| format!("--workload {}", row.name));
+    // The reference store has no operations for these two.
+    let names = labrys_workloads::WORKLOADS
+        .iter()
+        .map(|row| row.name)
+        .filter(|name| !["kafka", "conditional-write"].contains(name));
+    let workloads = names.map(|name| format!("--workload {name}"));
     let others = [
         "--workload list-append --consistency snapshot-isolation",
         "--workload register --defect local-leader-read --max-outage 1ms",

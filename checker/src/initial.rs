@@ -1,7 +1,7 @@
 //! [`Initial`]: the state before the first operation, and how an unknown one is inferred.
 //!
 //! The candidate initial values of a partition come from its earliest results. For a register, they are the values observed by
-//! operations invoked before the first write completed. For counters and collections, see [`crate::preexisting`]. The first
+//! operations invoked before the first write completed. For counters and collections, see `preexisting`. The first
 //! candidate that explains the partition is used; nil is tried first. If none does, the one that explains the longest prefix is
 //! used, so the history is non-linearizable up to the reported operation under every candidate.
 

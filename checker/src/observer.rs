@@ -11,7 +11,7 @@
 //! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system recovered after all faults were undone, and how long that took |
 //! | `liveness` | `{"passed": true, "what": "…"}` | result of a liveness check after recovery |
 //! | `final-reads` | `{"recovered": true}` | start of the final reads |
-//! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log reports a violated internal invariant |
+//! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log reports a violated internal invariant; with `age-ms`, it did so that much earlier |
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent |
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's clock, as measured by n1 |

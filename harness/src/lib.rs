@@ -24,6 +24,7 @@ pub mod interrupt;
 mod liveness;
 pub mod memory;
 pub mod progress;
+pub mod reached;
 pub mod run_directory;
 pub mod runner;
 pub mod swarm;

@@ -208,6 +208,8 @@ async fn run_on(
         active.recorder.record(finding("faults-undone", Validity::Unknown, &reason))?;
     }
     active.close(&deployment.cluster).await?;
+    let (states, statements) = deployment.cluster.reached().await?;
+    crate::reached::record(config, states, statements);
 
     enter(Phase::Checking);
     // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short could no longer be recognized.
@@ -342,7 +344,7 @@ impl ActiveRun {
     fn record_skipped_faults(&self, warnings: &mut Vec<String>) -> Result<()> {
         for fault in self.skipped_faults.faults() {
             self.record_observation("fault-not-injected", SkippedFaults::describe(&fault))?;
-            let Some(trigger) = fault.trigger else { continue };
+            let Some(trigger) = &fault.trigger else { continue };
             warnings.push(format!(
                 "fault {} ({}) was not injected: its trigger ({trigger}) did not occur after {} ms. Use \
                  another trigger, a smaller at-ms, or a longer --time-limit",

@@ -152,6 +152,12 @@ pub trait Host: Send + Sync {
     /// Reads a file. Paths below [`NETWORK_FILES`] refer to the node's network namespace.
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError>;
 
+    /// Reads a file from a byte offset to its end. Not for the files of the node's network.
+    fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
+        let mut content = self.read_file(path)?;
+        Ok(content.split_off(usize::try_from(offset).unwrap_or(usize::MAX).min(content.len())))
+    }
+
     /// Writes a file, creating its directory. Small files are replaced atomically.
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError>;
 }

@@ -37,8 +37,9 @@ impl TimedFault {
         TimedFault { at_ms, duration_ms, after: None, during: None, fault }
     }
 
-    fn trigger(&self) -> Option<Trigger> {
-        self.after.map(Trigger::After).or(self.during.map(Trigger::While))
+    /// Returns what the fault waits for, if anything.
+    pub fn trigger(&self) -> Option<Trigger> {
+        self.after.clone().map(Trigger::After).or(self.during.clone().map(Trigger::While))
     }
 }
 
@@ -121,7 +122,8 @@ impl FaultList {
         if timed.after.is_some() && timed.during.is_some() {
             return Some("after, while: a fault can have only one of them".to_owned());
         }
-        let (TriggerEvent::FaultApplied(other) | TriggerEvent::FaultUndone(other)) = timed.after? else {
+        let (TriggerEvent::FaultApplied(other) | TriggerEvent::FaultUndone(other)) = *timed.after.as_ref()?
+        else {
             return None;
         };
         let exists = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
@@ -236,7 +238,7 @@ drift-percent = -50
         assert_eq!((read.first_out_of_range(), read.named_nodes()), (None, BTreeSet::from(["n2"])));
         let schedule = Schedule::from(read.clone());
         let describe = |fault: &Scheduled| {
-            let trigger = fault.trigger.map_or_else(String::new, |trigger| trigger.to_string());
+            let trigger = fault.trigger.as_ref().map_or_else(String::new, |trigger| trigger.to_string());
             format!("{} at {}: {trigger}", fault.id, fault.at_ms)
         };
         let descriptions: Vec<String> = schedule.faults.iter().map(describe).collect();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::lines::serde_as_string;
 
 /// The event or condition that starts a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Trigger {
     /// The fault starts when this event occurs.
@@ -22,7 +22,7 @@ pub enum Trigger {
 }
 
 /// An event that can trigger a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TriggerEvent {
     /// A leader appears in a term higher than any seen before.
     NewLeader,
@@ -34,15 +34,19 @@ pub enum TriggerEvent {
     FaultApplied(u64),
     /// Another fault was undone.
     FaultUndone(u64),
+    /// A node reaches a state that the system's description names.
+    State(String),
 }
 
 /// A condition that can keep a fault active.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Condition {
     /// A follower needs entries that the leader has compacted, so a snapshot is or will be sent.
     SnapshotInFlight,
     /// No leader is known.
     NoLeader,
+    /// A node is in a state that the system's description names.
+    State(String),
 }
 
 serde_as_string!(TriggerEvent);
@@ -59,6 +63,7 @@ impl fmt::Display for TriggerEvent {
             TriggerEvent::OperationsCompleted(number) => write!(formatter, "{number} operations completed"),
             TriggerEvent::FaultApplied(number) => write!(formatter, "fault {number} applied"),
             TriggerEvent::FaultUndone(number) => write!(formatter, "fault {number} undone"),
+            TriggerEvent::State(name) => formatter.write_str(name),
         }
     }
 }
@@ -68,6 +73,7 @@ impl fmt::Display for Condition {
         formatter.write_str(match self {
             Condition::SnapshotInFlight => "snapshot in flight",
             Condition::NoLeader => "no leader",
+            Condition::State(name) => name,
         })
     }
 }
@@ -93,7 +99,8 @@ impl FromStr for TriggerEvent {
             [many, "operations", "completed"] => number(many).map(TriggerEvent::OperationsCompleted),
             ["fault", which, "applied"] => number(which).map(TriggerEvent::FaultApplied),
             ["fault", which, "undone"] => number(which).map(TriggerEvent::FaultUndone),
-            _ => None,
+            [] => None,
+            _ => Some(TriggerEvent::State(text.to_owned())),
         };
         event.ok_or_else(|| unknown_trigger(text, EVENTS))
     }
@@ -106,7 +113,22 @@ impl FromStr for Condition {
         let all = [Condition::SnapshotInFlight, Condition::NoLeader];
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let found = all.into_iter().find(|condition| condition.to_string() == words);
-        found.ok_or_else(|| unknown_trigger(text, CONDITIONS))
+        Ok(found.unwrap_or_else(|| Condition::State(text.to_owned())))
+    }
+}
+
+impl Trigger {
+    /// Returns an error message if the trigger waits for a state that is not among `states`.
+    pub fn unknown_state<'s>(&self, states: impl Iterator<Item = &'s str> + Clone) -> Option<String> {
+        let (name, built_in) = match self {
+            Trigger::After(TriggerEvent::State(name)) => (name, EVENTS),
+            Trigger::While(Condition::State(name)) => (name, CONDITIONS),
+            _ => return None,
+        };
+        let named: Vec<String> = states.clone().map(|state| format!("`{state}`")).collect();
+        let named = if named.is_empty() { "it has none".to_owned() } else { named.join(", ") };
+        let expected = format!("{built_in}, or one of the system's `[states]` ({named})");
+        states.clone().all(|state| state != name).then(|| unknown_trigger(name, &expected))
     }
 }
 
@@ -136,14 +158,16 @@ mod tests {
 
     #[test]
     fn an_unknown_trigger_is_refused_with_the_known_ones() {
-        for text in ["leader elected", "0 operations failed", "-1 operations failed", "fault x undone", ""] {
+        for text in ["0 operations failed", "-1 operations failed", "fault x undone", ""] {
             let error = text.parse::<TriggerEvent>().unwrap_err();
             assert!(
                 error.contains("`new leader elected`") && error.contains(&format!("`{text}`")),
                 "{error}"
             );
         }
-        let error = "snapshot".parse::<Condition>().unwrap_err();
-        assert!(error.contains("`snapshot in flight`"), "{error}");
+        let trigger = Trigger::While("snapshot".parse().unwrap());
+        assert_eq!(trigger.unknown_state(["snapshot"].into_iter()), None);
+        let error = trigger.unknown_state(["compaction"].into_iter()).unwrap();
+        assert!(error.contains("`snapshot in flight`") && error.contains("`compaction`"), "{error}");
     }
 }

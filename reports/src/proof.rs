@@ -214,7 +214,10 @@ pub(crate) fn statements<'a>(
         let (what, events) = evidence.statement()?;
         let time_of = |index: &u64| match find(operations, *index).map(|position| &operations[position]) {
             Some(operation) => operation.completion().time_ns().or(Some(operation.invoke_time_ns())),
-            None => history.event(*index).map(|event| event.time_ns),
+            None => history.event(*index).map(|event| {
+                let age_ms = event.value.get("age-ms").and_then(|age| u64::try_from(age.as_int()?).ok());
+                event.time_ns.saturating_sub(age_ms.unwrap_or(0).saturating_mul(1_000_000))
+            }),
         };
         let end_ns = || history.events().last().map_or(0, |event| event.time_ns);
         let at_ns = events.iter().filter_map(time_of).max().unwrap_or_else(end_ns);

@@ -78,12 +78,17 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
     }
 }
 
-/// After valid runs, prints what their seeds did not cover, and how to test more.
-pub fn print_coverage(options: &TestOptions, runs: &[TestConfig], system: &System) {
+/// Prints the states and the I/O points that real runs have reached.
+pub fn print_reached(runs: &[TestConfig], system: &System) {
+    labrys_harness::reached::describe(runs, &system.description).iter().for_each(|line| println!("{line}"));
     let io_points = runs.first().map(labrys_harness::faults::io_point_coverage).unwrap_or_default();
     if !io_points.is_empty() {
         println!("I/O points so far: {}", io_points.join(", "));
     }
+}
+
+/// After valid runs, prints what their seeds did not cover, and how to test more.
+pub fn print_coverage(options: &TestOptions, runs: &[TestConfig], system: &System) {
     let Some(given) = given_to_swarm(options, system) else { return };
     let not_covered = swarm::not_covered(&given, runs, &system.description);
     if !not_covered.is_empty() {

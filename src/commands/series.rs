@@ -115,9 +115,13 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
     };
     let others = runs.iter().filter(|run| !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
     let written = written.and(add_suites(others, &first, directory.as_ref(), pipeline));
-    if validity == Validity::Valid && !first.is_simulated() {
-        let configs = runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0));
-        run_output::print_coverage(options, &configs.collect::<Vec<_>>(), &system);
+    if !first.is_simulated() {
+        let configs: Vec<_> =
+            runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
+        run_output::print_reached(&configs, &system);
+        if validity == Validity::Valid {
+            run_output::print_coverage(options, &configs, &system);
+        }
     }
     let campaign = directory.as_ref().map(RunDirectory::campaign);
     match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {

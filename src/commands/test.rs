@@ -137,6 +137,7 @@ pub(super) fn execute(
     };
     // The child process in the namespaces leaves printing the coverage to its parent.
     if exit_code == 0 && supervisor::test_namespaces()?.is_none() {
+        run_output::print_reached(std::slice::from_ref(&config), &system);
         run_output::print_coverage(options, &[config], &system);
     }
     Ok(exit_code)

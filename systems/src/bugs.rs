@@ -116,7 +116,12 @@ mod tests {
         for system in crate::names() {
             for bug in of(system).unwrap_or_else(|error| panic!("{error}")) {
                 count += 1;
-                assert!(bug.report.starts_with("https://"), "{}", bug.name);
+                let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+                assert!(
+                    bug.report.starts_with("https://") || repository.join(&bug.report).is_file(),
+                    "{}",
+                    bug.name
+                );
                 assert_ne!(
                     bug.options(true),
                     bug.options(false),

@@ -460,6 +460,16 @@ impl Host for LocalHost {
         if path.starts_with(NETWORK_FILES) { self.in_network(read)? } else { read() }
     }
 
+    fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
+        use std::io::{Read as _, Seek as _, SeekFrom};
+        let read = || {
+            let (mut file, mut content) = (std::fs::File::open(path)?, Vec::new());
+            file.seek(SeekFrom::Start(offset))?;
+            file.read_to_end(&mut content).map(|_| content)
+        };
+        read().map_err(|source| self.file_error(path, source))
+    }
+
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         let written = made.and_then(|()| process::write_atomically(path, content));

@@ -11,6 +11,8 @@
 //!
 //! In a run of Labrys, the final reads must also show every acknowledged transfer. Otherwise a system that stores nothing would pass.
 
+use std::collections::BTreeSet;
+
 use labrys_history::{Completion, Operation, Text, Value};
 
 use super::findings::Findings;
@@ -54,6 +56,10 @@ pub(super) fn check(
     let expected = "a sum such as 100, or the balances {0 50, 1 50}";
     let mut rules = Rules::of(initial).ok_or_else(|| wrong_initial(NAME, expected, initial))?;
     let initially_nil = without_balance(initial);
+    let transfers = operations.iter().filter(|operation| operation.f() == "transfer");
+    let named = transfers.flat_map(|transfer| ["from", "to"].map(|end| transfer.value().get(end)));
+    let transferring: BTreeSet<Text> = named.flatten().map(account).collect();
+    let mut first_read: Option<BTreeSet<Text>> = None;
     for operation in operations {
         match operation.f() {
             "transfer" => continue,
@@ -77,6 +83,15 @@ pub(super) fn check(
         }
         if findings.is_final(operation) {
             check_final_read(operations, operation, &balances, findings);
+        }
+        let known = first_read.get_or_insert_with(|| balances.iter().map(|(name, _)| name.clone()).collect());
+        let is_new = |(name, balance): &&(Text, i64)| {
+            *balance != 0 && !known.contains(name) && !transferring.contains(name)
+        };
+        if let Some((name, _)) = balances.iter().find(is_new).filter(|_| !known.is_empty()) {
+            let message =
+                format!("account {name} is neither in the first read nor in any transfer, but has a balance");
+            findings.add("unexpected-account", &[operation], &message);
         }
         let total = sum(&balances);
         let expected_total = *rules.total.get_or_insert(total);

@@ -167,7 +167,7 @@ impl FaultDriver {
             None => {
                 let view = View { leaders: (self.leaders)(), ..View::clone(&self.view) };
                 let mut resolved = state.resolver.resolve(planned, view);
-                self.io_points.iter().for_each(|points| points.choose(&mut resolved));
+                self.io_points.iter().for_each(|points| points.choose(&mut resolved, planned.duration_ms));
                 resolved
             }
         };

@@ -42,19 +42,35 @@ impl IoPoints {
     }
 
     /// If `fault` names no point, assigns the point where its action has been tried least often. Does nothing if no point is known yet.
-    pub fn choose(&self, fault: &mut Fault<Nodes>) {
-        let Fault::IoPoint { target, action, point: chosen @ None } = fault else { return };
-        let mut tries: BTreeMap<String, usize> = BTreeMap::new();
+    ///
+    /// A point at which a fault has waited in vain may belong to the start-up of a node, or to its catching up. So the next fault
+    /// there restarts the node, after a quarter of `duration_ms`. So does a corruption, because a program may read a file only at start-up.
+    pub fn choose(&self, fault: &mut Fault<Nodes>, duration_ms: u64) {
+        let Fault::IoPoint { target, action, point: chosen @ None, restart_after_ms } = fault else { return };
+        let mut tries: BTreeMap<String, Vec<bool>> = BTreeMap::new();
         for line in read(&self.file, &self.system).filter(|line| line.action == *action) {
-            *tries.entry(line.point).or_default() += usize::from(line.fired.is_some());
+            tries.entry(line.point).or_default().extend(line.fired);
         }
-        let points = (self.reached)(target);
+        let mut points = (self.reached)(target);
+        points.retain(|point| {
+            *action != PointAction::Corrupt || point.starts_with("write ") || point.starts_with("rename ")
+        });
         for point in points.iter().filter(|point| !tries.contains_key(*point)) {
             self.append(point, *action, None);
         }
         let rank = |point: &String| OPERATIONS.iter().position(|operation| point.starts_with(operation));
-        *chosen =
-            points.into_iter().min_by_key(|point| (tries.get(point).copied().unwrap_or(0), rank(point)));
+        *chosen = points.into_iter().min_by_key(|point| (tries.get(point).map_or(0, Vec::len), rank(point)));
+        let misses = chosen
+            .as_ref()
+            .and_then(|point| tries.get(point))
+            .into_iter()
+            .flatten()
+            .filter(|fired| !**fired)
+            .count();
+        // Each miss switches between steady state and a restart, so the one in which the point fires is kept.
+        if misses % 2 == 1 || *action == PointAction::Corrupt {
+            restart_after_ms.get_or_insert(duration_ms / 4);
+        }
     }
 
     /// Remembers a fault that has ended.
@@ -104,15 +120,22 @@ mod tests {
         let run = |fired: bool| {
             let reached = |_: &[String]| ["write log", "sync log", "rename state"].map(str::to_owned).into();
             let points = IoPoints::new(&config, Box::new(reached));
-            let mut fault = Fault::IoPoint { target: Vec::new(), action: PointAction::Kill, point: None };
-            points.choose(&mut fault);
-            let Fault::IoPoint { point: Some(point), .. } = fault else { panic!("{fault} has no point") };
+            let mut fault = Fault::IoPoint {
+                target: Vec::new(),
+                action: PointAction::Kill,
+                point: None,
+                restart_after_ms: None,
+            };
+            points.choose(&mut fault, 1_000);
+            let Fault::IoPoint { point: Some(point), restart_after_ms, .. } = fault else {
+                panic!("{fault} has no point")
+            };
             points.append(&point, PointAction::Kill, Some(fired));
-            point
+            if restart_after_ms == Some(250) { point + ", restarting" } else { point }
         };
         assert_eq!(
-            [true, false, true, true].map(run),
-            ["rename state", "sync log", "write log", "rename state"]
+            [true, false, true, true, false].map(run),
+            ["rename state", "sync log", "write log", "rename state", "sync log, restarting"]
         );
         assert_eq!(io_point_coverage(&config), ["kill at 2 of 3"]);
     }

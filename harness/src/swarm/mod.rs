@@ -28,7 +28,7 @@ use crate::config::{
 use crate::faults::planned;
 use crate::system::{Choice, Condition, Description};
 
-/// Command-line names of the options that [`drawn`] sets, and of those whose defaults depend on them.
+/// Command-line names of the options that the swarm sets, and of those whose defaults depend on them.
 pub const DRAWN: &[&str] = &[
     "nodes",
     "time-limit",

@@ -114,9 +114,12 @@ pub struct Description {
     pub versions: Option<Versions>,
     /// The program of the other version, for upgrades. For `NAME@VERSION`, the default is the installed program.
     pub upgrade_to: Option<String>,
-    /// Failures and states in the nodes' logs.
+    /// Failures in the nodes' logs.
     #[serde(default)]
     pub logs: LogPatterns,
+    /// States that a good test reaches, by name. Campaigns count them, and faults can wait for them.
+    #[serde(default)]
+    pub states: BTreeMap<String, super::NamedState>,
     /// This system's defaults for the options of `labrys test`.
     #[serde(default)]
     pub defaults: TestOptions,
@@ -381,6 +384,7 @@ impl Description {
             self.check_node()?;
         }
         self.logs.check()?;
+        self.states.iter().try_for_each(|(name, state)| state.check(name))?;
         self.check_roles()
     }
 

@@ -23,6 +23,7 @@ mod protocol;
 mod roles;
 mod secrets;
 mod settings;
+mod states;
 pub mod trial;
 mod variables;
 mod wait;
@@ -50,6 +51,7 @@ pub use program::{find_program, find_programs};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use roles::Role;
 pub use settings::{AttachedCluster, ClusterSettings, NodeClock};
+pub use states::{NamedState, StateSignal};
 pub use variables::Variables;
 pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered};
 
@@ -165,7 +167,17 @@ impl System {
         if !config.defect.is_empty() && !self.description.when.contains_key(&Condition::Defect) {
             return Err(invalid("--defect", format!("`{}` has no bugs to enable", self.name)));
         }
+        self.check_triggers(config).map_err(|problem| invalid("--faults", problem))?;
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
+    }
+
+    /// Refuses a fault that waits for a state which the description does not name.
+    fn check_triggers(&self, config: &TestConfig) -> Result<(), String> {
+        let states = &self.description.states;
+        let triggers = config.faults.0.iter().filter_map(|fault| fault.trigger());
+        let mut unknown =
+            triggers.filter_map(|trigger| trigger.unknown_state(states.keys().map(String::as_str)));
+        unknown.next().map_or(Ok(()), Err)
     }
 
     /// Refuses a workload whose operations the clients do not support. A workload file is always accepted, because its operations are not

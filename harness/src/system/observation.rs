@@ -54,6 +54,12 @@ pub enum Observation {
         node: String,
         what: String,
     },
+    // Like `Invariant`, for a line that was written `age_ms` earlier. Only the complete log and the exits show whether a line counts.
+    LoggedFailure {
+        node: String,
+        what: String,
+        age_ms: u64,
+    },
 }
 
 impl Observation {
@@ -88,6 +94,9 @@ impl Observation {
             }
             Observation::State { node, name, count } => {
                 ("state", vec![("node", text(node)), ("name", text(name)), ("count", integer(*count))])
+            }
+            Observation::LoggedFailure { node, what, age_ms } => {
+                ("invariant", vec![("node", text(node)), ("what", text(what)), ("age-ms", integer(*age_ms))])
             }
             Observation::Invariant { node, what } => {
                 ("invariant", vec![("node", text(node)), ("what", text(what))])

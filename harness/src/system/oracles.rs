@@ -3,8 +3,6 @@
 //! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion is logged when it is registered, when it
 //! first passes and when it first fails. All functions here are pure, and linear in the length of their text.
 
-use std::collections::BTreeMap;
-
 use regex::{Regex, RegexSet};
 use serde::Deserialize;
 
@@ -42,8 +40,6 @@ pub struct LogPatterns {
     pub failures: Vec<String>,
     /// Lines that are never failures, even if a failure pattern matches them.
     pub allowed: Vec<String>,
-    /// States that a good test reaches, by name. A run reports those that no node logged.
-    pub states: BTreeMap<String, String>,
 }
 
 /// The circumstances that explain some default failures in a node's log.
@@ -56,17 +52,18 @@ pub(super) struct Circumstances {
 
 impl LogPatterns {
     pub(super) fn check(&self) -> Result<(), String> {
-        let mut patterns = self.failures.iter().chain(&self.allowed).chain(self.states.values());
+        let mut patterns = self.failures.iter().chain(&self.allowed);
         patterns
             .try_for_each(|pattern| Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}")))
     }
 
-    /// Returns the failures in the log of `node`, and how often it reached each state.
+    /// Returns the failures in the log of `node`. `age_ms` says how long ago the line with a given number was written.
     pub(super) fn scan(
         &self,
         node: &str,
         log: &str,
         circumstances: Circumstances,
+        age_ms: impl Fn(u64) -> u64,
     ) -> Result<Vec<Observation>, regex::Error> {
         let defaults = FAILURES.into_iter().chain((!circumstances.has_disk_faults).then_some(CORRUPTION));
         let failures = RegexSet::new(
@@ -78,18 +75,10 @@ impl LogPatterns {
             .filter(|(_, line): &(u64, &str)| failures.is_match(line) && !allowed.is_match(line));
         let finding = |(number, line): (u64, &str)| {
             let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
-            Observation::Invariant {
-                node: node.to_owned(),
-                what: format!("{line} (line {number} of its log)"),
-            }
+            let what = format!("{line} (line {number} of its log)");
+            Observation::LoggedFailure { node: node.to_owned(), what, age_ms: age_ms(number) }
         };
-        let mut observations: Vec<Observation> = lines.take(MAX_FINDINGS).map(finding).collect();
-        for (name, pattern) in &self.states {
-            let pattern = Regex::new(pattern)?;
-            let count = log.lines().filter(|line| pattern.is_match(line)).count() as u64;
-            observations.push(Observation::State { node: node.to_owned(), name: name.clone(), count });
-        }
-        Ok(observations)
+        Ok(lines.take(MAX_FINDINGS).map(finding).collect())
     }
 }
 
@@ -139,7 +128,7 @@ mod tests {
 
     fn failures(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
         patterns
-            .scan("n1", log, Circumstances { has_crashed, has_disk_faults })
+            .scan("n1", log, Circumstances { has_crashed, has_disk_faults }, |_| 0)
             .expect("valid patterns")
             .len()
     }

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::offset::ClockOffset;
 use super::processes::last_lines;
+use super::states::{self, Followed, Follower};
 use super::{ClusterSignals, NodeStatus, Observation, Processes, StatusSource};
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -53,6 +54,7 @@ struct View {
 }
 
 struct Shared {
+    followed: Mutex<Vec<Followed>>,
     views: Mutex<Vec<Option<View>>>,
     /// The highest term known to have had a leader.
     newest_term_led: AtomicU64,
@@ -81,7 +83,7 @@ impl Shared {
 /// Watches the nodes until it is dropped.
 pub(super) struct Watcher {
     shared: Arc<Shared>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Watcher {
@@ -93,6 +95,7 @@ impl Watcher {
         observes_clocks: bool,
     ) -> Watcher {
         let shared = Arc::new(Shared {
+            followed: Mutex::new(vec![Followed::default(); names.len()]),
             views: Mutex::new(vec![None; names.len()]),
             newest_term_led: AtomicU64::new(0),
             primary: Mutex::default(),
@@ -114,7 +117,32 @@ impl Watcher {
             };
             tasks.spawn(watch.run(source));
         }
-        Watcher { shared, _tasks: tasks }
+        Watcher { shared, tasks }
+    }
+
+    /// Starts to follow the log and the named states of a node. This has its own task, because a state's command may be slow.
+    pub(super) fn follow(&mut self, processes: &Arc<Processes>, node: usize, mut follower: Follower) {
+        let (processes, shared) = (Arc::clone(processes), Arc::clone(&self.shared));
+        self.tasks.spawn(async move {
+            loop {
+                let (began, processes) = (Instant::now(), Arc::clone(&processes));
+                let poll = move || {
+                    let process = &processes.nodes[node];
+                    (follower.poll(process.host.as_ref(), &process.spec.log_file), follower)
+                };
+                // An error means that the runtime is shutting down.
+                let Ok((result, returned)) = tokio::task::spawn_blocking(poll).await else { return };
+                follower = returned;
+                lock(&shared.followed)[node].update(result, began);
+                // Slow polls, such as those of a remote machine, take at most a fifth of the time.
+                tokio::time::sleep(INTERVAL.max(began.elapsed() * 4)).await;
+            }
+        });
+    }
+
+    /// Returns what each node's follower has seen.
+    pub(super) fn followed(&self) -> Vec<Followed> {
+        lock(&self.shared.followed).clone()
     }
 
     /// Takes the observations made since the last call.
@@ -134,6 +162,7 @@ impl Watcher {
         let now = Instant::now();
         ClusterSignals {
             newest_term_led: self.shared.newest_term_led.load(Ordering::Relaxed),
+            states: states::combined(&lock(&self.shared.followed)),
             ..signals_among(&lock(&self.shared.views), names, now)
         }
     }

@@ -162,10 +162,12 @@ impl Interpreter {
             [&kind, &status, &error].map(|value| value.as_ref().and_then(|value| options.outcome(value)));
         let says_ok = ok == Some(true) || [kind_outcome, status_outcome].contains(&Some(Outcome::Ok));
         let contradicts_success = |error: &&Value| {
-            matches!(error_outcome, Some(Outcome::Fail | Outcome::Info))
+            matches!(options.outcome(error), Some(Outcome::Fail | Outcome::Info))
                 && !options.outcomes.contains_key(&code(error))
         };
-        if let Some(error) = error.as_ref().filter(|_| says_ok && !is_unknown).filter(contradicts_success) {
+        if let Some(error) =
+            error.iter().chain(&status).find(contradicts_success).filter(|_| says_ok && !is_unknown)
+        {
             let option = argument("outcome", &format!("{}=info", code(error)));
             return Err(format!(
                 "expected no error in a record that reports success, found {}. If the error is right, add {option}",

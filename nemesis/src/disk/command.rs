@@ -83,7 +83,13 @@ pub(crate) enum DiskAction {
         at_us: Option<u64>,
     },
     /// Active while it remains in the command. The seed determines the location of corruption.
-    Fault { fault: DiskFault, seed: u64 },
+    Fault {
+        fault: DiskFault,
+        /// Restricts a corruption to the files with this name, written as in an I/O point.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        files: Option<String>,
+        seed: u64,
+    },
     /// Fires once, when the daemon or one of its descendants reaches the I/O point.
     AtPoint { point: String, action: PointAction, process: ProcessIdentity, seed: u64 },
 }

@@ -47,17 +47,21 @@ impl CorruptedRange {
     }
 }
 
-/// Injects a corruption and returns the affected ranges; none if nothing can be corrupted. Avoids the ranges in `corrupted`,
+/// Injects a corruption, into one of `files` if given, and returns the affected ranges; none if nothing can be corrupted. Avoids the ranges in `corrupted`,
 /// because overlapping corruptions could not be reverted independently.
 pub(super) fn corrupt(
     volume: &mut Volume,
     fault: DiskFault,
+    files: Option<&str>,
     corrupted: &[&CorruptedRange],
     rng: &mut Rng,
 ) -> io::Result<Vec<CorruptedRange>> {
     let settled_files: Vec<(Ino, u64)> = volume
         .files()
         .into_iter()
+        .filter(|(ino, _)| {
+            files.is_none_or(|files| super::points::name("", &volume.name(*ino)).trim_start() == files)
+        })
         .map(|(ino, length)| (ino, volume.unsynced(ino).map_or(0, |unsynced| unsynced.settled(length))))
         .filter(|(_, length)| *length > 0)
         .collect();
@@ -227,7 +231,7 @@ mod tests {
         fn corrupted_range(&mut self) -> Option<(u64, u64)> {
             let mut offsets = Vec::new();
             for seed in 0..200 {
-                let pieces = corrupt(&mut self.volume, DiskFault::FlipBit, &[], &mut Seed(seed).rng());
+                let pieces = corrupt(&mut self.volume, DiskFault::FlipBit, None, &[], &mut Seed(seed).rng());
                 let pieces = pieces.unwrap();
                 offsets.extend(pieces.iter().map(|piece| piece.offset));
                 restore(&mut self.volume, &pieces).unwrap();
@@ -346,7 +350,7 @@ mod tests {
                 [DiskFault::SwapChunks, DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::FlipBit]
             {
                 let corrupted: Vec<&CorruptedRange> = all.iter().flatten().collect();
-                let pieces = corrupt(&mut bench.volume, fault, &corrupted, &mut rng).unwrap();
+                let pieces = corrupt(&mut bench.volume, fault, None, &corrupted, &mut rng).unwrap();
                 all.push(pieces);
             }
             assert!(bench.volume.read(bench.ino, 0, 10_000).unwrap() != expected);

@@ -102,18 +102,23 @@ impl Disk {
                 self.power_cuts += 1;
                 self.volume.lose_power(*loss, &mut Seed(*seed).rng()).map(DiskOutcome::PowerLost)
             }
-            DiskAction::Fault { fault, seed } if fault.is_corruption() => {
+            DiskAction::Fault { fault, files, seed } if fault.is_corruption() => {
                 let corrupted: Vec<_> = self.corrupted.values().flatten().collect();
-                corruption::corrupt(&mut self.volume, *fault, &corrupted, &mut Seed(*seed).rng()).map(
-                    |pieces| {
-                        let Some(first) = pieces.first() else { return DiskOutcome::NothingToCorrupt };
-                        let bytes = pieces.iter().map(|piece| piece.original.len() as u64).sum();
-                        let (file, offset) = (self.volume.name(first.ino), first.offset);
-                        changed.extend(pieces.iter().map(|piece| piece.ino));
-                        self.corrupted.insert(fault_id, pieces);
-                        DiskOutcome::Corrupted { file, offset, bytes }
-                    },
+                corruption::corrupt(
+                    &mut self.volume,
+                    *fault,
+                    files.as_deref(),
+                    &corrupted,
+                    &mut Seed(*seed).rng(),
                 )
+                .map(|pieces| {
+                    let Some(first) = pieces.first() else { return DiskOutcome::NothingToCorrupt };
+                    let bytes = pieces.iter().map(|piece| piece.original.len() as u64).sum();
+                    let (file, offset) = (self.volume.name(first.ino), first.offset);
+                    changed.extend(pieces.iter().map(|piece| piece.ino));
+                    self.corrupted.insert(fault_id, pieces);
+                    DiskOutcome::Corrupted { file, offset, bytes }
+                })
             }
             DiskAction::AtPoint { point, action, process, seed } => {
                 let armed = Armed { point: point.clone(), action: *action, process: *process, seed: *seed };

@@ -72,6 +72,8 @@ impl Mounted {
                 disk.faults.record_hit(fault_id, request.pid());
                 Err(Errno::EIO.into())
             }
+            // A corruption is never armed: it has a path to aim at, and happens at once.
+            PointAction::Corrupt => perform(&mut disk),
             PointAction::Delay => {
                 disk.faults.count(fault_id);
                 drop(disk);

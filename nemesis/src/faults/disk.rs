@@ -159,6 +159,11 @@ pub(super) const KINDS: &[KindSpec] = &[
         "each distinct write, sync or rename in turn is delayed (real nodes only)",
         |rng, chooser| io_point::plan(PointAction::Delay, rng, chooser),
     ),
+    KindSpec::new(
+        "disk-point-corruption",
+        "a bit is flipped in each kind of file in turn, and the node restarts (real nodes only)",
+        |rng, chooser| io_point::plan(PointAction::Corrupt, rng, chooser),
+    ),
 ];
 
 fn any_disk(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
@@ -185,7 +190,7 @@ impl Injector for Disk {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::Disk { fault, .. } = node.fault.resolved else { return Ok(()) };
-        let act = DiskAction::Fault { fault, seed: seed(node) };
+        let act = DiskAction::Fault { fault, files: None, seed: seed(node) };
         let answer = remote(node)?.change_actions(node.engine.timeouts, |acts| {
             acts.insert(node.fault_id(), act);
         })?;

@@ -5,15 +5,21 @@
 //! that the fault has killed stays down until the fault ends.
 
 use std::fmt;
+use std::time::Duration;
 
 use labrys_seed::Rng;
 use serde::{Deserialize, Serialize};
 
 use super::injector::{Injector, Node, StepResult};
-use super::{Fault, disk};
+use super::{DiskFault, Fault, disk};
 use crate::disk::DiskAction;
 use crate::evidence::Effect;
+use crate::host::Signal;
 use crate::kinds::TargetChooser;
+use crate::target::Target;
+
+/// Other faults wait while a node is down for `restart-after-ms`, so that time is limited.
+const MAX_DOWN_MS: u64 = 2_000;
 
 /// What happens at an I/O point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -27,6 +33,8 @@ pub enum PointAction {
     Error,
     /// The disk stalls for half a second before the operation.
     Delay,
+    /// A bit is flipped in one of the files that the point writes. This happens at once, without waiting for the point.
+    Corrupt,
 }
 
 impl PointAction {
@@ -43,14 +51,19 @@ impl fmt::Display for PointAction {
             PointAction::PowerCut => "power cut",
             PointAction::Error => "error",
             PointAction::Delay => "delay",
+            PointAction::Corrupt => "corruption",
         })
     }
 }
 
 /// Plans a fault whose point is chosen when it starts.
 pub(super) fn plan(action: PointAction, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
-    let target = if action == PointAction::Error { chooser.or_minority() } else { chooser.any(rng)? };
-    Some(Fault::IoPoint { target, action, point: None })
+    let target = match action {
+        PointAction::Error => chooser.or_minority(),
+        PointAction::Corrupt => chooser.or(Target::One),
+        _ => chooser.any(rng)?,
+    };
+    Some(Fault::IoPoint { target, action, point: None, restart_after_ms: None })
 }
 
 pub(super) struct IoPoint;
@@ -61,22 +74,41 @@ impl Injector for IoPoint {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let Fault::IoPoint { action, point: Some(point), .. } = &node.fault.resolved else { return Ok(()) };
-        let Some((process, _)) = node.live_daemon()? else {
+        let Fault::IoPoint { action, point: Some(point), restart_after_ms, .. } = &node.fault.resolved else {
+            return Ok(());
+        };
+        let Some((mut process, _)) = node.live_daemon()? else {
             node.record(Effect::NoProcess);
             return Ok(());
         };
-        let act =
-            DiskAction::AtPoint { point: point.clone(), action: *action, process, seed: disk::seed(node) };
+        if let Some(down_ms) = restart_after_ms {
+            node.kill()?;
+            #[allow(clippy::disallowed_methods, reason = "the outage is part of the fault")]
+            std::thread::sleep(Duration::from_millis(MAX_DOWN_MS.min(*down_ms)));
+            process = node.host.start_daemon(node.daemon()?)?;
+            // The new daemon must not pass the point before the disk has the fault.
+            node.signal(process, Signal::Stop)?;
+        }
+        let seed = disk::seed(node);
+        let act = match (action, point.split_once(' ')) {
+            (PointAction::Corrupt, Some((_, files))) => {
+                DiskAction::Fault { fault: DiskFault::FlipBit, files: Some(files.to_owned()), seed }
+            }
+            _ => DiskAction::AtPoint { point: point.clone(), action: *action, process, seed },
+        };
         let answer = disk::remote(node)?.change_actions(node.engine.timeouts, |acts| {
             acts.insert(node.fault_id(), act);
-        })?;
-        Ok(answer.map(drop).ok_or(disk::GONE)?)
+        });
+        if restart_after_ms.is_some() {
+            node.resume(process)?;
+        }
+        Ok(answer?.map(drop).ok_or(disk::GONE)?)
     }
 
-    /// `apply` has waited for the disk's acknowledgement, and nothing else happens until the daemon reaches the point.
-    fn verify(&self, _: &Node<'_>) -> StepResult {
-        Ok(())
+    /// `apply` has waited for the disk's acknowledgement. Only a corruption has an effect before the daemon reaches the point.
+    fn verify(&self, node: &Node<'_>) -> StepResult {
+        let outcomes = disk::remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
+        if outcomes.contains_key(&node.fault_id()) { disk::Disk.verify(node) } else { Ok(()) }
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
@@ -84,7 +116,7 @@ impl Injector for IoPoint {
         if let Some(answer) = disk::end_action(node)? {
             let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
             node.record_once(Effect::DiskAffected { operations });
-            if operations > 0 && action == PointAction::Error {
+            if operations > 0 && matches!(action, PointAction::Error | PointAction::Corrupt) {
                 disk::wait_for_exit_or_progress(node, &answer)?;
             }
             let killed = disk::remote(node)?.hit_pids(node.fault_id())?;

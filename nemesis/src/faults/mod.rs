@@ -93,6 +93,9 @@ pub enum Fault<On: Stage = Target> {
         action: PointAction,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         point: Option<String>,
+        /// Kills the node first, and restarts it after this many milliseconds, so that it starts up and catches up during the fault.
+        #[serde(default, rename = "restart-after-ms", skip_serializing_if = "Option::is_none")]
+        restart_after_ms: Option<u64>,
     },
     /// Nodes run a command, which is undone when the fault ends if it defines an `undo` command.
     Application { target: On, command: NodeCommandName },
@@ -232,8 +235,8 @@ impl<On: Stage> Fault<On> {
             Fault::Network { target, fault } => Fault::Network { target: map_target(target), fault },
             Fault::Clock { target, change } => Fault::Clock { target: map_target(target), change },
             Fault::Disk { target, fault } => Fault::Disk { target: map_target(target), fault },
-            Fault::IoPoint { target, action, point } => {
-                Fault::IoPoint { target: map_target(target), action, point }
+            Fault::IoPoint { target, action, point, restart_after_ms } => {
+                Fault::IoPoint { target: map_target(target), action, point, restart_after_ms }
             }
             Fault::Application { target, command } => {
                 Fault::Application { target: map_target(target), command }
@@ -332,6 +335,7 @@ impl Fault<Nodes> {
     pub fn corrupted_nodes(&self) -> Vec<&str> {
         match self {
             Fault::Disk { fault, .. } if fault.is_corruption() => self.nodes(),
+            Fault::IoPoint { action: PointAction::Corrupt, .. } => self.nodes(),
             Fault::Restart { data: RestartData::Empty | RestartData::Stale, .. } => self.nodes(),
             _ => Vec::new(),
         }
@@ -351,8 +355,13 @@ impl fmt::Display for Fault<Nodes> {
             Fault::Network { fault, .. } => fault,
             Fault::Clock { change, .. } => change,
             Fault::Disk { fault, .. } => fault,
-            Fault::IoPoint { action, point, .. } => {
-                return write!(formatter, " ({action} at {})", point.as_deref().unwrap_or("no known point"));
+            Fault::IoPoint { action, point, restart_after_ms, .. } => {
+                let phase = if restart_after_ms.is_some() { ", with a restart" } else { "" };
+                return write!(
+                    formatter,
+                    " ({action} at {}{phase})",
+                    point.as_deref().unwrap_or("no known point")
+                );
             }
             Fault::Application { command, .. } => command,
             Fault::Membership { change, .. } => change,

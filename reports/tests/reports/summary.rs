@@ -109,7 +109,7 @@ fn a_fault_kind_without_effect_gets_a_suggestion() {
         text(&run.inputs(), None, Colour::Never)
     };
     assert!(with_pauses(0).contains("pause faults (none was injected; try --nemesis pause)"));
-    assert!(with_pauses(2).contains("pause faults (none took effect; try a longer --time-limit)"));
+    assert!(with_pauses(2).contains("pause faults (none took effect: "));
 }
 
 #[test]

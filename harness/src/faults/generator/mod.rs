@@ -111,7 +111,8 @@ impl SkippedFaults {
 
     /// Returns the history value for a fault that was not injected, in the format that checkers read.
     pub fn describe(fault: &Scheduled) -> Value {
-        let waited_for = fault.trigger.map_or("the nemesis".to_owned(), |trigger| trigger.to_string());
+        let waited_for =
+            fault.trigger.as_ref().map_or("the nemesis".to_owned(), |trigger| trigger.to_string());
         Value::fields([
             ("fault", Value::Int(i64::try_from(fault.id).unwrap_or(i64::MAX))),
             ("kind", Value::from(fault.fault.family().to_string())),
@@ -133,7 +134,7 @@ impl PlannedFaults {
             (at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND), operation(action, fault))
         };
         let waits = |fault: &Scheduled| {
-            let trigger = fault.trigger?;
+            let trigger = fault.trigger.clone()?;
             Some(ArmedFault { fault: fault.clone(), trigger, since: None })
         };
         let waiting: Vec<ArmedFault> = schedule.faults.iter().filter_map(waits).collect();
@@ -251,7 +252,7 @@ impl PlannedFaults {
             }
         }
         for (ends_ns, condition, fault) in std::mem::take(&mut self.held) {
-            if now_ns >= ends_ns || !holds(condition, &signals) {
+            if now_ns >= ends_ns || holds(&condition, &signals) == Some(false) {
                 self.plan(now_ns, operation(Action::Undo, &fault));
             } else {
                 self.held.push((ends_ns, condition, fault));
@@ -292,9 +293,16 @@ impl PlannedFaults {
 }
 
 fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) -> bool {
-    let (before, then) = waiting.since.get_or_insert_with(|| (tally.clone(), signals.clone()));
+    let (before, then) = &*waiting.since.get_or_insert_with(|| (tally.clone(), signals.clone()));
+    let has_recurred = |name: &str| {
+        let count = |signals: &ClusterSignals| signals.states.get(name).map_or(0, |state| state.count);
+        count(signals) > count(then)
+    };
     match waiting.trigger {
-        Trigger::While(condition) => holds(condition, signals),
+        Trigger::While(ref condition) => {
+            holds(condition, signals).unwrap_or_else(|| has_recurred(&condition.to_string()))
+        }
+        Trigger::After(TriggerEvent::State(ref name)) => has_recurred(name),
         // Compare terms, not nodes: a leader may only have been unreachable for a while.
         Trigger::After(TriggerEvent::NewLeader) => signals.newest_term_led > then.newest_term_led,
         Trigger::After(TriggerEvent::OperationsFailed(count)) => tally.not_ok - before.not_ok >= count,
@@ -306,10 +314,13 @@ fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) 
     }
 }
 
-fn holds(condition: Condition, signals: &ClusterSignals) -> bool {
-    match condition {
-        Condition::SnapshotInFlight => signals.snapshot_in_flight,
-        Condition::NoLeader => signals.leader.is_none(),
+/// Returns `None` for a state in the log, of which only the beginning is known. A system's own state takes precedence over a built-in one.
+fn holds(condition: &Condition, signals: &ClusterSignals) -> Option<bool> {
+    match (signals.states.get(&condition.to_string()), condition) {
+        (Some(state), _) => state.holds,
+        (None, Condition::SnapshotInFlight) => Some(signals.snapshot_in_flight),
+        (None, Condition::NoLeader) => Some(signals.leader.is_none()),
+        (None, Condition::State(_)) => Some(false),
     }
 }
 

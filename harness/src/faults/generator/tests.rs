@@ -220,7 +220,7 @@ fn planned(faults: Vec<Scheduled>, ends_ms: u64) -> Planned {
         ClusterSignals {
             leader: led.seen.map(|term| ("n1".to_owned(), term)),
             newest_term_led: led.newest,
-            snapshot_in_flight: false,
+            ..ClusterSignals::default()
         }
     });
     let planned = PlannedFaults::new(&Schedule { faults }, ends_ms, signals);
@@ -248,12 +248,12 @@ fn a_triggered_fault_starts_at_the_next_poll() {
     let after_leader = Trigger::After(TriggerEvent::NewLeader);
     // Events before the trigger is armed do not count.
     assert_eq!(
-        steps(after_leader, &[(10, Leader(Some(2))), (83, Leader(Some(3)))]),
+        steps(after_leader.clone(), &[(10, Leader(Some(2))), (83, Leader(Some(3)))]),
         applied_and_undone(90, 190)
     );
     // Nor does a leader that was only unreachable for a while.
     let hidden = [(10, Leader(None)), (40, Leader(Some(1))), (60, Leader(None)), (70, Leader(Some(1)))];
-    assert_eq!(steps(after_leader, &hidden), (vec![], 1));
+    assert_eq!(steps(after_leader.clone(), &hidden), (vec![], 1));
     let failed = Trigger::After(TriggerEvent::OperationsFailed(2));
     let ends = [
         (10, Completed(EventKind::Fail)),
@@ -274,19 +274,19 @@ fn a_triggered_fault_starts_at_the_next_poll() {
 fn a_fault_with_a_condition_ends_with_the_condition_or_after_its_duration() {
     let no_leader = Trigger::While(Condition::NoLeader);
     let short = [(61, Change::Leader(None)), (95, Change::Leader(Some(2)))];
-    assert_eq!(steps(no_leader, &short), applied_and_undone(70, 100));
-    assert_eq!(steps(no_leader, &short[..1]), applied_and_undone(70, 170));
+    assert_eq!(steps(no_leader.clone(), &short), applied_and_undone(70, 100));
+    assert_eq!(steps(no_leader.clone(), &short[..1]), applied_and_undone(70, 170));
 }
 
 #[test]
 fn a_triggered_fault_is_bounded_by_the_end_of_the_run() {
     let no_leader = Trigger::While(Condition::NoLeader);
     let leader_goes = |at_ms| [(at_ms, Change::Leader(None))];
-    assert_eq!(steps(no_leader, &leader_goes(150)), applied_and_undone(150, 250));
-    assert_eq!(steps(no_leader, &leader_goes(151)), (vec![], 1));
+    assert_eq!(steps(no_leader.clone(), &leader_goes(150)), applied_and_undone(150, 250));
+    assert_eq!(steps(no_leader.clone(), &leader_goes(151)), (vec![], 1));
     for trigger in [Trigger::After(TriggerEvent::OperationsCompleted(1)), no_leader] {
         for (came_at_ms, expected) in [(1_499, 2), (1_501, 0)] {
-            let planned = planned(vec![kill(1, 0, 60_000, Some(trigger))], 2_500);
+            let planned = planned(vec![kill(1, 0, 60_000, Some(trigger.clone()))], 2_500);
             let changes =
                 [(came_at_ms, Change::Leader(None)), (came_at_ms, Change::Completed(EventKind::Ok))];
             let (seen, skipped_faults) = run_for(3_000, planned, &changes, |_, _| false);
@@ -323,8 +323,8 @@ fn a_failed_undo_is_retried_with_backoff() {
 #[test]
 fn a_fault_whose_event_does_not_occur_is_reported_as_not_injected() {
     let trigger = Trigger::After(TriggerEvent::NewLeader);
-    assert_eq!(steps(trigger, &[]), (vec![], 1));
-    let (.., skipped_faults) = planned(vec![kill(2, 30, 100, Some(trigger))], 250);
+    assert_eq!(steps(trigger.clone(), &[]), (vec![], 1));
+    let (.., skipped_faults) = planned(vec![kill(2, 30, 100, Some(trigger.clone()))], 250);
     let text = SkippedFaults::describe(&skipped_faults.faults()[0]).to_string();
     assert!(text.contains("after new leader elected") && text.contains("kill"), "{text}");
 }

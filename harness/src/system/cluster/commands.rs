@@ -23,7 +23,7 @@ const MISSING: [&str; 4] = ["exit status: 126", "exit status: 127", "can't open 
 
 /// A description's command, expanded for one node.
 #[derive(Clone)]
-pub(super) struct CommandLine {
+pub(in crate::system) struct CommandLine {
     words: Vec<String>,
     directory: String,
     /// Directories to prepend to `PATH`, each followed by a colon.

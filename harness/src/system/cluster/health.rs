@@ -1,5 +1,6 @@
 //! Node health: direct checks, and the state that the [`Watcher`] collects in the background.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use super::Cluster;
 use super::commands::{CommandLine, LeadsCommand, is_missing};
 use crate::system::oracles::Circumstances;
 use crate::system::roles::Member;
+use crate::system::states::{self, Follower, StateSignal};
 use crate::system::watcher::{self, Watcher};
 use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, Unhealthy, agreement};
 
@@ -20,7 +22,7 @@ use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Timeout for a health-check command or a first operation.
-pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(in crate::system) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster state that fault triggers depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub struct ClusterSignals {
     pub newest_term_led: u64,
     /// Whether a follower needs entries that the leader has compacted.
     pub snapshot_in_flight: bool,
+    /// The states that the description names.
+    pub states: BTreeMap<String, StateSignal>,
 }
 
 /// The result of a condition that is polled until it holds. The error says what is still missing.
@@ -93,6 +97,7 @@ impl Cluster {
     pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
         let protocol = self.system.protocol.clone();
         let (patterns, has_disk_faults) = (self.system.description.logs.clone(), self.settings.disk_faults);
+        let (followed, state_patterns) = (self.with_watcher(Watcher::followed), self.state_patterns());
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {
                 let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
@@ -100,7 +105,24 @@ impl Cluster {
                     Circumstances { has_crashed: processes.has_crashed(node)?, has_disk_faults };
                 let mut findings =
                     protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
-                findings.extend(patterns.scan(name, &String::from_utf8_lossy(&log), circumstances)?);
+                let log = String::from_utf8_lossy(&log);
+                let age_ms =
+                    |line| followed[node].first_seen(line).map_or(0, |at| at.elapsed().as_millis() as u64);
+                findings.extend(patterns.scan(name, &log, circumstances, age_ms)?);
+                // The follower has missed the first and last lines of the log.
+                let mut counts: BTreeMap<&String, u64> =
+                    followed[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
+                counts.extend(
+                    state_patterns
+                        .iter()
+                        .map(|(state, pattern)| (state, states::count_matches(pattern, &log))),
+                );
+                let observation = |(state, count): (&String, u64)| Observation::State {
+                    node: name.to_owned(),
+                    name: state.clone(),
+                    count,
+                };
+                findings.extend(counts.into_iter().map(observation));
                 findings.extend(processes.assertions(node)?);
                 Ok((findings, watcher::exits_with_log(processes, node)?))
             };
@@ -113,6 +135,41 @@ impl Cluster {
         }
         found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
         Ok(self.deduplicate(found))
+    }
+
+    /// Returns how often the nodes together reached each state, and the hashes of their distinct log statements. Call it after
+    /// [`Cluster::closing_observations`].
+    pub(crate) async fn reached(&self) -> Result<(BTreeMap<String, u64>, BTreeSet<u64>)> {
+        let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+        for observation in lock(&self.reported).iter() {
+            if let Observation::State { name, count, .. } = observation {
+                *counts.entry(name.clone()).or_default() += count;
+            }
+        }
+        let statements = self.blocking(|processes| {
+            let mut statements = BTreeSet::new();
+            for node in 0..processes.nodes.len() {
+                statements.extend(states::statements(&String::from_utf8_lossy(&processes.log(node)?)));
+            }
+            Ok(statements)
+        });
+        Ok((counts, statements.await?))
+    }
+
+    fn state_patterns(&self) -> Vec<(String, regex::Regex)> {
+        self.system
+            .description
+            .states
+            .iter()
+            .filter_map(|(name, state)| Some((name.clone(), state.pattern()?)))
+            .collect()
+    }
+
+    fn follower(&self, node: usize) -> Follower {
+        let states = self.system.description.states.iter();
+        let commands =
+            states.filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
+        Follower::new(self.state_patterns(), commands.collect())
     }
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
@@ -202,7 +259,11 @@ impl Cluster {
         let mut watcher = lock(&self.watcher);
         ask(watcher.get_or_insert_with(|| {
             let sources = (0..self.addresses.len()).map(|node| self.source(node)).collect();
-            Watcher::start(&self.processes, &self.node_names(), sources, self.observes_clocks)
+            let mut watcher =
+                Watcher::start(&self.processes, &self.node_names(), sources, self.observes_clocks);
+            (0..self.addresses.len())
+                .for_each(|node| watcher.follow(&self.processes, node, self.follower(node)));
+            watcher
         }))
     }
 

@@ -22,9 +22,11 @@ use super::roles::Member;
 use super::watcher::Watcher;
 use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
-use commands::{CommandLine, run_all};
+use commands::run_all;
 
+pub(super) use commands::CommandLine;
 pub(super) use commands::join_existing;
+pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.

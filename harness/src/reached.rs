@@ -1,0 +1,76 @@
+//! What the runs of a campaign have reached: the states that the system names or, without any, distinct log statements.
+//!
+//! Each run appends a line to a file in the output directory, because a valid run may keep no directory of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Write as _;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::TestConfig;
+use crate::system::Description;
+
+const FILE: &str = ".reached.jsonl";
+
+#[derive(Serialize, Deserialize)]
+struct Line {
+    system: String,
+    seed: u64,
+    /// How often the nodes together reached each state.
+    states: BTreeMap<String, u64>,
+    statements: BTreeSet<u64>,
+}
+
+/// Records a finished run. No verdict depends on this, so an error is only logged.
+pub(crate) fn record(config: &TestConfig, states: BTreeMap<String, u64>, statements: BTreeSet<u64>) {
+    let statements = if states.is_empty() { statements } else { BTreeSet::new() };
+    let line = Line { system: config.system.clone(), seed: config.seed.0, states, statements };
+    let (path, text) = (config.out.join(FILE), serde_json::to_string(&line).unwrap_or_default() + "\n");
+    let file = File::options().create(true).append(true).open(&path);
+    if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
+        tracing::warn!("{}: {error}; the states that this run reached will not be reported", path.display());
+    }
+}
+
+/// Describes what `runs` have reached, in lines for the terminal. The runs must share their system and output directory.
+pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
+    let Some(first) = runs.first() else { return Vec::new() };
+    let seeds: BTreeSet<u64> = runs.iter().map(|run| run.seed.0).collect();
+    let text = std::fs::read_to_string(first.out.join(FILE)).unwrap_or_default();
+    let lines = text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok());
+    let mut lines: Vec<Line> =
+        lines.filter(|line| line.system == first.system && seeds.contains(&line.seed)).collect();
+    // Earlier campaigns may have used the same seeds.
+    lines.drain(..lines.len().saturating_sub(runs.len()));
+    let mut states: BTreeMap<&str, (u64, usize)> = BTreeMap::new();
+    for (name, count) in lines.iter().flat_map(|line| &line.states) {
+        let (total, in_runs) = states.entry(name).or_default();
+        (*total, *in_runs) = (total.saturating_add(*count), *in_runs + usize::from(*count > 0));
+    }
+    if states.is_empty() {
+        return describe_statements(&lines).into_iter().collect();
+    }
+    let describe_state = |(name, (total, in_runs)): (&str, (u64, usize))| {
+        let needs = description.states.get(name).and_then(|state| state.needs.as_ref());
+        let name = labrys_sanitize::text::line(name);
+        match (total, needs) {
+            (0, Some(needs)) => format!("never reached: {name}; try {needs}"),
+            (0, None) => format!("never reached: {name}"),
+            _ => format!("reached: {name}, {total} × in {in_runs} of {} runs", lines.len()),
+        }
+    };
+    states.into_iter().map(describe_state).collect()
+}
+
+/// Statements that only one run has logged suggest that more runs would reach more.
+fn describe_statements(lines: &[Line]) -> Option<String> {
+    let mut in_runs: BTreeMap<u64, usize> = BTreeMap::new();
+    for statement in lines.iter().flat_map(|line| &line.statements) {
+        *in_runs.entry(*statement).or_default() += 1;
+    }
+    let rare = in_runs.values().filter(|runs| **runs == 1).count();
+    (lines.len() > 1 && !in_runs.is_empty()).then(|| {
+        format!("reached: {} distinct log statements, {rare} of them in only one run", in_runs.len())
+    })
+}

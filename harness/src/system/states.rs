@@ -1,0 +1,191 @@
+//! The states that a description names, such as "snapshot sent": how to recognize them, and following them during a run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Instant;
+
+use labrys_nemesis::Host;
+use labrys_seed::Seed;
+use regex::Regex;
+use serde::Deserialize;
+
+use super::cluster::{CHECK_TIMEOUT, CommandLine};
+
+/// Succeeds if its argument, a shell pattern, matches a file.
+const MATCHES_A_FILE: &str = r#"IFS=; set -- $1; test -e "$1""#;
+
+/// A log statement is identified by this many of its first words.
+const STATEMENT_WORDS: usize = 12;
+/// Maximum number of distinct statements that are counted in one log.
+const MAX_STATEMENTS: usize = 5_000;
+
+/// An entry of a description's `[states]` table. It has exactly one of `log`, `file` and `command`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NamedState {
+    /// A regular expression. Each line of a node's log that matches it reaches the state once.
+    pub log: Option<String>,
+    /// A shell pattern. A node is in the state while a file matches it.
+    pub file: Option<String>,
+    /// A node is in the state while this command succeeds on it.
+    pub command: Option<Vec<String>>,
+    /// Options of `labrys test` that make the state likely. They are suggested if a campaign never reaches it.
+    pub needs: Option<String>,
+}
+
+impl NamedState {
+    pub(super) fn check(&self, name: &str) -> Result<(), String> {
+        match (&self.log, &self.file, &self.command) {
+            (Some(pattern), None, None) => {
+                Regex::new(pattern).map(drop).map_err(|error| format!("state `{name}`: {error}"))
+            }
+            (None, Some(_), None) => Ok(()),
+            (None, None, Some(command)) if !command.is_empty() => Ok(()),
+            _ => Err(format!("state `{name}` needs exactly one of `log`, `file` and `command`")),
+        }
+    }
+
+    pub(super) fn pattern(&self) -> Option<Regex> {
+        Regex::new(self.log.as_ref()?).ok()
+    }
+
+    /// Returns the command that succeeds in this state, unless the state is recognized in the log.
+    pub(super) fn command(&self) -> Option<Vec<String>> {
+        let of_file = |file: &String| ["sh", "-c", MATCHES_A_FILE, "sh", file].map(str::to_owned).to_vec();
+        self.command.clone().or(self.file.as_ref().map(of_file))
+    }
+}
+
+/// What is known about a state at one moment of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StateSignal {
+    /// How often the state has been reached.
+    pub count: u64,
+    /// Whether a node is in it now. `None` for a state in the log, whose end is not known.
+    pub holds: Option<bool>,
+}
+
+/// Follows one node's log, and runs the commands of its states.
+pub(super) struct Follower {
+    patterns: Vec<(String, Regex)>,
+    commands: Vec<(String, CommandLine)>,
+    /// The number of bytes and lines of the log that have been read; `None` before the first poll.
+    position: Option<(u64, u64)>,
+    signals: BTreeMap<String, StateSignal>,
+}
+
+impl Follower {
+    pub fn new(patterns: Vec<(String, Regex)>, commands: Vec<(String, CommandLine)>) -> Follower {
+        Follower { patterns, commands, position: None, signals: BTreeMap::new() }
+    }
+
+    /// Looks at the node once, and blocks meanwhile. Returns the states, and the number of lines in the log. A log that cannot be
+    /// read is tried again at the next poll.
+    pub fn poll(&mut self, host: &dyn Host, log_file: &Path) -> (BTreeMap<String, StateSignal>, u64) {
+        let (offset, lines) = self.position.unwrap_or_default();
+        let added = host.read_file_from(log_file, offset).unwrap_or_default();
+        let complete = &added[..added.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
+        let text = String::from_utf8_lossy(complete);
+        // What a node logged before the run began must not trigger a fault.
+        let new_text = if self.position.is_some() { &*text } else { "" };
+        for (name, pattern) in &self.patterns {
+            self.signals.entry(name.clone()).or_default().count += count_matches(pattern, new_text);
+        }
+        let lines = lines + text.lines().count() as u64;
+        self.position = Some((offset + complete.len() as u64, lines));
+        for (name, command) in &self.commands {
+            let holds = command.run(host, CHECK_TIMEOUT).is_ok();
+            let signal = self.signals.entry(name.clone()).or_default();
+            signal.count += u64::from(holds && signal.holds != Some(true));
+            signal.holds = Some(holds);
+        }
+        (self.signals.clone(), lines)
+    }
+}
+
+/// The results of a node's [`Follower`] so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Followed {
+    pub signals: BTreeMap<String, StateSignal>,
+    /// The number of lines in the log, each time that it was seen to have grown.
+    growth: Vec<(u64, Instant)>,
+}
+
+impl Followed {
+    pub fn update(&mut self, (signals, lines): (BTreeMap<String, StateSignal>, u64), now: Instant) {
+        self.signals = signals;
+        if self.growth.last().is_none_or(|(before, _)| lines > *before) {
+            self.growth.push((lines, now));
+        }
+    }
+
+    /// Returns when the line with this 1-based number was first seen, if it was.
+    pub fn first_seen(&self, line: u64) -> Option<Instant> {
+        self.growth.get(self.growth.partition_point(|(lines, _)| *lines < line)).map(|(_, at)| *at)
+    }
+}
+
+/// Combines the states of all nodes.
+pub(super) fn combined(nodes: &[Followed]) -> BTreeMap<String, StateSignal> {
+    let mut all: BTreeMap<String, StateSignal> = BTreeMap::new();
+    for (name, signal) in nodes.iter().flat_map(|node| &node.signals) {
+        let total = all.entry(name.clone()).or_default();
+        *total = StateSignal { count: total.count + signal.count, holds: total.holds.max(signal.holds) };
+    }
+    all
+}
+
+pub(super) fn count_matches(pattern: &Regex, log: &str) -> u64 {
+    log.lines().filter(|line| pattern.is_match(line)).count() as u64
+}
+
+/// Returns a hash of each distinct statement in a log. Lines come from the same statement if they begin with the same words, apart
+/// from words that contain a digit.
+pub(super) fn statements(log: &str) -> BTreeSet<u64> {
+    let mut hashes = BTreeSet::new();
+    for line in log.lines() {
+        let words = line
+            .split(|c: char| !c.is_alphanumeric())
+            .filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
+        hashes.insert(words.take(STATEMENT_WORDS).fold(Seed(0), Seed::fork).0);
+        if hashes.len() == MAX_STATEMENTS {
+            break;
+        }
+    }
+    hashes
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn lines_that_differ_only_in_numbers_are_one_statement() {
+        let log = "10:00:01 n1 sent snapshot 9f86 to n2\n10:00:07 n3 sent snapshot 1a2b to n1\n10:00:09 n3 became leader\n";
+        assert_eq!(statements(log).len(), 2);
+    }
+
+    #[test]
+    fn a_line_gets_the_time_of_the_first_poll_that_saw_it() {
+        let (mut followed, start) = (Followed::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        for (lines, seconds) in [(2, 0), (2, 1), (5, 2)] {
+            followed.update((BTreeMap::new(), lines), at(seconds));
+        }
+        assert_eq!(
+            [2, 3, 5, 6].map(|line| followed.first_seen(line)),
+            [Some(at(0)), Some(at(2)), Some(at(2)), None]
+        );
+    }
+
+    #[test]
+    fn a_state_needs_exactly_one_valid_way_to_recognize_it() {
+        let check = |text: &str| toml::from_str::<NamedState>(text).expect("a table").check("s");
+        assert_eq!(check("log = 'sent'"), Ok(()));
+        for text in ["", "log = '('", "log = 'a'\nfile = 'b'", "command = []"] {
+            assert!(check(text).is_err_and(|error| error.contains("state `s`")), "{text}");
+        }
+    }
+}
