@@ -41,7 +41,7 @@ impl Failure {
         Failure { code: ENVIRONMENT, error: error.into() }
     }
 
-    /// A signal arrived before the command had finished, and no run recorded it. The result is unknown.
+    /// A signal interrupted the command, but no run's verdict reflects the interruption. The exit code is that of an unknown verdict.
     pub fn interrupted() -> Failure {
         let received = labrys_harness::interrupt::received();
         let error = received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);

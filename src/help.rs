@@ -104,7 +104,8 @@ fn format_value(value: &toml::Value) -> String {
     }
 }
 
-/// Formats one entry of a two-column list, with a hanging indent. Clap would wrap a long line into the first column.
+/// Formats one entry of a two-column list, with a hanging indent. The description is wrapped here, because clap would continue a long line
+/// in the first column.
 pub fn list_row(name: &str, name_width: usize, description: &str) -> String {
     const LINE_WIDTH: usize = 100;
     let indent = 2 + name_width;

@@ -128,7 +128,7 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
-    // The hook has printed the panic. Its exit code must not look like a verdict.
+    // Catch panics, so that they exit with 255, a code that cannot be mistaken for a verdict. The hook has already printed the message.
     match catch_unwind(AssertUnwindSafe(|| run(cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
         Ok(Err(failure)) => failure.report(),

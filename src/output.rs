@@ -5,7 +5,8 @@
 //! replaces [`println!`], [`print!`], [`eprintln!`] and [`eprint!`] with macros that ignore such errors.
 //!
 //! These macros also sanitize what they print, because almost any message can quote untrusted input: they mask secrets, replace control
-//! characters and CI commands, and shorten long lines. They keep line breaks; wrap a name in [`labrys_sanitize::text::line`] to remove those too.
+//! characters and CI commands, and shorten long lines. They keep line breaks; to remove the line breaks from a name too, pass it through
+//! [`labrys_sanitize::text::line`].
 
 use std::fmt::Arguments;
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -73,7 +74,7 @@ pub fn keep_for_json() {
     HAS_JSON.store(true, Ordering::Relaxed);
 }
 
-/// Writes part of a result as text. A failure is only a warning, because the exit code still carries the verdict.
+/// Writes part of a result as text. A failure to write is only a warning, because the exit code still carries the verdict.
 pub fn print_result(text: Arguments<'_>) {
     let text = match colour() {
         Colour::Ansi => sanitized_with_styles(&text.to_string()),

@@ -19,7 +19,7 @@ const GITHUB: &str = "GITHUB_ACTIONS";
 /// Names the file to which a step appends its summary.
 const GITHUB_SUMMARY: &str = "GITHUB_STEP_SUMMARY";
 
-// Not a doc comment, which clap would use as the description of a command.
+// This struct has no doc comment, because clap would use it as the description of a command.
 #[derive(Debug, Default, clap::Args)]
 pub struct PipelineFiles {
     /// Write the results as JUnit XML; see docs/ci.md
@@ -60,7 +60,7 @@ impl<'a> Pipeline<'a> {
         self.files.named().next().is_some() || is_on_github()
     }
 
-    /// Adds results, with paths relative to the working directory like those of CI artifacts.
+    /// Adds a suite of results. Its paths are made relative to the working directory, so that they match the paths of CI artifacts.
     pub fn add(&mut self, suite: Suite) {
         if !suite.cases.is_empty() {
             let (file, report) = (from_here(&suite.file), from_here(&suite.report));
@@ -68,8 +68,9 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Creates a file for the results of the process inside the namespaces, if they are needed. It is in `directory`, because the temporary
-    /// directory may be hidden from that process.
+    /// Creates a file through which the child process inside the namespaces passes its results back. Returns `None` if no results are
+    /// wanted or this process is that child. The file is in `directory`, because the child may be unable to see the system's temporary
+    /// directory.
     pub fn file_for_inside(&self, directory: &Path) -> Result<Option<NamedTempFile>, Failure> {
         let is_inside = self.files.results.is_some();
         if is_inside || !self.is_wanted() {
@@ -88,7 +89,8 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Writes all files. If the command failed, its error is one of the results. An interrupted command never succeeds.
+    /// Writes all files. If the command failed, its error is added to the results. If it was interrupted, exit code 0 is replaced by that
+    /// of an unknown verdict.
     ///
     /// # Errors
     /// See [`after_writing`].
@@ -122,7 +124,8 @@ impl<'a> Pipeline<'a> {
         Ok(())
     }
 
-    /// Annotations go to standard error, which GitHub also reads, because `--json` needs standard output.
+    /// Prints the annotations and appends the job summary. GitHub reads annotations from both output streams; they go to standard error
+    /// because `--json` needs standard output.
     fn show_on_github(&self) {
         print_unsanitized(&mask(&annotations(&self.suites)));
         let Some(summary) = std::env::var_os(GITHUB_SUMMARY).map(PathBuf::from) else { return };
@@ -135,7 +138,8 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-/// Combines the outcome of a command with that of writing its files. A violation or an error of the command takes precedence.
+/// Combines the outcome of a command with that of writing its files. A failure to write is an environment failure, unless the command found
+/// a violation or had an error of its own. In those cases it is only a warning.
 pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
     let Err(error) = written else { return outcome };
     match outcome {

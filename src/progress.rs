@@ -14,7 +14,7 @@ use tokio::sync::watch;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The display of the campaign in progress. Other output must hide it first.
+/// The display of the campaign in progress. Code that prints anything else must hide it first, with `suspend`.
 static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Runs `print` while the display of a campaign is hidden.
@@ -87,7 +87,7 @@ impl Drop for Campaign {
 }
 
 impl Counts {
-    /// `12 of 100 runs done, 1 failed, about 3m 20s left`.
+    /// Returns the progress line, for example `12 of 100 runs done, 1 failed, about 3m 20s left`.
     fn line(&self, elapsed: Duration) -> String {
         let (done, failed) = (self.done.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed));
         // Without --test-count, `planned` is the huge number of remaining seeds, which is not worth showing.

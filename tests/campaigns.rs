@@ -122,8 +122,8 @@ fn a_campaign_file_can_be_a_pipe() {
 fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    // The run stops long before its time limit: any node serves reads, so a stale one occurs within seconds. With a single key, the first
-    // violation is unambiguous.
+    // The run stops long before its time limit: with this defect any node serves reads, so a stale read occurs within seconds. With a
+    // single key, the first violation is unambiguous.
     let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --key-count 1 --ops-per-key 1000000";
     let finished = run(directory.path(), &format!("{DEFAULT_TEST} {options}")).expect_code(INVALID);
     let run = finished.expect_words(&["stopped at the first violation: event "]).run_directory();
@@ -140,7 +140,7 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let named = stopped[0]["value"]["event"].as_u64().unwrap_or_else(|| panic!("{}", stopped[0]));
     assert!(ends.contains(&named), "the check of the whole history finds the same: {named} in {ends:?}");
 
-    // Shrinking starts from the part of the run that took place.
+    // Shrinking starts from the run's actual duration, not from its 600 s time limit.
     let shrink = "shrink labrys-runs/latest --runs 2 --repeat 3 --json";
     let shrunk = common::run(directory.path(), shrink).expect_code(0).expect_words(&[" of 3 fails"]).json();
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;

@@ -11,8 +11,8 @@ use common::{ENVIRONMENT, Finished, INVALID, UNKNOWN, USAGE, finish, labrys, roo
 /// A file name, its content, further options, the exit code, and expected output.
 type Case = (&'static str, String, &'static str, i32, &'static str);
 
-/// Converts sequential operations to EDN. Each is `PROCESS FUNCTION ARGUMENT → RESULT`; without `→`, the result echoes
-/// the argument. `!` after the function means `fail`, and `?` means `info`.
+/// Converts sequential operations to EDN. Operations are separated by `; `, and each is `PROCESS FUNCTION ARGUMENT → RESULT`. Without `→`,
+/// the result echoes the argument. `!` after the function means `fail`, and `?` means `info`.
 fn edn(operations: &str) -> String {
     let events = operations.split("; ").map(|operation| {
         let (process, call) = operation.split_once(' ').unwrap();
@@ -49,7 +49,7 @@ fn cases() -> Vec<Case> {
         "{joined}{{:process 3 :type :invoke :f :read :value nil :time 2}}\n{{:process 3 :type :ok :f :read :value 1 :time 5}}\n"
     );
     let old_list = edn("0 txn [[:append :x 1]]; 1 txn [[:r :x nil]] → [[:r :x [9 1]]]");
-    // The reader began first, and saw only the second append.
+    // The reading transaction began first, and saw the append to :x but not the append to :y.
     let fractured_list = "{:type :invoke :process 1 :f :txn :value [[:r :y nil] [:r :x nil]]}\n".to_owned()
         + &edn("0 txn [[:append :x 1] [:append :y 1]]")
         + "{:type :ok :process 1 :f :txn :value [[:r :y []] [:r :x [1]]]}\n";
@@ -232,7 +232,7 @@ const OWN: &str = r#"{"index":0,"time_ns":1,"process":0,"kind":"invoke","f":"wri
 {"index":3,"time_ns":4,"process":0,"kind":"ok","f":"read","value":3}
 "#;
 
-/// Returns the cases for recorded runs, and for conventions that apply only to other programs.
+/// Returns the test cases for histories that Labrys recorded, and for conventions that apply only to other programs' histories.
 fn conventions() -> Vec<Case> {
     const CAS: &str = "--model cas-register --initial 0";
     let observed = |index: u64, f: &str, value: &str| {

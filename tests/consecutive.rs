@@ -1,4 +1,5 @@
-//! A series of runs leaks nothing: no run leaves anything for the next, and neither the parent nor a harness accumulates descriptors.
+//! A series of runs leaks nothing: no run leaves anything for the next, and file descriptors accumulate neither in the parent process nor
+//! in the harness (the child process that performs one run).
 
 mod common;
 
@@ -10,15 +11,16 @@ use std::time::Duration;
 
 use common::{eventually, labrys, left_since, names_in, nothing, traces, whole_machine};
 
-// Small defaults, which `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` override. 24 runs of a minute inject as many faults as a
-// day at the default rate.
+// Small defaults, which `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` override. With this test's short nemesis interval, 24
+// runs of one minute inject as many faults as a day of testing at the default interval.
 const RUNS: u64 = 3;
 const SECONDS: u64 = 6;
 
-/// Memory grows in pages and allocator arenas.
+/// Allowed growth of the parent's memory. Even without a leak, it grows by whole pages and allocator arenas.
 const SLACK_KIB: u64 = 4 * 1024;
 
-/// Reconnecting clients and an active nemesis make the count fluctuate. A leak per fault would reach hundreds within a minute.
+/// Allowed growth of a harness's descriptor count, which fluctuates as clients reconnect and faults are applied. Leaking one descriptor per
+/// fault would add hundreds within a minute.
 const SLACK_DESCRIPTORS: usize = 64;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);

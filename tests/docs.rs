@@ -76,9 +76,11 @@ fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str>
     all.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
 }
 
-/// Runs the shell blocks of a page in one shell, with `home` in place of both the clone and the home directory.
+/// Runs the shell blocks of a page in one shell, with `home` standing in for both the clone of the repository and the user's home
+/// directory.
 ///
-/// Each command must exit with 0, or with the code in its comment `# exits with N`. Cargo's commands, which build what is being tested, are skipped.
+/// Each command must exit with 0, or with the code in its comment `# exits with N`. `cargo` commands are skipped, because they only build
+/// the binaries under test.
 fn execute(page: &str, home: &Path) -> Finished {
     std::os::unix::fs::symlink(root().join("docs"), home.join("docs")).unwrap();
     let lines = blocks(page, "sh").flat_map(str::lines);

@@ -1,4 +1,4 @@
-//! Node exits: one caused by the environment is never a violation; a crash always is, even during shutdown.
+//! How node exits are judged. An exit that the environment caused is never a violation. A crash always is, even during shutdown.
 
 mod common;
 
@@ -67,7 +67,7 @@ fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
 fn a_store_that_fails_while_it_shuts_down_is_found() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    // The store exits with 9 after a panic.
+    // On SIGTERM, the script exits with 9, the store's exit code for a panic.
     let body = r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store"#;
     let store = store_that(directory.path(), body);
     let arguments = "test --swarm false --nodes 1 --time-limit 1s --nemesis none --json";

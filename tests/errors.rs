@@ -158,7 +158,7 @@ fn a_history_that_is_torn_or_contradicts_itself_is_named_with_the_line() {
     ] {
         check(name, text).expect_one_clear_error(USAGE, &words);
     }
-    // Not valid: nothing was tested.
+    // An empty history is unknown rather than valid, because nothing was tested.
     check("empty.jsonl", String::new()).expect_code(UNKNOWN);
 }
 

@@ -1,4 +1,4 @@
-//! An interrupted run, or a series of runs, is never valid, and leaves no process behind.
+//! A run or a series of runs that is interrupted is never reported as valid, and leaves no process behind.
 
 mod common;
 

@@ -1,4 +1,5 @@
-//! Failures that clients cannot see, and upgrades: small variations of the example system, each with a control.
+//! Tests of upgrades, and of failures that clients cannot see. Each test uses a small variation of the example system. Most also have a
+//! control: a similar run that must be valid.
 
 mod common;
 
@@ -12,7 +13,8 @@ use tempfile::TempDir;
 
 const TEST: &str = "test --system ./db --swarm false --seed 1 --rate 50 --concurrency 2";
 
-/// Returns a directory with the example system in `db`. `fields` replace its `start` command.
+/// Returns a directory with the example system in `db`. Its description is replaced with a minimal one plus `fields`, which are lines
+/// of TOML and must include `start`.
 fn example(fields: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "system new db").expect_code(0);
@@ -94,7 +96,7 @@ fn an_upgrade_needs_a_second_version() {
 #[requires("python3")]
 #[test]
 fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
-    // Each start has a new file, so a kill loses all values, whereas a pause loses none.
+    // The server uses a new data file each time it starts, so a kill loses all values, whereas a pause loses none.
     let directory = example("start = ['./v1', '{address}', '{data}']");
     write_program(directory.path(), "v1", "", "values-$(date +%s%N)");
     let fault =
@@ -127,7 +129,8 @@ fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
     );
 }
 
-/// Saves all values with `{save}` on every write, and replies only afterwards.
+/// A server that, on every write, stores all values in the file `new`, runs the Python statements that replace `{save}`, and then
+/// replies.
 const SAVING_SERVER: &str = r#"
 import json, os, socketserver, sys
 from http.server import BaseHTTPRequestHandler
@@ -200,7 +203,7 @@ fn a_kill_at_an_io_point_of_the_start_up_finds_a_file_that_is_moved_away() {
 #[requires("python3")]
 #[test]
 fn a_corruption_hits_the_kind_of_file_at_which_it_is_aimed() {
-    // The data of a file's last sync is spared, so each file is synced twice.
+    // Corruption spares the data of a file's last sync, so each file is written and synced twice to leave something to corrupt.
     let at_start = "for name, size in [('index-7', 8), ('bulk', 99999)] * 2:
     with open(name, 'a+b', 0) as file: file.seek(0); file.read(); file.write(b'x' * size); os.fsync(file)";
     let aimed = "kind = 'io-point', action = 'corrupt', point = 'write data/index-#', restart-after-ms = 1";
@@ -220,7 +223,7 @@ fn faults_wait_for_named_states_and_a_campaign_counts_them() {
         marked.file = '{data}/*.mark'
         snapshot = { command = ['false'], needs = '--option snapshots=often' }",
     );
-    // Each start has a new file, so a kill loses all values.
+    // The server uses a new data file each time it starts, so a kill loses all values.
     let announce =
         "(until grep -qs . $2/values-*; do sleep 0.1; done; sleep 0.5; echo first write; touch $2/a.mark) &";
     write_program(directory.path(), "v1", announce, "values-$(date +%s%N)");

@@ -13,7 +13,7 @@ use common::{
 use labrys_prerequisites::requires;
 use serde_json::Value;
 
-/// A valid history, an invalid one, and a file that is not a history.
+/// Writes a valid history, an invalid history, and a file that is not a history.
 fn write_histories(directory: &Path) {
     let history = |last: u64| {
         format!("client,op,value,result,start,end\n0,write,7,,0,10\n0,write,8,,20,30\n1,read,,{last},40,50\n")
@@ -111,8 +111,9 @@ fn junit_has_every_real_run_and_environment_failures() {
         "{failed}"
     );
     let left = names_in(directory.path().join("labrys-runs")).into_iter();
-    let left: Vec<String> =
-        left.filter(|name| !["labrys", "latest", "index.html"].contains(&name.as_str())).collect();
+    let left: Vec<String> = left
+        .filter(|name| !["labrys", "latest", "index.html", ".reached.jsonl"].contains(&name.as_str()))
+        .collect();
     assert!(left.is_empty(), "{left:?}");
 }
 
@@ -124,7 +125,7 @@ fn each_seed_that_fails_in_the_simulator_is_a_case() {
     let result = run(directory.path(), &arguments).expect_code(INVALID).json();
     let failures = result["failures"].as_array().unwrap();
     let junit = fs::read_to_string(directory.path().join("junit.xml")).unwrap();
-    // The first history has a report, and a test case for each checker.
+    // The first failing seed gets a report, and a test case for each checker. Each later failing seed gets a single test case.
     assert!(junit.contains("report  labrys-runs/labrys/"), "{junit}");
     for failure in &failures[1..] {
         let name = format!("name=\"labrys: simulation, seed {}\"", failure["seed"]);
@@ -200,7 +201,7 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
         fs::write(&file, text).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     };
-    // Stand-ins for GitHub, Rust and the binaries, which would take minutes.
+    // Use stand-ins for GitHub, the Rust toolchain and the binaries, because a real build would take minutes.
     write("target/TARGET/dist/labrys", "released");
     write("target/TARGET/dist/labrys-store", "released");
     write("bin/rustup", "#!/bin/sh");

@@ -1,4 +1,5 @@
-//! Models, checkers and workloads as files: the examples of the documentation, and how their failures end a command.
+//! Models, checkers and workloads that users supply as files. Tests the examples in the documentation, and the error and exit code of a
+//! command when such a file fails.
 
 mod common;
 
@@ -42,7 +43,7 @@ fn write_history<'a>(directory: &Path, operations: impl Iterator<Item = &'a Valu
 #[requires("python3")]
 #[test]
 fn each_example_accepts_a_correct_history_and_rejects_one_more_operation() {
-    // The last operation of each is the violation.
+    // In each history, the last operation is the violation.
     let cases = json!({
         "versioned.py": [
             {"f": "put", "key": "x", "value": "a", "version": 0}, {"f": "get", "key": "x", "result": "a"},
@@ -238,5 +239,29 @@ fn the_reference_store_keeps_the_weaker_promises() {
             "sim --workload {workload} --model {model} --swarm false --time-limit 10s --rate 100 --nemesis-interval 2s --seed 1"
         );
         run(directory.path(), &sim).expect_code(0).expect_words(&[model]);
+    }
+}
+
+#[requires("python3")]
+#[test]
+fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
+    let directory = tempfile::tempdir().unwrap();
+    let system = directory.path().join("db");
+    fs::create_dir(&system).unwrap();
+    let description = "summary = 'a test'\nport = 1\nstart = ['sleep', '99']\nready = ['true']\nclient = ['python3', 'client.py']";
+    fs::write(system.join("system.toml"), description).unwrap();
+    let workload = "import itertools\ndef generate(random, client):\n    for n in itertools.count(): yield {'f': 'get', 'key': n % 5}\ndef check(history):\n    yield from ()\n";
+    fs::write(directory.path().join("w.py"), workload).unwrap();
+    for (mistake, code) in [("{}['owner']", UNKNOWN), ("int('unavailable')", 0)] {
+        let client = format!("import labrys\nlabrys.client(lambda op: {mistake} if op.key == 3 else 1)\n");
+        fs::write(system.join("client.py"), client).unwrap();
+        let test = "test --system ./db --workload ./w.py --swarm false --nodes 1 --concurrency 1 --nemesis none --time-limit 1s";
+        let finished = run(directory.path(), test).expect_code(code);
+        assert_eq!(
+            finished.stdout.contains("KeyError: 'owner' at client.py:2"),
+            code != 0,
+            "{}",
+            finished.stdout
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The recorders for tests in other languages. Their own tests record correct and broken registers, and expect the right exit code of
-//! `labrys check`.
+//! Runs the tests of the recorders, the libraries in `sdk/` that record histories from other languages. Those tests record histories of
+//! correct and broken registers, and check the exit code of `labrys check` on them.
 
 mod common;
 

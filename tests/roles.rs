@@ -9,7 +9,8 @@ use common::{Finished, INVALID, USAGE, root, run};
 use labrys_prerequisites::requires;
 use serde_json::Value;
 
-/// Runs the sample system with one fault. Its nodes are the directory n1, the shards n2 n3 and n4 n5, and the gateway n6.
+/// Runs the sample system with one fault. Node n1 is its directory service, n2 and n3 form shard 1, n4 and n5 form shard 2, and n6 is
+/// the gateway.
 fn test(directory: &Path, durable: &str, fault: &str) -> Finished {
     let system = root().join("tests/sample/sharded");
     let campaign = format!(

@@ -101,7 +101,8 @@ fn a_browser_follows_a_run_to_its_report_and_compares_it_with_another() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     simulate(here, "--seed 9", 0);
-    // Replaying a simulated run line by line makes its progress independent of timing.
+    // Imitate a run in progress by truncating the history of a finished run and appending the rest later. This does not depend on
+    // timing.
     let live = simulate(here, "--seed 1 --defect follower-read", INVALID);
     let history = fs::read_to_string(live.join("history.jsonl")).unwrap();
     let lines: Vec<&str> = history.split_inclusive('\n').collect();

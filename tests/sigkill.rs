@@ -50,7 +50,7 @@ fn sigkill_at_random_moments_leaves_nothing_behind() {
 fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
-    // A run continues to its end if its nemesis is killed.
+    // A run continues to its end if its nemesis is killed, so that case needs a short time limit.
     let time_limit = if victim == Victim::Nemesis { "8s" } else { "60s" };
     let arguments = format!("test --swarm false --time-limit {time_limit} --nemesis-interval 500ms");
     let stderr_file = directory.path().join("stderr");
@@ -63,7 +63,7 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     running();
     // This sleep is the random moment, not a wait for a condition.
     std::thread::sleep(after);
-    // During the set-up, a short-lived child can look like the victim until it executes its program.
+    // During the set-up, a short-lived child can look like the victim until it executes its own program. So look up the PID again.
     let pid = running();
     let killed = Command::new("kill").args(["-KILL", &pid]).status().unwrap().success();
     assert!(killed, "{case}: {pid} had already exited: {}", fs::read_to_string(&stderr_file).unwrap());
@@ -91,7 +91,7 @@ fn find(victim: Victim, supervisor: &Child) -> Option<String> {
 fn child_of(parent: &str, argument: &str) -> Option<String> {
     let is_child = |pid: &String| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // The state and the parent follow the name in parentheses.
+        // In `stat`, the parenthesized name is followed by the state and then by the parent's PID.
         let is_of_parent =
             stat.rsplit_once(')').and_then(|(_, rest)| rest.split_ascii_whitespace().nth(1)) == Some(parent);
         let command = || fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();

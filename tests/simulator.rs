@@ -1,4 +1,4 @@
-//! `labrys sim` end to end: a seed always gives the same bytes, defects are found, and exit codes are as documented.
+//! `labrys sim` end to end: a seed always gives the same history, byte for byte, defects are found, and exit codes are as documented.
 
 mod common;
 
@@ -186,7 +186,7 @@ fn faults_on_real_nodes_can_be_replayed_in_the_simulator_and_the_other_way_round
         { at-ms = 1000, duration-ms = 500, kind = "kill", target = "one" },
     ]"#;
     fs::write(directory.join("faults.toml"), text).unwrap();
-    // Repeats the faults in `file`, and keeps those that were injected in `kept`.
+    // Replays the faults in `file`, and copies the run's record of injected faults to the file `kept`.
     let replay = |command: &str, file: &str, kept: &str| {
         let options = "--swarm false --nodes 3 --time-limit 3s --rate 100 --out runs";
         run(directory, &format!("{command} --faults {file} {options}")).expect_code(0);

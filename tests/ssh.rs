@@ -1,7 +1,8 @@
-//! The ssh testbed against five real `sshd`s, each in its own namespaces: a full run, and every kind of interruption, after which `labrys heal`
-//! must leave all machines clean.
+//! Tests the ssh testbed against five real `sshd`s, each in its own namespaces. The tests cover full runs and every kind of
+//! interruption. After an interruption, `labrys heal` must leave all machines clean.
 //!
-//! Needs root, for the namespaces, and `sshd` (`cargo xtask setup` installs openssh-server where nothing would start it).
+//! The tests need `sshd`, and root to create the namespaces. `cargo xtask setup` installs openssh-server, except outside CI on a
+//! machine where systemd would start it as a service.
 
 mod common;
 
@@ -117,11 +118,11 @@ impl Machines {
     }
 
     fn expect_clean(&self, case: &str) {
-        // An agent exits only after it has reported that everything is undone.
+        // Poll, because an agent is still running for a moment after it has reported that everything is undone.
         eventually(30, &format!("nothing is left behind: {case}"), || nothing(self.traces(1..=COUNT)));
     }
 
-    /// Starts a run with lasting faults of every kind, and waits until all are applied.
+    /// Starts a run with the four long faults of `FAULTS`, and waits until all are applied.
     fn run_with_faults(&self, case: &str) -> Run {
         self.write("faults.toml", FAULTS);
         let mut command =
@@ -162,7 +163,7 @@ fn expect_effects(run: &Path, kinds: &[&str]) {
     }
 }
 
-/// One fault of each kind, on separate nodes, starting after one second.
+/// A partition, a pause, a kill and a clock fault, on separate nodes. They start after about a second and last a minute.
 const FAULTS: &str = "faults = [
   { at-ms = 1000, duration-ms = 60000, kind = \"partition\", shape = { links = [{ from = \"n1\", to = \"n2\" }] } },
   { at-ms = 1100, duration-ms = 60000, kind = \"pause\", target = { named = [\"n3\"] } },
@@ -171,8 +172,8 @@ const FAULTS: &str = "faults = [
 ]
 ";
 
-/// First restarts, one at a time and never of the leader, so that no acknowledged write is lost. Then resource faults, a command and a
-/// failpoint on separate nodes.
+/// Two restarts with lost data, followed by resource faults, a command and a failpoint on separate nodes. The restarts hit one follower
+/// at a time, so that no acknowledged write is lost.
 const FAULTS_OF_PROCESSES: &str = "faults = [
   { at-ms = 1000, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \"empty\" },
   { at-ms = 4500, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \"stale\" },
@@ -187,7 +188,7 @@ const FAULTS_OF_PROCESSES: &str = "faults = [
 /// A running test; killed when dropped.
 struct Run {
     supervisor: Child,
-    /// Its run directory, relative to that of the machines.
+    /// Its run directory, relative to the temporary directory of `Machines`.
     directory: String,
 }
 
@@ -217,7 +218,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
     assert_eq!(doctor.stdout.matches(": ssh: connected to 10.9.0.").count(), COUNT, "{doctor:?}");
     // Adds disk faults if FUSE is available.
     let disk = if Path::new("/dev/fuse").exists() { ",disk" } else { "" };
-    // Clock faults are more frequent, because they have no effect on a paused node.
+    // Clock faults are scheduled more often than the others, because a clock fault that hits a paused node has no effect.
     let options = "--nemesis-interval 3s --time-limit 15s --rate 200 --seed 7 --json";
     let mut campaign =
         machines.labrys(&format!("{TEST} {options} --nemesis partition,pause,kill,clock=1s{disk}"));
@@ -243,7 +244,8 @@ fn a_run_survives_lost_connections_and_collects_logs() {
     machines.expect_clean("a whole campaign");
     let directories = machines.on(1, &format!("ls {0} {0}/runs", machines.directory()));
     assert!(directories.stdout.contains("bin") && !directories.stdout.contains("n1"), "{directories:?}");
-    // Lists only this directory: a binary's name contains its checksum, which may also start with 7.
+    // Look for the run's directory by its seed, 7. List only `runs`, because a binary's name contains its checksum, which may also
+    // start with 7.
     let runs = machines.on(1, &format!("ls {}/runs", machines.directory()));
     assert!(!runs.stdout.contains("-7"), "the run's directory is still there: {runs:?}");
     let healed = machines.run("heal labrys-runs/latest").expect_code(0);
@@ -328,7 +330,7 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
         machines.expect_clean(case);
         let again = machines.run(&command).expect_code(0);
         assert_eq!(again.stdout.matches(": clean").count(), COUNT, "{case}: {again:?}");
-        // A full disk has no room to record an undo, so the undo is repeated.
+        // A full disk has no room to record an undo, so in that case the second `heal` undoes the faults again.
         assert!(case == "disk-full" || !again.stdout.contains("undone"), "{case}: {again:?}");
     };
 
@@ -429,7 +431,7 @@ fn an_unusable_machine_is_reported_with_the_fix() {
     machines.write("known_hosts", &known.collect::<String>());
     let inventory = machines.read("hosts.toml").replace("10.9.0.4", "10.9.0.99");
     machines.write("hosts.toml", &inventory);
-    // This inventory is only examined; no test changes a real clock.
+    // Only `labrys doctor` reads this inventory, so the test never changes a real clock.
     machines.write("clocks.toml", &format!("real-clock = true\n{inventory}"));
     let refused = machines.run(TEST).expect_code(ENVIRONMENT).expect_words(&[
         "n3: the host key of 10.9.0.3 is not known. Add it with `ssh-keyscan",

@@ -61,7 +61,7 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
 fn a_kill_reaches_a_server_that_has_detached_from_the_start_command() {
     let directory = example();
     let file = directory.path().join("my-db/system.toml");
-    // Each start has a new file of values, so a kill that reaches the server loses acknowledged writes.
+    // The server uses a new data file each time it starts, so a kill that reaches the server loses acknowledged writes.
     let start = "start = ['sh', '-c', '(setsid python3 {system}/server.py {address} {port} {data}/$$ &); exec sleep 1000']";
     let text = fs::read_to_string(&file).unwrap();
     let lines: Vec<&str> =
@@ -73,7 +73,8 @@ fn a_kill_reaches_a_server_that_has_detached_from_the_start_command() {
     assert!(!printed.contains("could not apply"), "{printed}");
 }
 
-/// Runs the example with `script` as its client, which lets no operation succeed, and asserts that the output has `words`.
+/// Tests the example system with `script` as its client, and asserts that the verdict is unknown and that the output contains `words`.
+/// The script must not let any operation succeed.
 fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]) {
     fs::write(directory.join("my-db/script.sh"), script).unwrap();
     let file = directory.join("my-db/system.toml");
@@ -195,7 +196,7 @@ fn the_ready_command_runs_in_the_system_directory_and_fails_fast() {
     fs::write(&file, format!("ready = [\"python3\", \"-c\", \"{connects}\"]\n{description}")).unwrap();
     check(directory.path(), 0, &[], &ALL_STEPS);
     fs::write(&file, format!("ready = ['python3', 'ready.py']\n{description}")).unwrap();
-    // With retries, the error would instead be a timeout after ten minutes.
+    // If Labrys retried the broken command, it would report a timeout after ten minutes instead of this error.
     let steps =
         ["FAILED   start the nodes: n1: `python3 ready.py` failed", "can't open file", "Change this command"];
     check(directory.path(), ENVIRONMENT, &["--recovery-timeout", "600s"], &steps);
@@ -218,7 +219,8 @@ fn a_system_that_does_not_start_is_reported_with_its_command_and_its_last_lines(
 #[test]
 fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let directory = example();
-    // The server appends one line per write. In a cluster that it had started itself, Labrys would use key 0.
+    // The server appends one line per write. The existing data is under key 0, which Labrys would overwrite if it chose keys as it does
+    // for a cluster that it has started itself.
     let values = directory.path().join("values");
     let own = "{\"/0\": 7}\n";
     fs::write(&values, own).unwrap();
@@ -229,7 +231,7 @@ fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     fs::write(directory.path().join("hosts.toml"), format!("[hosts]\nn1 = \"127.0.0.1:{port}\"\n")).unwrap();
     let test = "test --attach hosts.toml --system my-db --time-limit 2s --seed 4";
     let mut lines = 1;
-    // The second run has the same seed, so it would see the first run's data.
+    // Both runs have the same seed. If that made them use the same keys, the second run would see the first run's data and be invalid.
     for _ in 0..2 {
         run(directory.path(), test).expect_code(0);
         assert!(server.0.try_wait().unwrap().is_none(), "the server has exited");

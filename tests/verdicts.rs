@@ -1,4 +1,6 @@
-//! `valid` must mean valid: histories with known verdicts, disguises that must not change a verdict, and the verdicts of runs.
+//! `valid` must mean valid: tests with histories whose verdicts are known, with disguised histories, and with the verdicts of runs. A
+//! disguise changes how a history is written, for example by renaming a field. It may leave the history undecided, but must never
+//! reverse its verdict.
 
 mod common;
 
@@ -71,8 +73,8 @@ impl Object {
         }
     }
 
-    /// Returns the records of three clients that take turns. If `is_valid` is false, the last read misses the last update or, with
-    /// `is_lost`, returns null.
+    /// Returns the records of three clients that take turns. If `is_valid` is false, the last read is wrong: it returns null if
+    /// `is_lost` is set, and otherwise misses the last update.
     fn history(self, rng: &mut Rng, is_valid: bool, is_preloaded: bool, is_lost: bool) -> Vec<Value> {
         let update = ["write", "add", "add", "append"][self as usize];
         let (mut records, mut updates) = (Vec::new(), Vec::new());
@@ -144,7 +146,8 @@ fn write_disguised(directory: &Path, rng: &mut Rng, object: Object, is_valid: bo
     }
 }
 
-/// Checks generated histories, first as they are and then disguised. Returns how many disguised ones still got their verdict.
+/// Checks generated histories, first as they are and then disguised. Returns how many disguised histories still got the correct
+/// verdict.
 fn check_disguised(is_valid: bool) -> usize {
     let (right, wrong) = if is_valid { (0, INVALID) } else { (INVALID, 0) };
     let mut decided = 0;

@@ -18,7 +18,7 @@ use crate::{first_violation, simulate};
 
 /// Number of messages drawn before a violation.
 const MESSAGES_BEFORE: usize = 80;
-/// Only the most recently active clients are drawn.
+/// Maximum number of clients drawn. Those that were active last before the violation are chosen.
 const MAX_CLIENTS: usize = 4;
 /// How long the diagram continues after the violation.
 const AFTERMATH_NS: u64 = 5_000_000;
@@ -31,7 +31,7 @@ pub fn draw_failure(config: &TestConfig, file: &Path) -> anyhow::Result<()> {
     write_file(file, before_violation(config, &simulated))
 }
 
-/// Like [`draw_failure`], into a run directory. Also writes each node's part of the trace as its log.
+/// Like [`draw_failure`], but writes the diagram into a run directory. Also writes each node's part of the trace as its log.
 pub fn trace_failure(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<()> {
     let simulated = simulate(config, memory_budget_bytes(), true)?;
     let to_ns = violation(config, &simulated).0 + AFTERMATH_NS;
@@ -41,8 +41,8 @@ pub fn trace_failure(config: &TestConfig, directory: &RunDirectory) -> anyhow::R
     write_file(&directory.messages(), before_violation(config, &simulated))
 }
 
-/// Returns the events of a node, and the last messages other than heartbeats that it sent up to `to_ns` on the history's clock. The
-/// timestamps count from the Unix epoch.
+/// Returns the log of a node: its events, and the last messages that it sent up to `to_ns` on the history's clock, except heartbeats.
+/// Times are printed as if the history had begun at the Unix epoch.
 fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
     let to_history_time = |time_ns: u64| time_ns.saturating_sub(trace.history_begins_ns);
     let sent = trace.messages.iter().zip(trace.routine());
@@ -173,7 +173,8 @@ pub fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
     intervals.iter().map(span).collect()
 }
 
-/// Returns the client thread of an event. A crashed process is replaced by one on the same thread.
+/// Returns the client thread of an event. The process that replaces a crashed one runs on the same thread, so the thread is the process
+/// ID modulo `threads`.
 fn client_of(event: &Event, threads: usize) -> Option<usize> {
     let Process::Client(process) = event.process else { return None };
     usize::try_from(process).ok()?.checked_rem(threads)

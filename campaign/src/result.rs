@@ -135,7 +135,8 @@ pub fn checker_of(violation: &Violation) -> &str {
     violation.name.split('/').next().unwrap_or_default()
 }
 
-/// Splits a violation into its distinct anomalies. Keeps the violation itself if it has other evidence, or none.
+/// Returns one violation for each distinct transactional anomaly in the evidence of `violation`. The result also includes `violation`
+/// itself if there are no such anomalies, or if some of the evidence is of another type.
 fn by_anomaly(violation: Violation, verdict: &Verdict, level: Level) -> Vec<Violation> {
     let matches =
         |check: &&CheckVerdict| check.checker == violation.name && check.validity == Validity::Invalid;

@@ -51,7 +51,7 @@ impl Runner {
         results
     }
 
-    /// Runs one seed in a child process, which writes a run directory with a report even in the simulator.
+    /// Runs one seed in a child process. The child writes a run directory with a report, even for a simulated run.
     pub fn run_recorded(&self, options: &TestOptions, seed: u64) -> RunResult {
         self.run_child(options, seed).unwrap_or_else(|error| RunResult::failed(seed, &error))
     }
@@ -89,8 +89,8 @@ pub(crate) fn is_simulated(options: &TestOptions) -> bool {
     options.testbed.as_deref() == Some(SIMULATOR)
 }
 
-/// Returns the number of concurrent runs. Real clusters default to one, because they expose fewer bugs when starved of CPU. Remote
-/// machines never host two clusters at once.
+/// Returns the number of concurrent runs. On real nodes the default is 1, because a cluster that is starved of CPU exposes fewer bugs.
+/// On remote machines it is always 1.
 pub(crate) fn jobs_for(options: &TestOptions, requested: Option<u64>, runs: u64) -> u64 {
     let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
     match requested {

@@ -75,7 +75,8 @@ fn describe_config(config: &TestConfig) -> RunDescription {
     }
 }
 
-/// Returns the command that repeats a run. Its path is relative, so that it also works in the downloaded artifacts of a CI job.
+/// Returns the command that repeats a run. The path in it is relative, so that the command also works in the downloaded artifacts of a
+/// CI job.
 fn repeat_command(file: &Path) -> String {
     format!("labrys test {}", shlex::try_quote(&from_here(file)).unwrap_or_default())
 }
@@ -95,7 +96,7 @@ pub fn write_report(
     Ok(page)
 }
 
-/// Reads `nodes/*/*.log`. Nodes control these directories, so links and special files are skipped.
+/// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links and special files are skipped.
 fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
     let files = WalkDir::new(directory.nodes())
         .follow_root_links(false)
@@ -134,7 +135,8 @@ fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
     }
 }
 
-/// Writes `directory/runs.json`, which lists the runs without a directory on this machine. `campaign` is the file that holds `options`.
+/// Writes `directory/runs.json`, which lists those of `runs` that have no run directory on this machine. `campaign` is the file that
+/// holds `options`.
 pub fn write_list(
     directory: &Path,
     options: &TestOptions,

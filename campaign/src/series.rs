@@ -72,7 +72,7 @@ impl Iterator for Seeds {
 pub struct Series {
     /// The seeds, in the order in which their runs start.
     pub seeds: Seeds,
-    /// No run starts after this time. Runs in progress finish.
+    /// Time after which no further run starts, measured from the start of the series. Runs in progress finish.
     pub budget: Option<Duration>,
     /// Number of concurrent runs. `None`: one per core in the simulator, otherwise 1.
     pub jobs: Option<u64>,
@@ -106,8 +106,8 @@ impl Series {
         })
     }
 
-    /// Drops the results after the one that stopped the series, since their number depends on the number of
-    /// jobs.
+    /// Drops the results after the one that stopped the series. They come from runs that had already started, so keeping them would
+    /// make the output depend on the number of jobs.
     pub(crate) fn truncate(&self, results: &mut Vec<RunResult>) {
         if let Some(last) = results.iter().position(|result| self.stops_at(result)) {
             results.truncate(last + 1);

@@ -1,8 +1,8 @@
 //! Time and memory limits for a check, with an injected clock.
 //!
 //! Checking linearizability is NP-complete (Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 1997), so
-//! every search needs limits. Searches poll the [`Meter`] for time about every thousand configurations, and for memory
-//! before they allocate. An exhausted budget gives the verdict *unknown*, never *valid*.
+//! every search needs limits. A search asks the [`Meter`] whether time is left about every thousand steps, and whether memory is left
+//! before it allocates. An exhausted budget gives the verdict *unknown*, never *valid*.
 //!
 //! Memory is self-reported, not measured by an allocator: searches count their memo tables, stacks and interned states.
 //! The limit applies to the sum over all partitions searched concurrently.
@@ -135,7 +135,7 @@ pub struct Pace<'m> {
 }
 
 impl<'m> Pace<'m> {
-    /// A unit takes tens of nanoseconds, such as one step of a small model.
+    /// Units of work between two clock reads. One unit takes tens of nanoseconds, about as long as one step of a small model.
     const UNITS_PER_CHECK: usize = 1 << 12;
 
     pub fn new(meter: &'m Meter<'m>) -> Pace<'m> {
@@ -163,8 +163,8 @@ impl<'m> Pace<'m> {
     }
 }
 
-/// An adaptive interval between clock reads, which shrinks when steps are slow. The cost of comparing, hashing and
-/// dropping a model's states is not known in advance.
+/// An adaptive interval between clock reads, which shrinks when steps are slow. A fixed interval is not enough, because the cost of
+/// comparing, hashing and dropping a model's states is not known in advance.
 #[derive(Clone, Copy, Debug)]
 pub struct Pulse {
     steps: u64,

@@ -27,8 +27,8 @@ pub struct CheckConfig<'a> {
 }
 
 impl<'a> CheckConfig<'a> {
-    /// Returns the checkers for `model`: linearizability and the model's companion checkers, or else the
-    /// [`Specification`] of that name.
+    /// Returns the checkers for `model`. If that is the name of a [`Specification`], a checker that needs no search, only that checker
+    /// is used. Otherwise linearizability is checked, along with the total balance for accounts and the TTLs for leases.
     ///
     /// # Errors
     /// Fails if the model is unknown or the initial value does not suit it.
@@ -88,14 +88,15 @@ impl<'a> CheckConfig<'a> {
         self.without_internal_checkers(|_| true)
     }
 
-    /// Removes each checker of internal state for which `is_hidden` is true of the observer event that it needs.
+    /// Removes some checkers of internal state. Each needs one type of observer event, and is removed if `is_hidden` returns `true` for
+    /// that event's name.
     fn without_internal_checkers(mut self, is_hidden: impl Fn(&str) -> bool) -> CheckConfig<'a> {
         self.checkers.retain(|checker| !inside_of(checker.name()).is_some_and(&is_hidden));
         self
     }
 
-    /// Adds the checkers of a run if the harness recorded `history`, so that a later check cannot be more lenient than
-    /// the run was. The history does not record which faults were requested, so any applied fault counts as a request.
+    /// If the harness recorded `history`, adds the checkers that every run uses, so that checking the file later cannot be more lenient
+    /// than the run was. The history does not record which faults were requested, so any applied fault counts as a request.
     #[must_use]
     pub(crate) fn with_recorded_run_checkers(self, history: &History) -> CheckConfig<'a> {
         let has_faults = !applied_faults(history).is_empty();

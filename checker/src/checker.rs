@@ -28,7 +28,7 @@ pub struct Context<'a> {
     pub budget: Budget<'a>,
     /// Whether to check every partition, even after one is invalid.
     pub all: bool,
-    /// The algorithm for linearizability. It does not affect the verdict.
+    /// The algorithm for linearizability. It affects only time and memory.
     pub algorithm: Algorithm,
     /// Whether to include a linearization of each valid partition
     /// ([`crate::verdict::PartitionVerdict::linearization`]).
@@ -49,7 +49,7 @@ pub enum Algorithm {
     BreadthFirst,
 }
 
-/// The history cannot be checked as requested. This is exit code 254, not a violation.
+/// The history cannot be checked as requested. This is a usage error (exit code 254), not a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CheckError {
     /// The model cannot interpret an operation.

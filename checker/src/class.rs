@@ -5,8 +5,8 @@
 //! [`crate::Model::class`] and the meaning of each call with [`crate::Model::role`]. Each algorithm tests its own preconditions
 //! on the history.
 //!
-//! A wrong declaration can cause a false `invalid`, so test such a model against brute force. It cannot cause a false
-//! `valid`: linearizations are replayed with [`crate::Model::step`].
+//! A wrong declaration can cause a false `invalid`, so test such a model against brute force. It cannot cause a false `valid`, because
+//! every linearization is verified by replaying it with [`crate::Model::step`].
 
 use labrys_history::Value;
 
@@ -74,12 +74,12 @@ pub enum Role<'c> {
     Add(i64),
     /// Counter: a read that returned this value.
     Total(i64),
-    /// Counter: adds the first amount and returns the second, the new value.
+    /// Counter: an addition that returned the new total. The fields are the amount and that total.
     AddAndTotal(i64, i64),
     /// Log: appends this record, at this offset if it is known.
     Send(&'c Value, Option<u64>),
     /// Log: a read from an offset, the records it returned with their offsets, and whether it reached the end of the
-    /// log. An empty result always means the end.
+    /// log. A read that returned no records always counts as having reached the end.
     Poll(u64, &'c [(u64, Value)], bool),
     /// Lock: acquires this many permits, which are later released together. If an owner is given, only that owner can release them.
     Acquire(u64, Option<&'c Value>),

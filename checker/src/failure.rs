@@ -20,7 +20,7 @@ pub(crate) struct Failure {
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub positions: Vec<u32>,
-    /// Whether it is known to be a longest one. If not, it is extended greedily.
+    /// Whether no longer order is possible. If that is not known, the explanation extends the order greedily.
     pub is_longest: bool,
 }
 

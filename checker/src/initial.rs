@@ -1,9 +1,10 @@
 //! [`Initial`]: the state before the first operation, and how an unknown one is inferred.
 //!
-//! The candidate initial values of a partition come from its earliest results. For a register, they are the values observed by
-//! operations invoked before the first write completed. For counters and collections, see `preexisting`. The first
-//! candidate that explains the partition is used; nil is tried first. If none does, the one that explains the longest prefix is
-//! used, so the history is non-linearizable up to the reported operation under every candidate.
+//! The candidate initial values of a partition (usually one key) come from its earliest results. For a register, they are the values
+//! observed by operations invoked before the first write completed. For counters and collections, see `preexisting`. A candidate
+//! *explains* the operations if they are linearizable when starting from it. The first candidate that explains the whole partition is
+//! used; if there are several to try, nil comes first. If none explains it, the candidate that explains the longest prefix is used. The
+//! prefix that ends with the reported operation is then non-linearizable under every candidate.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +31,8 @@ pub enum Initial {
     ByKey(BTreeMap<Value, Value>),
     /// Any state that explains the history.
     Unknown,
-    /// Any *plausible* state that explains the history. The value of a failed write is not plausible, nor is a negative counter:
-    /// they are the usual signs of a bug.
+    /// Like `Unknown`, but the state must be *plausible*. The value of a failed write is not plausible, nor is a negative counter.
+    /// Observing either usually indicates a bug, which would be hidden if the value were accepted as the initial state.
     Inferred,
 }
 
@@ -207,8 +208,8 @@ impl FromInitial {
         Ok(std::iter::once(Value::Nil).chain(others).collect())
     }
 
-    /// Returns the first candidate that explains `operations`, or else the one that explains the longest prefix; and whether a
-    /// search was left undecided.
+    /// Returns the first candidate that explains `operations`, or else the one that explains the longest prefix. The flag is `true` if
+    /// no candidate explains them but the search for at least one ran out of budget.
     fn best(
         &self,
         mut candidates: Vec<Value>,
@@ -309,8 +310,8 @@ fn may_come_from_failed_write(operations: &[Operation<'_>], value: &Value) -> bo
     })
 }
 
-/// Returns the initial map of a history of transactions, or nil: for each key, the first value that was read before any write of
-/// that value began, even a failed one.
+/// Infers the initial map of a history of transactions; nil if it is empty. A key's initial value comes from its first read that
+/// completed before any write of the returned value began. Failed writes count as writes here. Keys with appends are left out.
 fn initial_map(operations: &[Operation<'_>]) -> Value {
     let map = Map::new(&Value::Nil);
     let (mut first_write, mut reads) = (FxHashMap::<(Value, Value), u64>::default(), Vec::new());
@@ -347,8 +348,8 @@ fn initial_map(operations: &[Operation<'_>]) -> Value {
     if entries.is_empty() { Value::Nil } else { Value::map(entries) }
 }
 
-/// Returns the initial value of a register if a result shows it and no operation writes it. Otherwise returns nil and all values that
-/// the register may have held.
+/// Returns `(value, [])` if an early result shows a value that no operation writes, which must therefore be the register's initial
+/// value. Otherwise returns `(nil, candidates)`, with all values that the register may have held initially.
 fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
     let intervals = operations.by_role();
     let (mut written, mut appended) = (FxHashSet::<&Value>::default(), FxHashSet::<&Value>::default());
@@ -390,8 +391,8 @@ fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
             }
             _ => continue,
         };
-        // The result of an append is also a value that no operation wrote, so it must not be taken for the initial value. Go
-        // programs read an absent key as "".
+        // The result of an append is also a value that no operation wrote, so it must not be taken for the initial value. The empty
+        // string is an exception: Go programs return it for an absent key, so it can be the initial value.
         let is_untouched = first_append.is_none_or(|append| append > at) || found.as_text() == Some("");
         if is_untouched && at < u64::MAX && !written.contains(found) {
             return (found.clone(), Vec::new());

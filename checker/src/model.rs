@@ -10,20 +10,20 @@
 //! - One operation precedes another only if it completed *strictly before* the other was invoked, by event order or by
 //!   timestamp ([`labrys_history::OrderBy`]). Operations of different clients whose timestamps tie are concurrent,
 //!   because assuming an order could fail a correct system. Operations of one client keep their order.
-//! - A crashed operation has the interval `[invocation, ∞)` and may also never take effect. A failed one has no
-//!   interval.
-//! - The prefix that ends at a completion contains all operations invoked before it. Those still pending are treated
-//!   like crashed operations with a known result.
+//! - A crashed operation has the interval `[invocation, ∞)` and may also never take effect. An operation that failed without
+//!   observing anything has no interval.
+//! - The prefix that ends at a completion contains all operations invoked before it. Those still pending at that point are
+//!   treated like crashed operations, except that their result is known: it is the one that they returned later.
 //!
 //! # Writing a model
 //!
-//! Outside Labrys, use the simpler trait of `labrys-linearizability` (`sdk/rust`). Here, define a state, a call with
-//! its result, [`Model::step`], and [`Model::meaning`], which turns an operation into a call. Then check histories with
-//! [`crate::Linearizable::new`], or bare intervals with [`crate::linearizable::decide`]. For a nondeterministic object,
-//! use the set of possible states as the state.
+//! Outside Labrys, use the simpler trait of `labrys-linearizability` (`sdk/rust`). To implement `Model` itself, define a state, a
+//! call with its result, [`Model::step`], and [`Model::meaning`], which turns an operation into a call. Then check histories with
+//! [`crate::Linearizable::new`], or bare intervals with [`crate::linearizable::decide`]. For a nondeterministic object, use the
+//! set of possible states as the state.
 //!
-//! The optional methods declare properties that the search relies on. A wrong declaration can cause a wrong verdict, so
-//! test it against brute force.
+//! The optional methods declare properties that the search relies on. A wrong declaration can cause a wrong verdict, so test your
+//! model against a brute-force check.
 
 use std::fmt;
 use std::hash::Hash;
@@ -45,7 +45,7 @@ pub enum Meaning<C> {
 }
 
 impl<C> Meaning<C> {
-    /// Returns whether the call certainly took effect, and the call.
+    /// Returns whether the call certainly took effect, together with the call. Returns `None` for `Nothing`.
     pub(crate) fn call(self) -> Option<(bool, C)> {
         match self {
             Meaning::Completed(call) => Some((true, call)),
@@ -68,8 +68,8 @@ pub trait Model: Send + Sync {
     /// Returns the initial state.
     fn init(&self) -> Self::State;
 
-    /// Returns a copy of the model that is specialized for this history, e.g. with its partitions, or `None` to use it
-    /// as it is. Called once per history, before [`Model::meaning`].
+    /// Returns a copy of the model that is specialized for this history, e.g. with its partitions, or `None` if the model needs
+    /// no preparation. Called once per history, before [`Model::meaning`].
     fn prepared(&self, operations: &[Operation]) -> Option<Self>
     where
         Self: Sized,
@@ -97,9 +97,9 @@ pub trait Model: Send + Sync {
         self.role(call).is_some_and(Role::is_pure)
     }
 
-    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state reachable from it by
-    /// repeating calls of this history. For example, a grow-only counter never returns to a lower value. The search
-    /// uses this to prune.
+    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can be reached from `state` by
+    /// applying calls of this history, each any number of times. For example, a grow-only counter never returns to a lower value.
+    /// The search uses this to prune.
     fn is_unreachable(&self, state: &Self::State, call: &Self::Call) -> bool {
         let _ = (state, call);
         false

@@ -11,11 +11,11 @@
 //! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system recovered after all faults were undone, and how long that took |
 //! | `liveness` | `{"passed": true, "what": "…"}` | result of a liveness check after recovery |
 //! | `final-reads` | `{"recovered": true}` | start of the final reads |
-//! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log reports a violated internal invariant; with `age-ms`, it did so that much earlier |
+//! | `invariant` | `{"node": "n1", "what": "…"}` | n1 logged a violated internal invariant; an optional `age-ms` says how long ago |
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent |
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's clock, as measured by n1 |
-//! | `state` | `{"node": "n1", "name": "snapshot sent", "count": 2}` | how often n1 reached a state that a test should reach; may be 0 |
+//! | `state` | `{"node": "n1", "name": "snapshot sent", "count": 2}` | how often n1 reached a state that tests should cover; may be 0 |
 //! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | result of a check that is possible only during the run, e.g. by a simulator oracle |
 //! | `run-started` | `{"unix-us": 1795232036000000, "version": "3.5.1"}` | first event of a real run, with the wall-clock time and the system's version; a simulated run begins with `leader` |
 //! | `stopped-early` | `{"what": "interrupted by SIGTERM after 6.0 s"}` | a signal or `--fail-fast` stopped the run before its time limit |
@@ -25,9 +25,10 @@
 //!
 //! Nemesis events come in pairs that bracket the step of applying or undoing a fault:
 //! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true, …}`. `fault` identifies the
-//! fault within the run. On completion, `took_effect` says whether an effect has been observed so far: a pause is confirmed when
-//! it is applied, a partition by its drop counters when it is undone. An event without a phase counts as both phases. An event
-//! with an error is ignored. An applied partition lists the links that drop packets as `"cut": [[sender, receiver], …]`.
+//! fault within the run. On completion, `took_effect` says whether an effect has been observed so far: a pause is confirmed as
+//! soon as it is applied, but a partition only when it is undone and its counters of dropped packets are read. An event without a
+//! phase counts as both phases. An event with an error is ignored. An applied partition lists the links that drop packets as
+//! `"cut": [[sender, receiver], …]`.
 
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
@@ -65,7 +66,7 @@ pub struct AppliedFault {
     pub kind: String,
     /// When it was applied.
     pub applied_ns: u64,
-    /// Start of the last attempt to undo it, if any.
+    /// Time at which the last attempt to undo it began, if any.
     pub undo_ns: Option<u64>,
     /// Time at which it was successfully undone, if ever.
     pub undone_ns: Option<u64>,

@@ -31,7 +31,8 @@ pub(crate) fn elements_never_added(operations: &[Operation<'_>]) -> Vec<Value> {
     found
 }
 
-/// Returns the initial values of a counter that explain its first result, or an empty list if 0 explains it.
+/// Returns the initial values of a counter that could explain the first total that an operation returned. The list is empty if an
+/// initial value of 0 explains that total, or if no operation returned a total.
 pub(crate) fn totals(operations: &[Operation<'_>]) -> Vec<i64> {
     let total = |operation: &Operation<'_>| match operation.completion() {
         Completion::Ok { value, .. } if operation.f() == "read" || operation.f().ends_with("-and-get") => {

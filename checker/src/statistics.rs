@@ -3,8 +3,9 @@
 //! A run is *unknown* if
 //!
 //! - it has no client operation that completed `ok`;
-//! - a function was attempted and never completed `ok`. Exempt are functions whose failure is a valid response (`cas`, `revoke`),
-//!   and Jepsen operations that access no data (`crash`, which replaces a client);
+//! - a function was attempted and never completed `ok`. This does not apply to functions whose failure is a valid response (`cas`,
+//!   `revoke`), nor to Jepsen operations that access no data (`crash`, which replaces a client);
+//! - a client has reported a bug of its own, with the error `["client-bug", …]`: the results that it lost could show a violation;
 //! - the harness injected no faults, yet fewer than half of the run's seconds had a successful operation: the system hung, or the clients
 //!   are broken. Runs with faults are left to [`Available`](crate::invariants::Available).
 //!
@@ -21,7 +22,7 @@ use crate::invariants::{attempts, seconds_with_success};
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Validity};
 
-/// Functions that may always fail against a correct system.
+/// Functions that may never succeed in a run, even if the system is correct.
 const MAY_ALWAYS_FAIL: [&str; 4] = ["cas", "crash", "debug-topic-partitions", "revoke"];
 
 /// Minimum run length for hang detection. In a shorter run, a slow machine may need half of the time to warm up.
@@ -64,8 +65,8 @@ fn functions<'h>(operations: &[Operation<'h>]) -> Vec<Function<'h>> {
     functions
 }
 
-/// Returns why the operations prove nothing, if some function never succeeded. Each such function is reported with its own most
-/// frequent error.
+/// Returns the reason why the run is vacuous, if it has no operations or some function never succeeded. The reason lists each
+/// function that never succeeded, with that function's most frequent error.
 fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<String> {
     if functions.is_empty() {
         return Some("the history has no client operations".to_owned());
@@ -90,6 +91,19 @@ fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<S
     let list = attempts.into_iter().map(describe).collect::<Vec<_>>().join(", ");
     let summary = if none_succeeded { "no operation succeeded" } else { "never succeeded" };
     Some(format!("{summary}: {list}"))
+}
+
+fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
+    let has_bug = |operation: &&Operation<'_>| match operation.completion() {
+        Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } => {
+            error.as_sequence().and_then(|parts| parts.first()?.as_text()) == Some("client-bug")
+        }
+        _ => false,
+    };
+    let lost: Vec<Operation<'_>> = operations.iter().filter(has_bug).copied().collect();
+    (!lost.is_empty()).then(|| {
+        format!("a bug in the client lost {} of the results{}", lost.len(), most_frequent_error(&lost))
+    })
 }
 
 /// Returns a reason if a fault-free run made no progress for most of its time.
@@ -134,7 +148,8 @@ impl Checker for Statistics {
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
         let functions = functions(&operations);
-        let vacuity = vacuity(&functions, &operations).or_else(|| hang(history));
+        let vacuity =
+            vacuity(&functions, &operations).or_else(|| client_bug(&operations)).or_else(|| hang(history));
         let mut total = Counts::default();
         let mut statistics = BTreeMap::new();
         for Function { name, counts, .. } in functions {

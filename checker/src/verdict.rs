@@ -66,7 +66,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// The name of the check that reports that readings disagree.
+    /// The name of the check that is added to a verdict if the plausible readings of a history give different results.
     pub const CHECKER: &str = "unambiguous";
 }
 
@@ -90,7 +90,8 @@ impl Verdict {
         }
     }
 
-    /// Sets the commands of the readings. `files` is the history's path, quoted for a shell.
+    /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is the history's path, quoted for
+    /// a shell.
     pub fn set_files(&mut self, files: &str) {
         for reading in &mut self.readings {
             reading.command = format!("labrys check {files} {}", reading.spec.arguments().join(" "));

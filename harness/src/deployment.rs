@@ -59,8 +59,7 @@ impl Deployment {
         Ok(Deployment { testbed, run_tag, disks, cluster })
     }
 
-    /// Stops the nodes and unmounts the disks. Errors are only warnings, because the testbed's removal kills the nodes
-    /// anyway.
+    /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the testbed kills the nodes anyway.
     pub async fn tear_down(&mut self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (node, name) in self.cluster.node_names().into_iter().enumerate() {
@@ -114,7 +113,7 @@ fn set_up(
     let has =
         |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
-    // In an attached cluster, the agents only inject faults.
+    // In an attached cluster, the agents on the machines only inject faults. They start no nodes, so no uploaded files are used.
     let machines = testbed.machines.as_ref().filter(|_| config.testbed != ATTACHED);
     let program = machines.and_then(|machines| machines.program.clone()).unwrap_or(program);
     let settings = ClusterSettings {

@@ -23,7 +23,7 @@ use crate::config::{NETNS, SIMULATOR};
 use crate::memory::mount_point;
 use crate::system::{System, find_programs};
 
-/// Runs all probes. `isolation` is the test's namespaces, or the error from creating them. `out` is the directory for
+/// Runs all probes. `isolation` holds the namespaces in which the probes run, or the error from creating them. `out` is the directory for
 /// runs.
 pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, system: &System) -> Diagnosis {
     let mut probes = vec![probe("namespaces", "nodes on this machine", true, namespaces(isolation))];
@@ -45,8 +45,8 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     Diagnosis { probes }
 }
 
-/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the test. If a test succeeds with an empty
-/// detail, its row shows the purpose.
+/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the function that performs it. If that
+/// function succeeds with an empty string, the output shows the purpose instead.
 type Requirement = (&'static str, &'static str, bool, fn() -> ProbeResult);
 
 const REQUIREMENTS: &[Requirement] = &[
@@ -278,7 +278,7 @@ pub fn missing_families(testbed: &str) -> Vec<Family> {
 
 /// Whether the kernel accepts the iptables rules of network faults and data-only partitions.
 ///
-/// They are tried in a throwaway namespace, which takes a few milliseconds. No file has the answer: a container has no
+/// They are tried in a throwaway namespace, which takes a few milliseconds. Reading a file would not be reliable: a container has no
 /// module list, and built-in modules may be absent from `/sys/module`.
 static SUPPORTS_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
     let rule =
@@ -289,7 +289,7 @@ static SUPPORTS_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
     let succeeds = |namespaces| {
         run("unshare", &[namespaces, "sh", "-c", &script]).is_ok_and(|output| output.status.success())
     };
-    // As root, or else in a user namespace.
+    // The first attempt works only for root. The second adds a user namespace.
     succeeds("-mn") || succeeds("-rmn")
 });
 

@@ -76,7 +76,8 @@ impl FailFast {
         Ok(Arc::new(FailFast { sink, queue, shared, thread: Mutex::new(Some(thread)) }))
     }
 
-    /// Cancels the check and returns its outcome. Queued events are left to the final check. Later calls return `Fine`.
+    /// Cancels the check and returns its outcome. Events that are still queued are checked only by the checkers that run after the test.
+    /// Later calls return `Fine`.
     pub fn finish(&self) -> OnlineOutcome {
         self.shared.is_cancelled.store(true, Ordering::Relaxed);
         *lock(&self.queue) = None;
@@ -135,7 +136,7 @@ fn check_events(
             }
             Ok(Status::Unknown(_)) if shared.is_cancelled.load(Ordering::Relaxed) => break,
             Ok(Status::Unknown(reason)) => return OnlineOutcome::GaveUp(reason.clone()),
-            // The final check reports the same error.
+            // The checkers that run after the test will report the same error.
             Err(error) => return OnlineOutcome::GaveUp(error.to_string()),
         }
     }

@@ -29,7 +29,7 @@ pub struct Interrupted(Signal);
 
 /// Installs the handlers. Call it once. A signal that the process inherited as ignored (`nohup`) stays ignored.
 ///
-/// A second SIGINT exits at once. SIGTERM and SIGHUP may repeat: `timeout` and shells deliver them twice.
+/// A second SIGINT exits at once. A second SIGTERM or SIGHUP does not, because `timeout` and shells deliver those signals twice.
 pub fn install() -> io::Result<()> {
     let ignored = ignored_signals()?;
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {

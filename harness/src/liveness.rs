@@ -84,8 +84,8 @@ fn outcome(has_passed: bool, message: String) -> Value {
     Value::fields([("passed", Value::Bool(has_passed)), ("what", Value::from(message))])
 }
 
-/// Returns whether the cluster removes the node in time. Retries, because the nemesis waits only briefly for a
-/// membership change during another fault.
+/// Asks the cluster to remove the node, and returns whether it did so in time. Repeats the request, because while another fault is
+/// active, the nemesis waits only briefly for a membership change to complete.
 fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -> Result<bool> {
     let (removal, begin) = (Fault::Membership { target, change: MembershipChange::Remove }, Instant::now());
     while begin.elapsed() < within && !stop.is_requested() {

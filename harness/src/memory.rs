@@ -1,9 +1,9 @@
-//! The memory available to this process: the machine's, or less under a cgroup limit (a container, a CI job, a systemd
-//! unit). A budget that ignored cgroups would let the OOM killer strike first.
+//! The memory available to this process: the machine's, or less under a cgroup limit (a container, a CI job, a systemd unit). If the
+//! budget ignored cgroups, the OOM killer could end the process before it had used up its budget.
 
 use std::path::{Path, PathBuf};
 
-/// Returns half of the available memory: the smaller of `MemTotal` and all cgroup limits. Returns 1 GiB if neither is
+/// Returns half of the available memory, which is the minimum of `MemTotal` and all cgroup limits. Returns 1 GiB if none of these is
 /// known.
 pub fn memory_budget_bytes() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
@@ -23,11 +23,11 @@ fn total_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     Some(total.trim().trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
 }
 
-/// Returns the memory limit files of this process's cgroups and all their ancestors, for both cgroup versions. Without
-/// a limit, v2 contains `max` and v1 a huge number.
+/// Returns the memory limit files of this process's cgroups and all their ancestors, for both cgroup versions. If there is no limit, the
+/// file contains `max` in v2 and a huge number in v1.
 ///
-/// In a container, the cgroup path may be the host's while only the container's subtree is mounted. Those directories
-/// then do not exist, and the root of the mount holds the container's limit.
+/// In a container, the cgroup path may be the host's while only the container's subtree is mounted. The directories on that path then do
+/// not exist, and the root of the mount holds the container's limit.
 fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! What the runs of a campaign have reached: the states that the system names or, without any, distinct log statements.
+//! Measures the coverage of a campaign: which of the states in the system's description its runs have reached. If the system has no such
+//! states, counts the distinct log statements instead.
 //!
 //! Each run appends a line to a file in the output directory, because a valid run may keep no directory of its own.
 
@@ -63,7 +64,8 @@ pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
     states.into_iter().map(describe_state).collect()
 }
 
-/// Statements that only one run has logged suggest that more runs would reach more.
+/// Describes how many distinct statements the runs have logged, and how many of them occur in only one run. Those rare ones suggest that
+/// further runs would still reach new code.
 fn describe_statements(lines: &[Line]) -> Option<String> {
     let mut in_runs: BTreeMap<u64, usize> = BTreeMap::new();
     for statement in lines.iter().flat_map(|line| &line.statements) {

@@ -37,7 +37,7 @@ files! {
     config: "test.toml";
     /// The options of a series of simulated runs, stored with the first failure.
     campaign: "campaign.toml";
-    /// The specification of the check.
+    /// The settings with which the history is checked, such as the model.
     spec: "check.json";
     history: "history.jsonl";
     /// The faults that were injected.
@@ -127,7 +127,7 @@ impl RunDirectory {
         format!("{}-{}-{}T{}:{}:{}Z", &d[..4], &d[4..6], &d[6..], &t[..2], &t[2..4], &t[4..])
     }
 
-    /// Writes `test.toml`, and `check.json`, so that even a killed run can be checked as intended.
+    /// Writes `test.toml` and `check.json`. With these, even a run that is killed can be checked later with the intended settings.
     pub fn write_config(&self, config: &TestConfig) -> Result<()> {
         self.write_spec(&spec_of(config)?)?;
         write_atomically(&self.config(), config.to_toml().as_bytes())
@@ -159,7 +159,7 @@ impl RunDirectory {
         Ok(TestOptions::read(&self.config())?.resolve(Seed(0))?)
     }
 
-    /// Writes `verdict.json`, and `check.json` with the specification that the verdict is for.
+    /// Writes `verdict.json`, and updates `check.json` with the check settings that produced the verdict.
     pub fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
         if verdict.spec.run.is_some() {
             self.write_spec(&verdict.spec)?;
@@ -169,7 +169,8 @@ impl RunDirectory {
         write_atomically(&self.verdict(), &text)
     }
 
-    /// Overwrites secrets with asterisks in the files at or below `path`, except in those that have placeholders instead.
+    /// Overwrites secrets with asterisks in the files at or below `path`, except in the configuration files and the nemesis's journal,
+    /// which are written with placeholders for their secrets.
     pub fn mask_secrets(&self, path: &Path) -> Result<()> {
         let concealed = [self.config(), self.campaign(), self.nemesis_journal()];
         let masked =

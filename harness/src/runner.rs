@@ -63,8 +63,8 @@ pub struct RunOutcome {
     pub warnings: Vec<String>,
 }
 
-/// Minimum timeout of the final reads once the system has recovered. A short timeout keeps clients busy during faults,
-/// but final reads can be large, all clients start them at once, and without them the verdict is unknown.
+/// Minimum timeout of the final reads once the system has recovered. The usual timeout is short, so that clients do not stall during
+/// faults. Final reads need longer: they can be large, and all clients start them at once. If they time out, the verdict is unknown.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The only optional client operation.
@@ -156,7 +156,8 @@ async fn run_on(
     enter(Phase::Starting);
     set_up_and_start(&deployment.cluster, config.recovery_timeout).await?;
     tokio::select! {
-        // Check the deadline first: the read of an unresponsive program times out at the same moment.
+        // Check the deadline first. The probe of an unresponsive client program times out at the same moment, and must not suppress the
+        // warning.
         biased;
         () = tokio::time::sleep(config.recovery_timeout) => warnings.push(SLOW_CLIENTS_WARNING.to_owned()),
         () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
@@ -235,7 +236,7 @@ struct ActiveRun {
     fail_fast: Option<Arc<FailFast>>,
     interpreter: Interpreter,
     generator: BoxGenerator,
-    /// The workload's process, if it is a file.
+    /// The process that runs the workload, if the workload is a file rather than built in.
     session: Option<Session>,
     skipped_faults: SkippedFaults,
     final_generator: Option<BoxGenerator>,
@@ -311,7 +312,7 @@ impl ActiveRun {
         let cluster = Arc::clone(&deployment.cluster);
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
         let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()))
-            // With explicit faults, none may be skipped.
+            // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
             .within(OutageBudget::of(config));
         let skipped_faults = steps.skipped_faults();
@@ -346,8 +347,7 @@ impl ActiveRun {
             self.record_observation("fault-not-injected", SkippedFaults::describe(&fault))?;
             let Some(trigger) = &fault.trigger else { continue };
             warnings.push(format!(
-                "fault {} ({}) was not injected: its trigger ({trigger}) did not occur after {} ms. Use \
-                 another trigger, a smaller at-ms, or a longer --time-limit",
+                "fault {} ({}) was not injected: its trigger ({trigger}) did not occur between {} ms and the end of the run",
                 fault.id,
                 fault.fault.family(),
                 fault.at_ms,
@@ -393,8 +393,8 @@ impl ActiveRun {
         tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
 
-    /// Undoes the faults and waits for recovery. Returns the system's health, the time that took, and the nemesis's
-    /// error, if any.
+    /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the wait took, and the nemesis's error,
+    /// if any.
     async fn heal_and_wait(
         &mut self,
         cluster: &Cluster,
@@ -430,7 +430,7 @@ impl ActiveRun {
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
             (health, _, nemesis_error) = self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
             match seen {
-                // If a node has exited in the meantime, the others may have had no majority.
+                // If a node has exited in the meantime, the others may have had no majority, so the liveness result is dropped.
                 Ok(seen) => seen
                     .filter(|_| health.is_ok())
                     .map_or(Ok(()), |seen| self.record_observation("liveness", seen))?,
@@ -444,7 +444,8 @@ impl ActiveRun {
 
     async fn run_final_reads(&mut self, recovered: bool) -> Result<()> {
         if let Some(mut generator) = self.final_generator.take() {
-            // After this event, every key needs a successful operation. A workload file chooses its own final operations.
+            // This event tells the checker to require a later successful operation on every key. It is omitted for a workload file, which
+            // chooses its own final operations.
             if self.session.is_none() {
                 self.record_observation(
                     "final-reads",
@@ -474,7 +475,7 @@ impl ActiveRun {
             self.recorder.record(observation.draft())?;
         }
         if let Some(faults) = &self.faults {
-            // Only a warning: undo failures were already reported, and the kernel removes what is left.
+            // Only a warning: undo failures were already reported, and the kernel removes any remaining faults along with the namespaces.
             let finished = tokio::task::block_in_place(|| faults.finish());
             warnings.extend(finished.err().map(|error| format!("{error:#}")));
         }
@@ -495,7 +496,7 @@ impl ActiveRun {
 /// Waits for the system to recover. On a timeout, the inner error says what is missing.
 async fn recovered(cluster: &Cluster, timeout: Duration) -> Result<Readiness> {
     match wait_until_recovered(cluster, timeout).await {
-        // The remaining lines quote the log, which the node's exit event already has.
+        // Keep only the first line of the error. The rest quotes the node's log, which the exit event already contains.
         Err(error) if error.is::<Unhealthy>() => {
             Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
         }

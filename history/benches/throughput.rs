@@ -28,7 +28,7 @@ fn main() {
     for (name, history) in [("register", register(events)), ("transactions", transactions(events / 4))] {
         let json = written(&history, Format::JsonLines);
         let count = history.events().len();
-        // The other formats are variants of these.
+        // The formats that are not measured are variants of the writable formats and of JSON.
         let formats =
             Format::ALL.iter().filter(|format| Format::WRITABLE.contains(format) || **format == Format::Json);
         for format in formats.copied() {
@@ -68,7 +68,7 @@ fn read(text: &[u8], format: Format) -> History {
     read_bytes(text, "bench", &options).expect("the benchmark generates valid input").history
 }
 
-/// Encodes the history, also in formats that Labrys cannot write.
+/// Encodes the history in a writable format, or in elle-cli's JSON, which Labrys itself can only read.
 fn written(history: &History, format: Format) -> Vec<u8> {
     let mut text = Vec::new();
     if format == Format::Json {

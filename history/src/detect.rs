@@ -30,7 +30,7 @@ pub(crate) fn detect(text: &[u8], file: &Path) -> Result<Format, String> {
     }
 }
 
-/// Returns the offset after a byte order mark and leading `# ` comments.
+/// Returns the offset at which the content starts: after any byte order mark, and any leading comment lines that begin with `# `.
 pub(crate) fn start_of_content(text: &[u8]) -> usize {
     let mut start = if text.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
     while text[start..].starts_with(b"# ") {

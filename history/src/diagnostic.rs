@@ -15,7 +15,7 @@ impl Diagnostic {
     }
 }
 
-/// Returns the beginning of untrusted text, with control characters escaped.
+/// Returns untrusted text in a form that is safe to show in a message: its first 40 characters, with control characters escaped.
 pub(crate) fn visible(text: impl std::fmt::Display) -> String {
     const LONGEST: usize = 40;
     let (text, mut shown) = (text.to_string(), String::new());

@@ -1,8 +1,8 @@
 //! Expands Jepsen's `drain`, which empties a queue and returns all its values, into dequeues.
 //!
-//! Each value becomes a `dequeue` by a new process that spans the drain, so the order within a drain is not checked. One more `dequeue`
-//! finds the queue empty, unless some drain has an unknown outcome. A failed drain is dropped. A drain with an unknown outcome becomes
-//! a crashed dequeue for each value that it may have taken.
+//! Each drained value becomes a `dequeue` on a process of its own. These dequeues all begin and end with the drain, so the order within a
+//! drain is not checked. One more `dequeue` is added that finds the queue empty, unless some drain in the history has crashed, that is, has
+//! an unknown outcome. A failed drain is dropped. A crashed drain becomes one crashed dequeue for each value that it may have taken.
 
 use rustc_hash::FxHashMap;
 
@@ -12,7 +12,7 @@ use crate::{Details, Event, EventKind, Process, Value};
 
 const DRAIN: &str = "drain";
 
-/// Expands the drains among events that are in order. Returns whether there were any.
+/// Replaces each drain in `raw` with dequeues. The events must already be in real-time order. Returns whether there were any drains.
 pub(crate) fn expand_drains(raw: &mut RawEvents) -> Result<bool, Diagnostic> {
     if !raw.events.iter().any(is_drain) {
         return Ok(false);
@@ -50,7 +50,7 @@ fn drained(result: &Value) -> Option<&[Value]> {
 /// The expansion of all drains.
 #[derive(Default)]
 struct Drains {
-    /// The replacement of each event, by position.
+    /// The dequeue events that replace each event of a drain, by the position of that event.
     parts: FxHashMap<usize, Vec<Event>>,
     next_process: u64,
 }
@@ -60,14 +60,15 @@ impl Drains {
         let greatest = events.iter().filter_map(|event| event.process.number()).max();
         let mut drains =
             Drains { next_process: greatest.map_or(0, |most| most.saturating_add(1)), ..Drains::default() };
-        // All missing values go to the first crashed drain, because its dequeues may take effect at any later time.
+        // Values that were enqueued and never seen again are all attributed to the first crashed drain. Its dequeues may take effect at any
+        // later time, so they can stand in for those of later crashed drains.
         let mut missing_values = count_missing_values(events);
         let all = operations(events, is_drain);
         let has_crashed = |(_, completed): &(usize, Option<usize>)| {
             completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
         };
-        // With several keys or initial values, `missing_values` is too small, so after a crashed drain, a dequeue
-        // that finds the queue empty could be a false violation.
+        // If there are several keys, or the queue has initial values, a crashed drain may have taken more than `missing_values`. A dequeue
+        // that finds the queue empty could then be a false violation, so none is added if any drain has crashed.
         let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
         for (invoked, completed) in all {
             let taken = match completed.map(|completed| &events[completed]) {

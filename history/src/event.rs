@@ -11,7 +11,7 @@ use crate::{Text, Value};
 /// Placeholder for an index or a time that a file does not give.
 pub(crate) const MISSING: u64 = u64::MAX;
 
-/// Returns a non-negative integer that fits in 64 bits.
+/// Returns `value` as a `u64`, or `None` unless it is a non-negative integer that fits in 64 bits.
 pub(crate) fn unsigned(value: &Value) -> Option<u64> {
     match value {
         Value::BigInt(digits) => digits.parse().ok(),
@@ -54,7 +54,7 @@ impl Process {
         Process::Named(Self::OBSERVER.into())
     }
 
-    /// Parses a process name. Numeric strings are numbers, so `0` and `"0"` are the same client.
+    /// Parses a process name. A name that is a decimal number denotes the client with that number, so `0` and `"0"` are the same client.
     pub(crate) fn called(name: &str, intern: impl FnOnce(&str) -> Text) -> Process {
         let is_canonical = name == "0" || !name.starts_with(['0', '+']);
         match name.parse() {
@@ -142,7 +142,7 @@ pub struct Event {
     pub kind: EventKind,
     /// The function: `read`, `write`, `cas`, …
     pub f: Text,
-    /// The independent key, if the workload has keys.
+    /// The independent key, if the workload has keys: as in `jepsen.independent`, each key is a separate object.
     pub key: Option<Value>,
     /// The argument of an invocation, or the result of a completion. For a `cas` it is `[expected new]`; a read is
     /// invoked with nil.
@@ -176,7 +176,8 @@ impl Event {
         self.details.extra()
     }
 
-    /// Returns whether this is one of the events with which Labrys begins or ends the history of a run.
+    /// Returns whether this event shows that the history comes from a Labrys run. Such events are the observer's `run-started`,
+    /// `run-ended`, and `leader`, with which a simulated run begins.
     #[must_use]
     pub fn marks_run(&self) -> bool {
         let is_observer = matches!(&self.process, Process::Named(name) if &**name == Process::OBSERVER);
@@ -204,7 +205,7 @@ impl Event {
     }
 }
 
-/// The error and the extra fields of an event. The size of a pointer, with no allocation if both are absent.
+/// The error and the extra fields of an event. This type is the size of a pointer, and allocates nothing if the event has neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Details(Option<Arc<DetailsInner>>);
 
@@ -228,7 +229,7 @@ impl Details {
         self.0.as_ref()?.error.as_ref()
     }
 
-    /// Returns the extra fields, by name.
+    /// Returns the extra fields, as name-value pairs.
     #[must_use]
     pub fn extra(&self) -> &[(Text, Value)] {
         self.0.as_ref().map_or(&[], |details| &details.extra)
@@ -252,7 +253,7 @@ pub struct Draft {
     pub error: Option<Value>,
     /// The node that the operation was sent to. Stored as the extra field `node`.
     pub node: Option<Text>,
-    /// Extra fields, by name.
+    /// Extra fields, as name-value pairs.
     pub fields: Vec<(Text, Value)>,
 }
 

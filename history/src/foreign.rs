@@ -19,13 +19,14 @@ pub(crate) struct ForeignEvent {
     pub(crate) extra: Vec<(Text, Value)>,
     /// Whether the file declares `value` to be `[key value]`.
     pub(crate) independent: bool,
-    /// Whether `value` may exceed the depth limit by one, which only a `[key value]` pair may.
+    /// Whether `value` might be one level deeper than the depth limit. The reader must then check it, because only a `[key value]` pair is
+    /// allowed that extra level.
     pub(crate) may_be_too_deep: bool,
 }
 
 impl ForeignEvent {
-    /// Converts to an [`Event`]. A missing index or time becomes [`MISSING`], and so does a fractional time until the
-    /// file's unit is known. A missing process is client 0.
+    /// Converts to an [`Event`]. A missing index or time becomes [`MISSING`]. A fractional time also becomes `MISSING`; the reader fills it
+    /// in once the file's unit is known. A missing process is client 0.
     ///
     /// # Errors
     /// Fails if the event has no type.

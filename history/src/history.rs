@@ -165,7 +165,7 @@ impl<'h> Operation<'h> {
         self.invocation.index
     }
 
-    /// Returns whether indexes or timestamps define its real-time order.
+    /// Returns the source of the operation's real-time order: event indexes or timestamps.
     #[must_use]
     pub fn order_by(&self) -> OrderBy {
         self.order_by
@@ -239,7 +239,8 @@ impl History {
         self
     }
 
-    /// Rebases the timestamps to the first event if they count from a distant epoch, such as 1970 or boot.
+    /// Shifts the timestamps so that the first event is at 0, if they count from an epoch at least a day earlier, such as 1970 or boot.
+    /// Does nothing if the order of the events is ambiguous.
     #[must_use]
     pub fn timed_from_start(mut self) -> History {
         const DAY_NS: u64 = 86_400_000_000_000;
@@ -250,7 +251,8 @@ impl History {
         self
     }
 
-    /// Returns the source of the real-time order. It is [`OrderBy::Time`] only if no event order can express it.
+    /// Returns the source of the real-time order. It is [`OrderBy::Time`] only if timestamps tie in a way that no ordering of the list of
+    /// events can express.
     #[must_use]
     pub fn order_by(&self) -> OrderBy {
         self.order_by

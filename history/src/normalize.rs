@@ -1,4 +1,5 @@
-//! Brings the events of any format into the form that the models expect, and refuses what the models would ignore.
+//! Brings the events of any format into the form that the models expect. Refuses a history with results that the models would silently
+//! ignore.
 //!
 //! | in the file | becomes |
 //! | --- | --- |
@@ -36,7 +37,8 @@ fn is_invocation(event: &Event) -> bool {
     event.kind == EventKind::Invoke && event.process.is_client()
 }
 
-/// Renames clients that happen to be called `observer` or `nemesis`. The real observer and nemesis never invoke operations on data.
+/// Renames clients that happen to be called `observer` or `nemesis`. They are recognized by their operations on data, which the real
+/// observer and nemesis never perform.
 pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOptions) {
     let client_events = events.iter().filter(|event| event.process.is_client());
     let functions: FxHashSet<Text> =
@@ -62,7 +64,7 @@ pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOption
     }
 }
 
-/// Gives each completion an invocation, if the file has none at all, as in Elle's examples. Returns whether it did.
+/// Gives each completion an invocation, if the file has no invocations at all, as in Elle's examples. Returns whether any were added.
 pub(crate) fn add_invocations(raw: &mut RawEvents) -> bool {
     let is_result = |event: &Event| event.process.is_client() && event.kind == EventKind::Ok;
     if raw.events.iter().any(is_invocation) || !raw.events.iter().any(is_result) {
@@ -83,7 +85,8 @@ pub(crate) fn add_invocations(raw: &mut RawEvents) -> bool {
     true
 }
 
-/// Returns whether all arguments are `[key value]`, and at least one is a read `[key nil]` or a keyed transaction.
+/// Returns whether all arguments are `[key value]`, and at least one is clearly not a plain pair of values: a read `[key nil]`, or
+/// `[key transaction]`.
 pub(crate) fn have_keys_in_values(events: &[Event]) -> bool {
     let mut has_clear_example = false;
     let are_pairs =
@@ -128,7 +131,8 @@ pub(crate) fn split_key(event: &mut Event) -> Result<(), String> {
     Ok(())
 }
 
-/// Renames `get` and `put` to `read` and `write` where they cannot be operations on a map: there are no keys, or this is a counter.
+/// Renames `get` and `put` to `read` and `write` if the history cannot be that of a key-value map, because it has no keys or because it has
+/// operations on a counter.
 pub(crate) fn rename_accessors(events: &mut [Event]) {
     let invocations = || events.iter().filter(|event| is_invocation(event));
     let names_key = |event: &Event| event.key.is_some() || is_read(&event.f) && !event.value.is_nil();
@@ -190,7 +194,8 @@ pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
         let mapped = (!options.outcomes.is_empty())
             .then(|| options.outcomes.get(&crate::code(error)).copied())
             .flatten();
-        // A standard error code can refine a failure, or the `info` of a read, but does not overrule the file's own outcome.
+        // A standard error code such as `not-found` can make a `fail`, or the `info` of a read, more specific. It does not overrule the
+        // `info` of an update, which may have taken effect.
         let refined = || {
             options.outcome(error).filter(|outcome| {
                 outcome.is_observation()
@@ -303,7 +308,8 @@ pub(crate) fn unused_result(f: &str, result: &Value, options: &ReadOptions) -> S
     format!("{f} completed with {}, which no built-in model would check. {remedy}", visible(result))
 }
 
-/// Checks that a committed transaction has all the micro-operations that it was invoked with, in order. It may have more.
+/// Checks that a committed transaction has all the micro-operations that it was invoked with, in order. The completion may have additional
+/// ones.
 fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String> {
     if invocation.value.is_nil() {
         invocation.value = argument_of("txn", &completion.value);

@@ -97,8 +97,8 @@ pub fn argument(option: &str, value: &str) -> String {
     format!("--{option} '{}'", value.replace('\'', r"'\''"))
 }
 
-/// Returns the text by which a type, status or error is mapped. For a structured error, such as Maelstrom's `[:timeout "…"]` or
-/// `{:type :timeout, …}`, that is its code.
+/// Returns the text under which `--outcome` looks up a type, status or error. For a structured error, such as Maelstrom's `[:timeout "…"]`
+/// or `{:type :timeout, …}`, this is the error's code: `timeout`.
 #[must_use]
 pub fn code(value: &Value) -> String {
     let inner = value.as_sequence().and_then(<[Value]>::first).or(value.get("type")).or(value.get("code"));

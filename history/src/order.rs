@@ -3,14 +3,14 @@
 //! - If every event has an index, the indices decide, as in Jepsen. Times are only displayed.
 //! - Otherwise the order of the lines decides, provided that the times agree with it. If they do not, the file may be several logs
 //!   concatenated, or its clock may have jumped. Both orders are then kept ([`History::ordered_by_time`]), and a verdict must hold in both.
-//! - Records of whole operations have no order of their own, so their times decide.
+//! - If each record is a whole operation with a start and an end, the order of the lines means nothing, so the times decide.
 //!
 //! # Ties
 //!
 //! Where times decide, intervals are closed: if one operation ends at the instant when another starts, they are concurrent, unless they
-//! belong to the same client. Putting an instant's invocations before its completions expresses that, unless two clients each end
-//! one operation and begin the next within the instant. Then no order of events can express it, and the history is marked
-//! [`OrderBy::Time`].
+//! belong to the same client. Usually this is expressed by putting the invocations at an instant before the completions at that instant.
+//! But if two clients each end one operation and begin the next at the same instant, no order of events can express their concurrency, and
+//! the history is marked [`OrderBy::Time`].
 //!
 //! O(n log n) if events have to be sorted, otherwise O(n).
 
@@ -59,7 +59,8 @@ pub(crate) struct RawEvents {
 pub(crate) const ORIGINAL_TIME: &str = "original-time";
 
 impl History {
-    /// Returns the history in the order of its recorded times, if that contradicts the order of its lines and either may be right.
+    /// Returns the history sorted by its recorded times, if those contradict the order of its lines and either order may be right.
+    /// Otherwise returns `None`.
     #[must_use]
     pub fn ordered_by_time(&self) -> Option<History> {
         if !self.source().is_order_ambiguous {
@@ -131,7 +132,8 @@ impl RawEvents {
         Ok(OrderBy::Record)
     }
 
-    /// Sorts by index and returns true, if all events have distinct indices. Otherwise numbers them in file order.
+    /// Fills in missing indices, and sorts the events by index if all had distinct ones. Returns whether the indices decide the order. If
+    /// each client counts its own events, they do not, and the events are renumbered in file order.
     fn sort_by_index(&mut self) -> bool {
         let (mut next, mut is_complete, mut is_ascending) = (0, true, true);
         for event in &mut self.events {
@@ -186,7 +188,8 @@ impl RawEvents {
         self.offsets = order.iter().map(|(_, position)| self.offsets[*position]).collect();
     }
 
-    /// Makes the times non-decreasing, by raising or by lowering them, whichever changes fewer. Changed events keep their recorded time.
+    /// Fills in missing times, and makes the times non-decreasing by either raising or lowering them, whichever changes fewer events. A
+    /// changed event keeps its recorded time in the extra field `original-time`.
     fn make_times_monotonic(&mut self) {
         let mut previous = 0;
         for (position, event) in (0..).zip(&mut self.events) {
@@ -253,8 +256,8 @@ impl RawEvents {
         Ok(order_by)
     }
 
-    /// Returns whether at least a quarter of the events share an instant that has an invocation, a completion and several clients.
-    /// The events must be sorted by time.
+    /// Returns whether at least a quarter of the events are tied: they occur at an instant at which there are both invocations and
+    /// completions, of more than one client. The events must be sorted by time.
     pub(crate) fn has_coarse_clock(&self) -> bool {
         /// In a shorter history, that many ties can occur by chance.
         const MIN_EVENTS: usize = 40;

@@ -1,9 +1,9 @@
 //! Parses long texts in parallel, by speculation.
 //!
 //! A text is a sequence of items, such as operations. Their boundaries are unknown without parsing everything before
-//! them, so they are guessed: wherever the text matches the start of the first item. A guess is confirmed if the parser
-//! of the previous part ends exactly there. After a wrong guess, parsing continues on one thread. The result always
-//! equals that of a sequential parse.
+//! them, so they are guessed: an item probably starts wherever the text looks like the beginning of the first item. A guess is confirmed if
+//! the parser of the previous part ends exactly there. After a wrong guess, parsing continues on one thread. The result always equals that
+//! of a sequential parse.
 
 use memchr::memmem;
 use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterator};

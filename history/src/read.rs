@@ -35,7 +35,7 @@ use crate::{
 /// Peak memory per byte of text: the text itself, its events and their values.
 const MEMORY_PER_TEXT_BYTE: usize = 4;
 
-/// Maximum number of options in a proposal.
+/// Maximum number of options that the error for unknown fields and outcomes proposes to the user.
 const PROPOSALS_SHOWN: usize = 30;
 
 /// Extra fields of Labrys's own format that are metadata, or that a checker reads.
@@ -274,7 +274,8 @@ impl<'a> Input<'a> {
         ReadError::Malformed { location: self.location(offset), message }
     }
 
-    /// Adds a hint if the error is in the last of several lines, and that has no line break.
+    /// Converts a parser's error. If it is in the last of several lines, and that line has no line break, adds a hint that the file may be
+    /// truncated.
     fn syntax_error(&self, mut error: Diagnostic) -> ReadError {
         let last_line = memrchr(b'\n', &self.text).map_or(0, |newline| newline + 1);
         if (1..self.text.len()).contains(&last_line) && error.offset >= last_line {
@@ -309,7 +310,7 @@ pub(crate) struct Reader<'a> {
     fractions: Vec<(usize, Time)>,
     /// Options that the file needs, each with the offset of the first record that needs it.
     proposals: BTreeMap<String, usize>,
-    /// Names of the user's mappings that applied.
+    /// Names of fields and functions that were found in the file. A user's mapping for a name that is not here is an error.
     used: BTreeSet<Text>,
     warnings: Vec<Diagnostic>,
 }
@@ -347,7 +348,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Returns the text up to the end of the history, so that offsets in it are those of the whole input.
+    /// Returns the input from its very beginning to the end of `range`, as UTF-8. Offsets in the result are therefore offsets in the whole
+    /// input.
     pub(crate) fn utf8(&self) -> Result<&'a str, Diagnostic> {
         std::str::from_utf8(&self.text[..self.range.end])
             .map_err(|error| Diagnostic::new(error.valid_up_to(), "expected UTF-8"))

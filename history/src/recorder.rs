@@ -24,7 +24,7 @@ use thiserror::Error;
 use crate::validate::Validator;
 use crate::{Clock, Draft, Event, Problem, json};
 
-/// The flush interval: half of the promised 100 ms, which leaves time for the write.
+/// The flush interval. An event should reach the file within 100 ms, and half of that is left for the write itself.
 const FLUSH_INTERVAL_MS: u64 = 50;
 /// The buffer size that triggers an immediate flush.
 const BUFFER_HIGH_WATER_BYTES: usize = 256 * 1024;
@@ -39,7 +39,7 @@ pub enum RecordError {
     Io {
         /// The file.
         path: PathBuf,
-        /// The failed action: `create`, `write` or `sync`.
+        /// The failed action, such as `create`, `write` or `sync`.
         what: &'static str,
         /// The underlying error.
         source: Arc<io::Error>,
@@ -151,7 +151,7 @@ impl Recorder {
         Ok(event)
     }
 
-    /// Flushes and syncs the file. Afterwards `record` fails, and `finish` returns the same result. Dropping the
+    /// Flushes and syncs the file. Afterwards `record` fails, and calling `finish` again returns the same result. Dropping the
     /// recorder also flushes, but cannot report errors.
     pub fn finish(&self) -> Result<(), RecordError> {
         self.stop();

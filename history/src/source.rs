@@ -25,7 +25,8 @@ pub struct Source {
 const FIELD: &str = "labrys-source";
 
 impl History {
-    /// Stores the source in the first operation, so that a file written from this history gets the same verdict.
+    /// Stores the history's `Source` as an extra field of its first operation, so that a file written from this history gets the same
+    /// verdict.
     #[must_use]
     pub fn with_embedded_source(self) -> History {
         let source = self.source();
@@ -56,7 +57,7 @@ impl History {
 #[derive(Default)]
 pub(crate) struct Embedded {
     pub(crate) is_ordered_by_time: bool,
-    /// The non-standard fields were metadata in the original file.
+    /// Whether the original file had non-standard fields. They were accepted then, so the reader now treats them as metadata.
     pub(crate) has_metadata: bool,
 }
 

@@ -25,7 +25,7 @@ pub(crate) enum UnpackError {
     Malformed(String),
 }
 
-/// Returns the text of `file`, if it has at most `limit_bytes`.
+/// Returns the decoded text of `file`. Fails if that text is longer than `limit_bytes`.
 pub(crate) fn unpack(file: Cow<'_, [u8]>, limit_bytes: usize) -> Result<Cow<'_, [u8]>, UnpackError> {
     let malformed =
         |expected: &str, error: String| UnpackError::Malformed(format!("expected {expected}: {error}"));

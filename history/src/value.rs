@@ -15,9 +15,10 @@ pub const MAX_DEPTH: usize = 128;
 
 /// An EDN or JSON value. Jepsen's histories round-trip through it without loss.
 ///
-/// Values have a total order by meaning. Numbers compare numerically and exactly, so `1` equals `1.0`; NaN equals
-/// itself and is the greatest. A list equals the vector of its elements. The order of a map's entries or a set's
-/// elements does not matter. Other kinds compare in the order of the variants.
+/// Values are totally ordered, and compare by their meaning and not by how they are written. Numbers compare numerically and exactly, so
+/// `1` equals `1.0`; NaN equals itself and is greater than all other numbers. A list equals the vector of its elements. The order of a
+/// map's entries or a set's elements does not matter. Apart from that, values of different variants compare in the order in which the
+/// variants are declared.
 ///
 /// A value takes two words. Its contents are immutable and reference-counted, so cloning is O(1).
 #[derive(Clone, Debug, Default)]
@@ -174,7 +175,7 @@ impl Value {
         }
     }
 
-    /// Returns the rank of the variant in the order between kinds.
+    /// Returns the rank by which values of different variants are ordered. All numbers share one rank, and lists share theirs with vectors.
     fn rank(&self) -> u8 {
         match self {
             Value::Nil => 0,
@@ -279,7 +280,7 @@ impl std::hash::Hash for Value {
                 None if number.is_nan() => {}
                 None => number.to_bits().hash(state),
             },
-            // A float that equals it must hash alike.
+            // Hash it as a float, because a float that equals this integer must have the same hash.
             Value::BigInt(digits) => digits.parse::<f64>().unwrap_or_default().to_bits().hash(state),
             Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => text.hash(state),
             Value::Char(c) => c.hash(state),

@@ -59,7 +59,7 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
         self.call(&Request::UndoAll)
     }
 
-    /// Sends the daemon specifications, by node.
+    /// Tells the nemesis how each node's daemon is started and controlled.
     pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
         self.call(&Request::SetDaemons { daemons }).map(drop)
     }

@@ -1,6 +1,7 @@
 //! [`Commands`]: the administrative commands of the system under test, as command lines that the nemesis runs on its nodes.
 //!
-//! They come from the system's description or the test's configuration, so the nemesis needs no knowledge of any system.
+//! The command lines come from the system's description or the test's configuration, so the nemesis needs no built-in knowledge of any
+//! system.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +88,8 @@ pub struct MembershipCommands {
     pub promote: CommandLine,
     pub remove: CommandLine,
     pub transfer: CommandLine,
-    /// Makes several changes through a joint configuration. `joint_promote`, `joint_remove` and `joint_demote` are appended as needed.
+    /// Makes several changes through a joint configuration. For each type of change that is needed, its argument is appended:
+    /// `joint_promote`, `joint_remove` or `joint_demote`.
     pub joint: CommandLine,
     /// The argument that `joint` gets for promotions. `{ids}` stands for the comma-separated member ids.
     pub joint_promote: String,
@@ -124,7 +126,7 @@ pub struct FailpointCommands {
     /// Clears a failpoint; must be idempotent.
     pub clear: CommandLine,
     /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","hits":0}]`. `action` is `null` if none
-    /// is set. `hits` counts the executions of the latest action, and keeps its value when the failpoint is cleared.
+    /// is set. `hits` is how often the most recently set action has run. It keeps its value when the failpoint is cleared.
     pub list: Verify,
     /// The failpoints from which a fault chooses.
     pub places: Vec<String>,

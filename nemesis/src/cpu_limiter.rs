@@ -1,8 +1,8 @@
 //! Limits CPU time with signals, like `cpulimit`. It needs no privilege beyond signalling the processes.
 //!
-//! Each process has a token bucket of CPU time, summed over its threads and refilled every [`PERIOD`]. It gets SIGSTOP when the
-//! bucket is empty and SIGCONT when the balance is positive again. Overuse between polls is deducted from later periods; unused
-//! time does not accumulate. A process that stays below its share is never stopped.
+//! Each process has a token bucket of CPU time, summed over its threads and refilled every [`PERIOD`]. The process gets SIGSTOP when
+//! the bucket is empty and SIGCONT when the balance is positive again. A process can overdraw its bucket between two samples; the
+//! excess is deducted from later periods. Unused time does not accumulate. A process that stays below its share is never stopped.
 //!
 //! The limiter runs until its command file is removed or it receives a termination signal. On exit it resumes the processes,
 //! unless another fault keeps them stopped. It reports the last accepted command and the number of stops in a response file.
@@ -31,7 +31,7 @@ pub(crate) struct CpuLimitCommand {
     pub processes: Vec<ProcessIdentity>,
     /// The CPU limit of each process, in percent of one CPU.
     pub percent: u32,
-    /// Whether another fault has stopped the processes. The limiter must not resume them then.
+    /// Whether another fault has stopped the processes. While this is set, the limiter neither stops nor resumes them.
     pub is_held: bool,
 }
 

@@ -48,13 +48,14 @@ pub enum Effect {
     LinkAffected { from: String },
     /// The counters of the rules that dropped a sender's packets, read at removal.
     PacketsDropped { from: String, packets: u64, bytes: u64 },
-    /// The counter of a rule with another action, such as `duplicated`.
+    /// The counter of a rule that did something other than drop a sender's packets. `how` says what, e.g. `duplicated`.
     PacketsChanged { from: String, how: String, packets: u64 },
     /// Simulated messages were lost, delayed, duplicated or reordered.
     MessagesAffected { messages: u64 },
     /// The process was seen in state `T`.
     ProcessStopped { process: ProcessIdentity },
-    /// A pause ended. `found` is the process's state just before: running if something else resumed it, gone if it was killed.
+    /// A pause ended. `found` is the process's state just before the end. It is normally stopped, but running if something else resumed
+    /// the process, and gone if the process was killed.
     PauseEnded { process: ProcessIdentity, found: ProcessState },
     /// The process was alive, was sent SIGKILL, and exited.
     ProcessKilled { process: ProcessIdentity },
@@ -66,7 +67,7 @@ pub enum Effect {
     Restarted { process: ProcessIdentity },
     /// The daemon was already running and needed no restart.
     AlreadyRunning { process: ProcessIdentity },
-    /// An overlapping fault still keeps the node down, or its process stopped or limited.
+    /// This fault was undone, but an overlapping fault still keeps the node down, or keeps its process stopped or limited.
     StillHeld,
     /// A simulated clock was changed.
     ClockChanged,
@@ -79,8 +80,8 @@ pub enum Effect {
     ClockRight { offset_us: i64 },
     /// An overlapping fault still determines the clock's rate.
     ClockStillWrong { offset_us: i64 },
-    /// The command succeeded, and awaits verification. `before` is the earlier state, if known; `output` is the start of the
-    /// command's output.
+    /// The command succeeded, and awaits verification. `before` is the state that the `verify` command read beforehand, if it could be
+    /// read; `output` is the start of the command's output.
     CommandAccepted {
         command: String,
         before: Option<String>,
@@ -135,7 +136,7 @@ pub enum Effect {
     DiskCorrupted { file: String, offset: u64, bytes: u64 },
     /// The disk process died. Its FUSE mount was removed; an ext4 mount keeps working.
     DiskGone,
-    /// The fault was undone at least `earlier_ms` ahead of schedule.
+    /// The fault was undone at least `earlier_ms` ahead of schedule. `by` says what ended it.
     EndedEarly { by: String, earlier_ms: u64 },
     /// Any other observation. `description` completes a sentence that starts with the node's name.
     Other {

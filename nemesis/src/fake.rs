@@ -68,7 +68,7 @@ struct FakeFailpoint {
     hits: u64,
 }
 
-/// The machine's and the daemon's clock. Each command advances time by [`BETWEEN_COMMANDS_NS`].
+/// The machine's and the daemon's clock. Each write to a file, such as a clock command, advances time by [`BETWEEN_COMMANDS_NS`].
 #[derive(Default)]
 pub(crate) struct FakeClock {
     machine_ns: u64,

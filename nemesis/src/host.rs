@@ -73,7 +73,8 @@ pub struct DaemonSpec {
     pub directory: PathBuf,
     /// The file to which its standard output and error are appended.
     pub log_file: PathBuf,
-    /// The TCP port on which it serves clients, if known. Kills and pauses are verified against it.
+    /// The TCP port on which it serves clients, if known. The nemesis uses it to check that a kill or pause reaches the process that serves
+    /// clients.
     pub port: Option<u16>,
     /// How its clock is controlled. Required for clock faults.
     pub clock: Option<ClockMechanism>,
@@ -86,7 +87,7 @@ pub struct DaemonSpec {
 }
 
 impl DaemonSpec {
-    /// Returns the additional environment variables, including those for its clock. Call
+    /// Returns the additional environment variables, including those that control the daemon's clock. If the daemon uses libfaketime, call
     /// [`Libfaketime::prepare`](crate::Libfaketime::prepare) before starting it.
     pub fn environment(&self) -> Vec<(String, String)> {
         let mut environment = self.env.clone();
@@ -113,7 +114,7 @@ pub trait Host: Send + Sync {
     /// Runs a command in the node's network namespace and returns its standard output. A nonzero exit status is an error.
     fn run(&self, program: &str, args: &[&str]) -> Result<String, HostError>;
 
-    /// Like [`Host::run`], with an explicit timeout. Hosts without timeouts ignore it.
+    /// Like [`Host::run`], with an explicit timeout. A host that does not support timeouts ignores `within`.
     fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
         let _ = within;
         self.run(program, args)
@@ -135,16 +136,17 @@ pub trait Host: Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether the node accepts connections on `port` although none of its processes listens there. Signals cannot reach such a server.
+    /// Returns whether the node accepts connections on `port` although none of its known processes listens there. In that case the server
+    /// is an unknown process, which the signals of a kill or pause would miss.
     fn has_unknown_listener(&self, _port: u16) -> Result<bool, HostError> {
         Ok(false)
     }
 
-    /// Sends a signal to the daemon `process` and to the [other processes](Host::other_processes) of the node. Fails if the daemon is gone; never
-    /// signals a process that has reused its pid.
+    /// Sends a signal to the daemon `process` and to the [other processes](Host::other_processes) of the node. Fails if the daemon is gone.
+    /// Never signals a process that has reused its pid.
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError>;
 
-    /// Records that another process is about to signal the daemon, so that its exit counts as expected.
+    /// Records that another process is about to signal the daemon, so that the daemon's exit is not reported as unexpected.
     fn announce_signal(&self, _process: ProcessIdentity, _signal: Signal) -> Result<(), HostError> {
         Ok(())
     }
@@ -152,7 +154,7 @@ pub trait Host: Send + Sync {
     /// Reads a file. Paths below [`NETWORK_FILES`] refer to the node's network namespace.
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError>;
 
-    /// Reads a file from a byte offset to its end. Not for the files of the node's network.
+    /// Reads a file from a byte offset to its end. Do not use it for paths below `NETWORK_FILES`.
     fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
         let mut content = self.read_file(path)?;
         Ok(content.split_off(usize::try_from(offset).unwrap_or(usize::MAX).min(content.len())))

@@ -5,8 +5,9 @@
 //! durable when [`Journal::append`] returns. A fault is outstanding from its intent until it is undone. The journal and the hosts
 //! suffice to undo everything ([`crate::heal`]).
 //!
-//! A last line without a newline is a torn write: it is ignored, and truncated before the next append. That is safe, because
-//! nothing is changed before its entry is complete. Any other malformed line is an error, since it may hide an outstanding fault.
+//! A last line without a newline is a torn write: it is ignored, and truncated before the next append. That is safe, because the nemesis
+//! changes a host only after the intent entry has been written completely. Any other malformed line is an error, since it may hide an
+//! outstanding fault.
 //!
 //! A writer holds an exclusive `flock`, which the kernel releases when the process dies.
 
@@ -74,11 +75,12 @@ pub struct RunIdentity {
 pub enum Entry {
     /// The first entry.
     Run(RunIdentity),
-    /// New daemon specifications, by node. Other nodes keep theirs.
+    /// New daemon specifications, by node. Nodes that are not listed keep their previous specification.
     Daemons { daemons: BTreeMap<String, DaemonSpec> },
     /// The fault is about to be applied. Its id is unique in the run.
     Intent { fault_id: u64, resolved: Fault<Nodes> },
-    /// The fault's evidence so far, written after the prepare step and after applying it. The last entry wins.
+    /// The fault's evidence so far. It is written after the fault has been prepared, and again after it has been applied. A later entry
+    /// replaces an earlier one.
     Applied { fault_id: u64, evidence: Evidence },
     /// The fault has been undone, and that has been verified.
     Undone { fault_id: u64 },
@@ -103,7 +105,7 @@ pub struct JournalState {
 pub enum JournalError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: std::io::Error },
-    /// Another process holds the lock, and will undo its faults.
+    /// Another process holds the lock. That process will undo the journal's faults itself.
     #[error("{path}: in use by another process (a nemesis that is still alive undoes its faults itself)")]
     InUse { path: PathBuf },
     #[error(transparent)]
@@ -213,7 +215,7 @@ pub fn read_journal(path: &Path) -> Result<JournalState, JournalError> {
     parse(path, &content)
 }
 
-/// Returns `entry` with `rewrite` applied to its strings, which keeps secrets out of the file.
+/// Returns `entry` with `rewrite` applied to its strings. This conceals secrets when an entry is written, and reveals them when it is read.
 fn rewritten(entry: &Entry, mut rewrite: impl FnMut(&str) -> String) -> serde_json::Result<Entry> {
     let original = serde_json::to_value(entry)?;
     let mut json = original.clone();
@@ -255,7 +257,7 @@ fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
     Ok(state)
 }
 
-/// A new file is durable only once its directory has been synced.
+/// Syncs the directory that contains `path`. A new file is not durable until then.
 fn sync_directory_of(path: &Path) -> std::io::Result<()> {
     let directory =
         path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));

@@ -2,7 +2,7 @@
 //! module ([`crate::faults`]), combined with an optional target.
 //!
 //! A kind's generator is pure: it maps a random stream and a cluster size to faults with symbolic targets. [`crate::plan`]
-//! decides when they happen, and [`crate::resolve`] which nodes they hit.
+//! decides when they happen, and [`crate::resolve`] decides which nodes they hit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,13 +19,14 @@ use crate::target::Target;
 pub(crate) struct KindSpec {
     pub name: &'static str,
     summary: &'static str,
-    /// Label of its random stream: the kind's original name. Changing it would change the plan of every seed.
+    /// Label of its random stream: the kind's name, or its first name if it has been renamed. Changing it would change the plan of every
+    /// seed.
     stream: &'static str,
     pub generate: Generate,
 }
 
 pub(crate) enum Generate {
-    /// Generates one fault for the whole window; `None` if the cluster is too small.
+    /// Generates one fault for the whole window (a period in which the kind is active); `None` if the cluster is too small.
     One(fn(&mut Rng, &TargetChooser<'_>) -> Option<Fault>),
     /// Generates several faults with their own times.
     Sequence(fn(&mut Rng, Window) -> Vec<SequenceStep>),
@@ -67,7 +68,8 @@ pub(crate) struct TargetChooser<'a> {
 }
 
 impl TargetChooser<'_> {
-    /// Returns the user's target, or a random one among those that are distinct for this cluster size.
+    /// Returns the user's target, or else a random one. In a small cluster, the random choice omits targets that would mean the same as
+    /// another. Returns `None` if there is no node to hit, as with `followers` in a single-node cluster.
     pub fn any(&self, rng: &mut Rng) -> Option<Target> {
         use Target::{All, Followers, Leader, Majority, Minority, One};
         let targets: &[Target] = match self.nodes {
@@ -141,7 +143,8 @@ impl FaultKind {
         }
     }
 
-    /// Returns the family of its faults, or of the main faults of a sequence; `None` for `none`.
+    /// Returns the family (partition, kill, disk and so on) that the kind belongs to; `None` for the kind `none`. A sequence may also
+    /// contain faults of other families.
     pub fn family(&self) -> Option<Family> {
         Family::ALL.into_iter().find(|family| family.kinds().iter().any(|kind| kind.name == self.name()))
     }
@@ -151,7 +154,7 @@ impl FaultKind {
         matches!(self.spec.generate, Generate::Sequence(_))
     }
 
-    /// Returns whether the simulator does not support it.
+    /// Returns whether it works only on real nodes, and not in the simulator.
     pub fn needs_real_nodes(&self) -> bool {
         self.name() == "disk-read-errors"
             || self.name().starts_with("disk-point-")
@@ -173,7 +176,7 @@ impl FaultKind {
         !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.name())
     }
 
-    /// Generates the faults of one window. Empty for `none`, and if the cluster is too small.
+    /// Generates the faults of one window. The result is empty for the kind `none`, or if the cluster is too small.
     pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
         match self.spec.generate {
             _ if window.node_count == 0 => Vec::new(),
@@ -257,12 +260,12 @@ mod tests {
                 kind.name() == "none",
                 "{kind}: every kind but `none` generates faults for five nodes"
             );
-            // The further families that a sequence uses. A testbed that supports the kind's own family supports these too.
+            // The families that a sequence uses besides its own. A testbed that supports the kind's own family supports these too.
             let supporting = match kind.name() {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
                 "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
-                // The exception: this kind needs both families, so default fault lists must request both.
+                // The exception: support for disk faults does not imply power cuts, so default fault lists must request both families.
                 "disk-error-power-cut" => vec![Family::PowerCut],
                 _ => Vec::new(),
             };

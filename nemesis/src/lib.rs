@@ -6,14 +6,15 @@
 //! 1. The user selects a [`FaultKind`].
 //! 2. [`plan`] schedules [`Fault`]s with symbolic targets such as "the leader".
 //! 3. [`resolve`] maps a target to nodes and links when the fault starts.
-//! 4. [`NemesisClient`] sends it from the harness to [`serve`] in the nemesis process.
-//! 5. [`Engine`] journals it, applies it through an injector and a [`Host`], and verifies it. Later it undoes and verifies it.
+//! 4. [`NemesisClient`] sends the resolved fault from the harness to [`serve`] in the nemesis process.
+//! 5. [`Engine`] journals the fault, applies it through an injector and a [`Host`], and verifies that it is applied. Later the engine
+//!    undoes the fault and verifies that it is gone.
 //! 6. The [`Evidence`] returns to the harness, which records an [`InjectedFault`] in `schedule.jsonl`.
 //!
 //! [`heal`] undoes faults from the journal alone.
 //!
-//! Invariants: no host is changed before the intent is durable. A fault stays outstanding until its undo has been verified on
-//! every node. The planner, the resolver and the formats are pure (`clippy.toml`).
+//! Invariants: no host is changed before the intent to apply the fault is durable in the journal. A fault stays outstanding until its undo
+//! has been verified on every node. The planner, the resolver and the file formats are pure, which `clippy.toml` enforces.
 
 mod client;
 mod commands;

@@ -41,7 +41,7 @@ pub(crate) fn parse_whole<T: DeserializeOwned>(path: &Path, content: &[u8]) -> R
     lines.map(parse).collect()
 }
 
-/// Returns the length of the complete lines.
+/// Returns the total length of the complete lines, in bytes.
 pub(crate) fn whole_bytes(content: &[u8]) -> usize {
     content.iter().rposition(|byte| *byte == b'\n').map_or(0, |position| position + 1)
 }

@@ -1,12 +1,13 @@
 //! [`Outages`]: a budget for the time during which planned faults make the cluster unavailable.
 //!
-//! Without a majority or a leader, every system stalls, so a run that is mostly outage exercises little. Targets are resolved
-//! only at run time, so the planner assumes the worst: each target is as large as possible, and concurrent faults hit different
-//! nodes, unless they start together and both target the leader or the same node numbers.
+//! An *outage* is a period without a majority or a leader. Every system stalls then, so a run that is mostly outage exercises little.
+//! Targets are resolved only at run time, so the planner assumes the worst: each target is as large as possible, and concurrent faults hit
+//! different nodes. Two faults count as hitting the same nodes only if they start together and both target the leader or the same node
+//! numbers.
 //!
-//! A sequence is useful only if it is complete and the cluster can react to its steps. It is therefore planned whole or not at
-//! all, and no other fault takes a node down while it runs. The exception is a very long sequence, whose steps are treated as single
-//! faults.
+//! A sequence (a window of several coordinated faults) is useful only if it is complete and the cluster can react to its steps. It is
+//! therefore planned whole or not at all, and no other fault takes a node down while it runs. The exception is a very long sequence, whose
+//! steps are treated as single faults.
 //!
 //! Pure. O(n²) per fault, where n is the number of faults that are active at the same time.
 
@@ -15,11 +16,11 @@ use crate::planner::{MINIMUM_INTERVAL_MS, NO_LIMIT, PlanConfig, Scheduled};
 use crate::resolve::largest_minority;
 use crate::target::{Operator, Quantity, Target};
 
-/// A network delay prevents elections if it is at least `failover_ms / SEVERE_DELAY_DIVISOR`.
+/// A network delay is assumed to prevent elections if it is at least `failover_ms / SEVERE_DELAY_DIVISOR`.
 const SEVERE_DELAY_DIVISOR: u64 = 4;
 
-/// A sequence longer than `time_limit_ms / EXCLUSIVE_DIVISOR` does not run exclusively, because it would crowd out other faults, or
-/// never fit the budget.
+/// A sequence longer than `time_limit_ms / EXCLUSIVE_DIVISOR` is treated as single faults. If it ran exclusively, it would crowd out other
+/// faults, or never fit the budget.
 const EXCLUSIVE_DIVISOR: u64 = 5;
 
 /// The loss rate at which a cluster barely works.
@@ -74,7 +75,7 @@ pub(crate) fn longest_exclusive_ms(config: &PlanConfig) -> u64 {
     config.time_limit_ms / EXCLUSIVE_DIVISOR
 }
 
-/// Returns whether there is a budget and the fault takes down a node or the leader.
+/// Returns whether the budget applies to the fault: a limit is set, and the fault takes a node down or leaves clients without a leader.
 fn is_limited(fault: &Fault, config: &PlanConfig) -> bool {
     config.outage_percent < NO_LIMIT && (nodes_lost(fault, config) > 0 || leaderless_ms(fault, 1, 1) > 0)
 }
@@ -143,7 +144,7 @@ impl Outages<'_> {
         Some(fault)
     }
 
-    /// Ends the active faults and adds a whole sequence, if it fits the budget.
+    /// Returns whether a whole sequence fits the budget. If it does, ends the active faults and adds the sequence.
     pub(crate) fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
         let mut trial = Outages { active: Vec::new(), ..self.clone() };
         let fits = faults.iter().all(|fault| trial.add(fault, Category::Sequence));
@@ -153,14 +154,14 @@ impl Outages<'_> {
         fits
     }
 
-    /// Returns whether a sequence causes no outage.
+    /// Returns whether a sequence would add no outage time.
     pub(crate) fn costs_nothing(&self, faults: &[Scheduled]) -> bool {
         let mut trial = self.clone();
         trial.add_sequence(faults) && trial.spent_ms == self.spent_ms
     }
 
-    /// Adds a fault and returns `true`, unless the total outage time would exceed the budget that has accrued when this fault's
-    /// outage ends.
+    /// Adds a fault and returns `true` if it fits the budget. The budget grows with time: when this fault's outage ends, the total outage
+    /// must not exceed the allowed share of the time elapsed by then.
     fn add(&mut self, fault: &Scheduled, category: Category) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|loss| loss.ends_ms > at_ms);
@@ -266,7 +267,7 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
     }
 }
 
-/// Returns whether the fault is a first step of a sequence and targets its leader, `#1`.
+/// Returns whether the fault starts at the beginning of its sequence and targets node `#1`, which is the leader at that time.
 fn begins_sequence_at_leader(fault: &Scheduled) -> bool {
     fault.sequence_at_ms == Some(fault.at_ms)
         && matches!(fault.fault.target(), Some(Target::Numbers(numbers)) if numbers.contains(&1))
@@ -384,7 +385,7 @@ mod tests {
         let mut outages = Outages::new(&config);
         assert!(outages.add_sequence(&faults));
         assert_eq!(outages.spent_ms, [0, FAILOVER_MS]);
-        // If they counted as two lost nodes, the pauses would be outages and be limited by the budget.
+        // If the pause and the partition counted as two lost nodes, the pauses would be outages and be limited by the budget.
         let planned = plan(Seed(1), &PlanConfig { kinds: kinds("pause-partitioned"), ..config }).faults;
         let pauses = planned.iter().filter(|fault| matches!(fault.fault, Fault::Pause { .. }));
         let paused_ms: u64 = pauses.map(|fault| fault.duration_ms).sum();

@@ -1,7 +1,7 @@
 //! The packet process: takes packets from an NFQUEUE, and delays, reorders, rate-limits or corrupts them.
 //!
-//! One runs per fault and receiving node, in that node's network namespace. It exits when its command file is removed, after
-//! releasing all held packets.
+//! There is one process per fault and receiving node, and it runs in that node's network namespace. It exits when its command file is
+//! removed, after releasing all held packets.
 //!
 //! Delays are independent per packet, so jitter reorders packets, as with netem.
 //!
@@ -25,12 +25,12 @@ use crate::lines::FileError;
 pub(crate) struct PacketCommand {
     /// Number of the delay queue; 0 for none.
     pub queue: u16,
-    /// Base delay; a jitter of up to the same amount is added. With no delay or bandwidth limit, every queued packet is
-    /// reordered.
+    /// Base delay; a jitter of up to the same amount is added. If there is neither a delay nor a bandwidth limit, only the packets to be
+    /// reordered are queued, so each of them is reordered.
     pub delay_ms: u64,
-    /// Ramp-up time of the delay, which then has no jitter; 0 for none.
+    /// Time over which the delay grows from 0 to `delay_ms`; 0 if it does not grow. A growing delay has no jitter.
     pub growth_ms: u64,
-    /// Probability of reordering, if all packets are queued.
+    /// Probability that a packet is reordered. Used only with a delay or a bandwidth limit, when all packets are queued.
     pub reorder_permille: u16,
     /// Bandwidth limit; 0 for none.
     pub bandwidth_kbit: u64,
@@ -52,7 +52,7 @@ pub const MAX_BACKLOG_MS: u64 = 500;
 /// Size of an IPv6 header without extensions.
 const IPV6_HEADER_BYTES: usize = 40;
 
-/// Copy range for packets that are not modified.
+/// Number of bytes that the kernel copies to this process from a packet that will not be corrupted.
 const PARTIAL_COPY_BYTES: u16 = 64;
 
 /// Resolution of the delays.
@@ -94,7 +94,7 @@ struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// Returns when a packet that arrives now is transmitted; `None` if it is dropped.
+    /// Returns the time at which a packet that arrives now will have been transmitted; `None` if it is dropped.
     fn pass(&mut self, now: Instant, bytes: usize) -> Option<Instant> {
         if self.bandwidth_kbit == 0 {
             return Some(now);

@@ -1,21 +1,22 @@
 //! The planner: derives a schedule of faults from a seed.
 //!
 //! As in Jepsen's combined nemesis packages, each kind has its own timeline, which alternates between *windows*, in which it is
-//! active, and *rests*, in which it is not. Their lengths are either uniform around an interval, or log-uniform ("any scale") around
-//! the cluster's failover time. Kinds overlap freely. A window has one fault, or a sequence of faults. Each kind draws from its own
-//! random stream, so adding a kind does not change the faults of the others.
+//! active, and *rests*, in which it is not. Their lengths are drawn either uniformly around a configured interval, or log-uniformly ("any
+//! scale") around the cluster's failover time. Kinds overlap freely. A window has one fault, or a sequence of faults. Each kind draws from
+//! its own random stream, so adding a kind does not change the faults of the others.
 //!
-//! Log-uniform faults are frequent, so their kinds take turns: about [`MEAN_ACTIVE_KINDS`] random kinds are active in each *episode*.
-//! A run then covers many combinations, and the nemesis can keep up. In this mode, adding a kind makes the others active less often.
+//! Log-uniform timing produces many faults, so kinds with this timing take turns. The run is divided into *episodes*, and about
+//! [`MEAN_ACTIVE_KINDS`] random kinds are active in each. A run then covers many combinations, and the nemesis can keep up. In this mode,
+//! adding a kind makes the others active less often.
 //!
 //! Without an outage budget, every kind that the cluster size allows gets at least one fault, provided that
-//! [`MINIMUM_INTERVAL_MS`] fits between the fault-free periods. [`kinds_without_faults`] explains the exceptions.
+//! [`MINIMUM_INTERVAL_MS`] fits between the fault-free periods. [`kinds_without_faults`] tells why a kind got none.
 //!
-//! No fault is active in the *fault-free periods*: at the start, at the end, and after each *fault period*. The system must
-//! recover by itself there, which exposes a stuck cluster.
+//! No fault is active in the *fault-free periods*: at the start of the run, at its end, and at regular times in between. The stretches
+//! between them are *fault periods*. The system must recover by itself in a fault-free period, so a stuck cluster shows there.
 //!
-//! With an outage budget ([`crate::outage`]), kinds do affect each other, and sequences run exclusively. Log-uniform sequences
-//! are then scheduled in [`rotation`].
+//! With an outage budget ([`crate::outage`]), kinds do affect each other, and sequences run exclusively: no other fault takes a node down
+//! meanwhile. Sequences with log-uniform timing are then scheduled one after another by [`rotation`].
 //!
 //! Pure and deterministic. O(f log f) for f faults.
 
@@ -32,7 +33,7 @@ use crate::outage::{Outages, ends_ms, is_exclusive, longest_exclusive_ms, within
 use crate::sequences::{SequenceStep, Window};
 use crate::trigger::Trigger;
 
-/// Lower bound of intervals. No injector is faster.
+/// Lower bound of intervals. No injector can apply and undo a fault in less time.
 pub const MINIMUM_INTERVAL_MS: u64 = 20;
 
 /// Mean number of log-uniform kinds that are active in an episode. In the simulator, two active kinds find as many defects as eight.
@@ -64,7 +65,8 @@ pub struct Scheduled {
     /// The trigger that it waits for after `at_ms`, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
-    /// Start time of its sequence, if it is a step of one. All steps share the same `leader`; see [`resolve`](crate::resolve).
+    /// Start time of its sequence, if it is a step of one. The target `leader` means the same node in all steps; see
+    /// [`resolve`](crate::resolve).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence_at_ms: Option<u64>,
 }
@@ -88,8 +90,8 @@ pub struct Schedule {
 pub struct PlanConfig {
     /// The fault kinds. Duplicates are ignored.
     pub kinds: Vec<FaultKind>,
-    /// Mean length of windows and rests, which are uniform from 0.5 to 1.5 times this. If it is 0 and `failover_ms` is not, they
-    /// are log-uniform from 0.1 to 10 times `failover_ms`.
+    /// Mean length of the periods in which a kind is active (windows) and inactive (rests). The lengths are uniform from 0.5 to 1.5 times
+    /// this. If this is 0 and `failover_ms` is not, they are log-uniform from 0.1 to 10 times `failover_ms`.
     pub interval_ms: u64,
     /// Typical time to elect a new leader; 0 if unknown.
     pub failover_ms: u64,
@@ -101,9 +103,9 @@ pub struct PlanConfig {
     pub fault_free_start_ms: u64,
     /// Length of the final fault-free period.
     pub fault_free_end_ms: u64,
-    /// Length of a fault period; 0 for no fault-free periods between them.
+    /// Length of a fault period, in which faults may be active. With 0, the only fault-free periods are the initial and the final one.
     pub fault_period_ms: u64,
-    /// Length of a fault-free period.
+    /// Length of the fault-free period between two fault periods.
     pub fault_free_ms: u64,
     /// Size of the cluster.
     pub node_count: usize,
@@ -115,7 +117,7 @@ pub(crate) const NO_LIMIT: u8 = 100;
 
 impl PlanConfig {
     /// Creates a configuration with the default fault-free periods: half an interval at the start (at most a tenth of the run),
-    /// one interval at the end (at most a fifth), and one interval after every six.
+    /// one interval at the end (at most a fifth), and one interval after every six intervals of faults.
     pub fn new(kinds: Vec<FaultKind>, interval_ms: u64, time_limit_ms: u64, node_count: usize) -> PlanConfig {
         PlanConfig {
             kinds,
@@ -174,7 +176,7 @@ impl Timing {
         }
     }
 
-    /// Returns the minimum length of a window at the end of a fault period.
+    /// Returns the minimum length of a window. A window is skipped if the end of a fault period would cut it shorter than this.
     fn shortest_ms(self) -> u64 {
         match self {
             Timing::Uniform(ms) => ms / 4,
@@ -235,7 +237,7 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     faults
 }
 
-/// Returns whether a kind is an exclusive sequence without an interval of its own.
+/// Returns whether a kind is an exclusive sequence with log-uniform timing.
 fn is_in_rotation(kind: &FaultKind, config: &PlanConfig) -> bool {
     let Timing::LogUniform(failover_ms) = config.times(kind) else { return false };
     let typical_ms = failover_ms.saturating_mul(SEQUENCE_FAILOVERS);
@@ -245,10 +247,10 @@ fn is_in_rotation(kind: &FaultKind, config: &PlanConfig) -> bool {
 
 /// Schedules exclusive sequences one after another, and returns their windows with the indices of their kinds.
 ///
-/// The next window goes to the kind that has waited longest among those that fit the budget. With independent timelines, most
-/// sequences would collide, and many runs would lack the expensive kinds. A postponed window keeps its drawn length; otherwise the
-/// budget would select the shortest ones, which end before the cluster reacts. Once a kind has been passed over for a whole round, no
-/// other kind may use the budget until that kind fits.
+/// The next window goes to the kind that has waited longest among those that fit the budget. If each kind had its own timeline instead,
+/// most sequences would collide, and many runs would lack the kinds that cause long outages. A postponed window keeps its drawn length;
+/// otherwise the budget would select the shortest ones, which end before the cluster reacts. Once the first kind in the queue has been
+/// passed over as many times as there are kinds, no other kind may use the budget until that kind fits.
 fn rotation(
     kinds: Vec<(usize, &FaultKind)>,
     seed: Seed,
@@ -293,7 +295,8 @@ fn rotation(
 fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64) -> Vec<Scheduled> {
     let rng = &mut seed.rng();
     let mut duration_ms = config.times(kind).draw_window(kind, rng).min(longest_exclusive_ms(config));
-    // A window longer than a fault period would never fit, but one below half the typical length would test nothing.
+    // A window longer than a fault period would never fit, so shorten it. Stop at half the typical length, because a shorter sequence would
+    // test nothing.
     if config.fault_period_ms > 0 {
         let shortest_ms = config.times(kind).typical_ms().saturating_mul(SEQUENCE_FAILOVERS / 2);
         duration_ms = duration_ms.min(shortest_ms.max(config.fault_period_ms - config.fault_period_ms / 4));
@@ -481,7 +484,7 @@ mod tests {
         let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
         let missing = (0..50).flat_map(|seed| kinds_without_faults(Seed(seed), &config));
         let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
-        // That is 4 of 400 (50 seeds, 8 sequence kinds). Single faults can spend the budget that a sequence relied on.
+        // Allow 4 of 400 (50 seeds, 8 sequence kinds) to be missing: single faults can spend the budget that a sequence relied on.
         assert!(missing.len() <= 4, "{missing:?}");
     }
 

@@ -62,7 +62,7 @@ impl Timeouts {
         }
     }
 
-    /// Retries `attempt` within the undo limits, and returns whether it succeeded.
+    /// Retries `attempt` within the limits `undo_attempts` and `undo_ms`, and returns whether it succeeded.
     #[allow(clippy::disallowed_methods, reason = "waiting is what this module is for")]
     pub(crate) fn retry_undo(&self, mut attempt: impl FnMut() -> bool) -> bool {
         let deadline = Instant::now() + Duration::from_millis(self.undo_ms);

@@ -64,8 +64,8 @@ pub struct Failure {
     pub message: String,
     /// The reports of the faults concerned.
     pub faults: Vec<FaultReport>,
-    /// Ids of the faults that may still be active. They stay in the journal, and are retried by `undo`, by `undo-all`, when the
-    /// nemesis exits, and by `labrys heal`.
+    /// Ids of the faults that may still be active. They stay in the journal. Undoing them is tried again on an `undo` or `undo-all`
+    /// request, when the nemesis exits, and by `labrys heal`.
     pub left_behind: Vec<u64>,
 }
 

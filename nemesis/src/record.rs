@@ -21,7 +21,7 @@ pub struct InjectedFault {
     pub id: u64,
     /// The planned fault; `None` if it was not planned.
     pub planned: Option<Scheduled>,
-    /// The resolved fault.
+    /// The fault, with its target resolved to nodes or links.
     pub resolved: Fault<Nodes>,
     /// When it was verified to be applied, in milliseconds since the start of the run; `None` if never.
     pub applied_at_ms: Option<u64>,

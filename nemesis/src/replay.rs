@@ -43,8 +43,8 @@ impl TimedFault {
     }
 }
 
-/// Drops the id, because a list identifies faults by position. A list cannot express sequences, so the caller must first resolve the
-/// targets of a sequence's steps.
+/// The conversion drops the id, because a list identifies faults by position. A list cannot express sequences, so the caller must first
+/// resolve the targets of a sequence's steps.
 impl From<Scheduled> for TimedFault {
     fn from(planned: Scheduled) -> TimedFault {
         let (after, during) = match planned.trigger {
@@ -102,7 +102,7 @@ impl FaultList {
                 fault.undone_at_ms.map_or(planned_ms, |undone_ms| undone_ms.saturating_sub(at_ms));
             Some(TimedFault::at(at_ms, duration_ms, fault.resolved.into()))
         });
-        // The record is ordered by end time.
+        // `schedule.jsonl` is ordered by end time, so sort by start time.
         let mut timed: Vec<TimedFault> = timed.collect();
         timed.sort_by_key(|timed| timed.at_ms);
         FaultList(timed)
@@ -158,7 +158,8 @@ impl FaultList {
     }
 }
 
-/// Sorts by time. Each fault's id is its 1-based position in the list. Faults with the same start time stay in list order.
+/// The conversion sorts the faults by start time. Each fault's id is its 1-based position in the list. Faults with the same start time stay
+/// in list order.
 impl From<FaultList> for Schedule {
     fn from(FaultList(timed): FaultList) -> Schedule {
         let number = |(position, timed): (u64, TimedFault)| Scheduled {

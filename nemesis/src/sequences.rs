@@ -1,8 +1,8 @@
 //! Fault kinds that generate a sequence of faults.
 //!
-//! Each fault of a sequence has an offset and a duration within the kind's *window*. Nodes are usually chosen here by number
-//! ([`Target::Numbers`]), so that all steps hit the same ones. Number 1 is the node that leads at the start of the window,
-//! which is also the [`Target::Leader`] of all steps. Other targets are resolved anew for each step.
+//! Each fault of a sequence has an offset and a duration within a *window*, which is a period in which the kind is active. Nodes are
+//! usually chosen here by number ([`Target::Numbers`]), so that all steps hit the same ones. Number 1 is the node that leads at the start
+//! of the window, which is also the [`Target::Leader`] of all steps. Other targets are resolved anew for each step.
 //!
 //! Generators are pure, and return nothing if the cluster is too small.
 //!
@@ -63,7 +63,7 @@ pub(crate) fn swizzle(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     parts.collect()
 }
 
-/// Repeatedly partitions the same nodes, at most half of the cluster, for half of the time.
+/// Repeatedly cuts off the same nodes, at most half of the cluster, and reconnects them. They are cut off for half of the time.
 pub(crate) fn flapping(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
@@ -89,8 +89,8 @@ pub(crate) fn rolling_restart(rng: &mut Rng, window: Window) -> Vec<SequenceStep
     turns.filter(|part| part.offset_ms + part.duration_ms <= window.duration_ms).collect()
 }
 
-/// Repeatedly kills the same nodes, at most a minority. The period is random: the shortest is about as long as a node's start-up, and
-/// the longest allows for an election.
+/// Repeatedly kills the same nodes, at most a minority. The time between kills is chosen at random: the shortest is about as long as a
+/// node's start-up, and the longest allows for an election.
 pub(crate) fn crash_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let nodes = random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count);
     let period_ms = rng.random_range(150..=900);
@@ -149,8 +149,8 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Sequence
     std::iter::once(part(0, back_ms, slow)).chain(cuts).collect()
 }
 
-/// Cuts the power of all nodes during slow syncs, keeping random sectors of their last writes. With fast syncs, writes are rarely
-/// in flight and too small to tear.
+/// Slows down the syncs of all nodes, then cuts their power, keeping random sectors of their last writes. If syncs were fast, writes would
+/// rarely be in flight at the cut, and would be too small to tear.
 pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let (cut_ms, down_ms) = (window.duration_ms / 3, window.duration_ms.div_ceil(10));
     vec![
@@ -159,8 +159,8 @@ pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceSte
     ]
 }
 
-/// Repeatedly cuts the power of the same nodes, at most a minority, which have slow syncs. The others run at full speed, so these
-/// nodes lag behind when they restart, and lose power after a few syncs: during recovery, catch-up or a snapshot transfer.
+/// Slows down the syncs of at most a minority, and repeatedly cuts the power of those nodes. The rest of the cluster runs at full speed, so
+/// the slow nodes lag behind when they restart. They lose power again after a few syncs: during recovery, catch-up or a snapshot transfer.
 pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let target =
         Target::Numbers(random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count));
@@ -191,7 +191,8 @@ pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<Sequen
     ]
 }
 
-/// Returns a sync delay long enough that writes queue up, and short enough for several syncs in a third of the window.
+/// Returns a fault that delays syncs. The delay is long enough that writes queue up, and short enough that several syncs fit into a third
+/// of the window.
 fn slow_syncs(target: Target, window: Window) -> Fault {
     Fault::Disk { target, fault: DiskFault::SlowSyncMs((window.duration_ms / 10).clamp(5, 300)) }
 }
@@ -206,14 +207,14 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
     let nodes = leader_first(rng, window.node_count);
     let minority_size = largest_minority(window.node_count);
     let numbers = |range: std::ops::Range<usize>| Target::Numbers(nodes[range].to_vec());
-    // Most scenarios with two disjoint majorities need two removed nodes.
+    // Most ways to get two disjoint majorities require removing two nodes, so a cluster whose minority is one node has fewer scenarios.
     let scenarios = if minority_size > 1 { 5 } else { 2 };
     let (shape, target, change) = match rng.random_range(0..scenarios) {
         0 => (PartitionShape::InboundData(Target::Leader), numbers(1..2), Transfer),
         1 | 2 if minority_size > 1 => return restart_among_removed(&nodes, window),
         1 => (PartitionShape::Apart(numbers(1..2)), numbers(1..2), Remove),
-        // Cut off the leader with a minority, and make it remove the same number of nodes from the other side. If that took effect,
-        // its side would be a majority.
+        // Cut off the leader with a minority, and make it remove as many nodes from the other side as its own side has. If that removal
+        // took effect, the leader's side would be a majority.
         _ => (
             PartitionShape::Apart(numbers(0..minority_size)),
             numbers(minority_size..2 * minority_size),
@@ -226,9 +227,9 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
     ]
 }
 
-/// Removes a partitioned minority. Then moves just enough members to the removed nodes' side of the partition to form a majority of
-/// the old configuration, and restarts those members. They know of the removal only from their logs, and must still respect it
-/// (Ongaro 2014, section 4.1). `nodes[0]` stays on the other side.
+/// Cuts off a minority and removes it from the cluster. Then moves some members to the removed nodes' side of the partition, just enough
+/// that this side is a majority of the old configuration, and restarts those members. They know of the removal only from their logs, and
+/// must still respect it (Ongaro 2014, section 4.1). `nodes[0]` stays on the other side.
 fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<SequenceStep> {
     let (duration_ms, minority_size) = (window.duration_ms, largest_minority(window.node_count));
     let numbers = |nodes: &[usize]| Target::Numbers(nodes.to_vec());
@@ -262,8 +263,8 @@ pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<Sequenc
     vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
 }
 
-/// Makes the same clocks alternately gain and lose equal amounts. Clocks never step back, so this is the closest we can get to
-/// Jepsen's clock strobe, which jumps back and forth.
+/// Makes the same clocks alternately gain and lose equal amounts. Our clock faults never set a clock back, so this is the closest we can
+/// get to Jepsen's clock strobe, which jumps back and forth.
 pub(crate) fn strobe(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let nodes = random_nodes(rng, 1..=window.node_count, window.node_count);
     let percent = rng.random_range(50..=95);
@@ -282,8 +283,8 @@ pub(crate) fn strobe(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     turns.filter(|part| part.duration_ms > 0).collect()
 }
 
-/// Divides a window into whole periods, as `(offset, length)`. They are longer than `period_ms` if there would be too many, and no
-/// longer than the window.
+/// Divides a window into whole periods, as `(offset, length)`. A period lasts `period_ms`, or longer if the sequence would otherwise exceed
+/// `MAX_STEPS` faults. It is never longer than the window.
 fn periods(window: Window, period_ms: u64) -> impl Iterator<Item = (u64, u64)> {
     // Up to two faults per period.
     let shortest_ms = window.duration_ms.div_ceil(MAX_STEPS / 2);

@@ -7,8 +7,8 @@
 //! word     = quantity | "followers" | "not-leader" | "primaries"
 //! ```
 //!
-//! `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node), `leader of shard-2`. A name is that of a node, a role or a group.
-//! [`crate::resolve`] defines their meaning.
+//! Examples: `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node), `leader of shard-2`. A name is that
+//! of a node, a role or a group. [`crate::resolve`] defines what each target selects.
 //!
 //! In files, a plain list of names or numbers can also be written as `{ named = ["n1"] }` and `{ numbers = [1] }`.
 
@@ -39,8 +39,8 @@ pub enum Target {
     Combined(Box<Target>, Operator, Box<Target>),
 }
 
-/// The size of a subset. Minority and majority are relative to the group that contains all nodes of the target, or else to the whole
-/// cluster.
+/// The size of a subset. If all nodes of the target belong to one replication group, minority and majority are relative to that group.
+/// Otherwise they are relative to the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "self-explanatory variants")]
 pub enum Quantity {
@@ -48,7 +48,7 @@ pub enum Quantity {
     Minority,
     Majority,
     All,
-    /// The node among them that claims to be leader, or a random one.
+    /// One node of the target that claims to be leader, or a random node of the target if none does.
     Leader,
 }
 

@@ -1,8 +1,8 @@
 //! [`Trigger`]: events and conditions that start a fault, and their syntax.
 //!
 //! With `after = "new leader elected"`, the fault starts when the event occurs. With `while = "snapshot in flight"`, it starts
-//! when the condition holds, and ends when it no longer does or its duration is over. Both are evaluated from the fault's `at-ms`
-//! on, by the harness or the simulator.
+//! when the condition holds, and ends when the condition stops holding or the fault's duration is over. Both kinds of trigger are evaluated
+//! from the fault's `at-ms` on, by the harness or the simulator.
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,7 +34,7 @@ pub enum TriggerEvent {
     FaultApplied(u64),
     /// Another fault was undone.
     FaultUndone(u64),
-    /// A node reaches a state that the system's description names.
+    /// A node reaches a state that is defined in the `[states]` of the system's description.
     State(String),
 }
 
@@ -45,7 +45,7 @@ pub enum Condition {
     SnapshotInFlight,
     /// No leader is known.
     NoLeader,
-    /// A node is in a state that the system's description names.
+    /// A node is in a state that is defined in the `[states]` of the system's description.
     State(String),
 }
 

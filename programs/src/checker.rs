@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::process::{Capability, Failure, Program, ProgramError};
 use crate::wire::{self, ALL, BATCH, OperationsResponse};
 
-/// Maximum number of violations in the evidence. The statistics count all.
+/// Maximum number of violations in the evidence. The statistics count every violation.
 const VIOLATIONS_SHOWN: usize = 20;
 
 /// The value of `--model`, with its program loaded if it is a path.
@@ -26,7 +26,8 @@ pub struct Model {
 }
 
 impl Model {
-    /// Runs the program if `name` is a path, so `name` must come from the user, never from a run directory.
+    /// Resolves `name` to a built-in model or a program. If `name` is a path, this executes the program at that path. `name` must
+    /// therefore come from the user, never from a run directory, which may be untrusted.
     ///
     /// # Errors
     /// Fails if the program fails, or provides neither a model nor a checker.
@@ -47,7 +48,8 @@ impl Program {
     /// Returns the name of the built-in model that a workload program declares for its histories.
     ///
     /// # Errors
-    /// Fails if the program also has a model or a checker of its own, which would be ignored.
+    /// Fails if no built-in model has that name. Also fails if the program has a model or a checker of its own as well, because these
+    /// would be silently ignored.
     fn built_in_model(&self) -> Result<Option<&str>, ProgramError> {
         let model = self.hello.model.as_deref();
         let problem = match model {
@@ -93,7 +95,7 @@ impl Checker for ProgramChecker {
         };
         match checked {
             Ok(verdict) => Ok(verdict),
-            // Ctrl-C also reaches the program, so its failure is not an error here.
+            // Ctrl-C also reaches the program and may kill it, so a failure after cancellation is not reported as an error.
             Err(_) if is_cancelled(&context.budget) => Ok(unknown(self.name(), "the check was cancelled")),
             Err(failure) => {
                 Err(CheckError::Program(self.0.error(failure, wire::by_id(&operations)).to_string()))

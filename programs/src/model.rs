@@ -4,10 +4,11 @@
 //!   the search's state is a set of handles (the subset construction).
 //! - **Transitions are cached.** A round trip costs far more than a step, so a cache miss also requests the transitions of the
 //!   neighbouring operations.
-//! - **Each search thread has its own process.** Handles are valid only within one process, so a partition stays with the process of
-//!   the thread that first searched it.
+//! - **Each search thread runs its own process of the program**, up to `MAX_PROCESSES`, beyond which threads share them. Handles are
+//!   valid only within one process, so each partition of the history (usually a key) stays with the process of the thread that first
+//!   searched it.
 //! - **Failures are deferred.** [`Model::step`] cannot fail, so the first failure is stored and all uncached steps are then refused,
-//!   which ends the search. Its verdict is discarded.
+//!   which ends the search. The verdict of that search is discarded, and the failure is returned instead.
 
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +28,8 @@ use crate::wire::{self, BATCH, OperationsResponse};
 const MAX_PROCESSES: usize = 8;
 /// If a partition has at most this many distinct operations, a cache miss requests the transitions of all of them.
 const SMALL_PARTITION: usize = 48;
-/// In a larger partition, a miss requests those of this many operations on each side of the missing one, in invocation order.
+/// In a partition larger than `SMALL_PARTITION`, a cache miss also requests the transitions of this many operations before and after the
+/// operation that missed, in invocation order.
 const NEIGHBOURS: usize = 6;
 /// Maximum number of transitions that are requested again from each process, to detect a nondeterministic `step`.
 const MAX_RECHECKED: usize = 20_000;
@@ -49,7 +51,8 @@ pub(crate) fn check(
         |model: &ProgramModel| check_with(model, operations, context).map_err(|error| error.to_string());
     let mut verdict = run(&model)?;
     if model.has_branched.load(Ordering::Relaxed) && model.calls.iter().any(|call| call.is_read_only) {
-        // A read changes no single state, but it can shrink a set of possible states, so it is not read-only for the search.
+        // The model turned out to be nondeterministic, so the search's states are sets of model states. A read leaves each model state
+        // unchanged, but can rule some out and so shrink the set. Search again, without treating any call as read-only.
         model.calls.iter_mut().for_each(|call| call.is_read_only = false);
         verdict = run(&model)?;
     }
@@ -123,7 +126,7 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         Ok(ProgramModel { program, calls, call_of, partitions, workers, has_branched, failure })
     }
 
-    /// Returns the process of `partition`. The first call chooses one and defines the partition's operations in it.
+    /// Returns the index of the worker that serves `partition`. On first use, chooses the worker and sends it the partition's operations.
     fn worker_of(&self, partition: &Partition) -> usize {
         *partition.worker.get_or_init(|| {
             let number = rayon::current_thread_index().unwrap_or(0) % self.workers.len();
@@ -141,7 +144,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         })
     }
 
-    /// Runs `action` on a worker and records its failure. Returns `None` if it fails or the worker was never started.
+    /// Runs `action` on a worker. Returns `None` if the worker was never started, or if `action` fails, in which case the failure is
+    /// recorded.
     fn with_started<T>(
         &self,
         worker: usize,
@@ -190,7 +194,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
     }
 }
 
-/// Defines all calls in `worker`, and stores each call's partition and whether it is read-only. Returns the partitions.
+/// Sends all calls to `worker`, and stores in each call the program's answer: its partition and whether it is read-only. Returns the
+/// partitions.
 fn classify(program: &Program, worker: &mut Worker, calls: &mut [Call]) -> Result<Vec<Partition>, Failure> {
     let mut partitions: Vec<Partition> = Vec::new();
     let mut by_key: FxHashMap<Option<Value>, usize> = FxHashMap::default();
@@ -211,7 +216,8 @@ fn classify(program: &Program, worker: &mut Worker, calls: &mut [Call]) -> Resul
             members.push(first + position);
         }
     }
-    // An operation without a partition, e.g. one on all keys, would be checked separately from those that it affects.
+    // Either every operation has a partition or none has. Otherwise an operation without one, e.g. a scan of all keys, would be checked
+    // separately from the operations that it interacts with.
     if let (Some(&unnamed), 2..) = (by_key.get(&None), partitions.len()) {
         let problem = "it gave this operation no partition, but gave one to others".to_owned();
         let operation = Some(calls[partitions[unnamed].calls[0]].operation.invoke_index());
@@ -268,7 +274,8 @@ impl Model for ProgramModel<'_, '_> {
     fn refusal(&self, state: &State, &call: &usize) -> String {
         let call = &self.calls[call];
         let f = call.operation.f();
-        // A model that does not handle a function rejects it just as it rejects a wrong result.
+        // An operation whose `f` the model does not handle is rejected just like one with a wrong result. To help the user tell these
+        // apart, add a hint if the model never accepted any operation with this `f`.
         let accepts_function = |worker: &mut Worker| {
             let mut accepted = worker.transitions.iter().filter(|(_, next)| !next.is_empty());
             Ok(accepted.any(|((_, id), _)| self.calls[self.call_of[id]].operation.f() == f))
@@ -302,7 +309,7 @@ impl Model for ProgramModel<'_, '_> {
         let describe = |&handle: &u32| {
             self.describe(state.worker, "state", handle.into()).unwrap_or_else(|| format!("number {handle}"))
         };
-        // Handles depend on the order of requests, and so on the scheduling of threads.
+        // Sort by description, for a deterministic report: the order of the handles depends on the scheduling of threads.
         let mut texts: Vec<String> = state.handles.iter().map(describe).collect();
         texts.sort_unstable();
         if texts.len() > STATES_DESCRIBED {
@@ -318,7 +325,7 @@ struct Worker {
     process: Process,
     /// Cleared after any failure. Cached responses remain available, so that the search sees a consistent model.
     is_usable: bool,
-    /// By state and operation ID.
+    /// The cached successor states, by state handle and operation ID.
     transitions: FxHashMap<(u32, u64), Handles>,
     descriptions: FxHashMap<String, Option<String>>,
 }
@@ -380,7 +387,7 @@ impl Worker {
         })
     }
 
-    /// Requests the cached transitions again, in another order, and fails if a response differs.
+    /// Requests up to `MAX_RECHECKED` of the cached transitions again, in another order, and fails if a response differs.
     fn repeat(&mut self, program: &Program) -> Result<(), Failure> {
         let mut steps: Vec<(u32, u64)> = self.transitions.keys().copied().collect();
         steps.sort_unstable_by(|a, b| b.cmp(a));

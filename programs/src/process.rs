@@ -15,8 +15,8 @@ use crate::workload::Generated;
 
 pub(crate) const PYTHON_HOST: &str = include_str!("../../sdk/python/labrys/program.py");
 
-/// Reads [`PYTHON_HOST`] from standard input. `-c` puts the working directory on the module path; it is removed, because it may be
-/// an untrusted run directory.
+/// Python code that reads [`PYTHON_HOST`] from standard input and runs it. It first removes the working directory, which `python3 -c`
+/// adds, from the module path, because that directory may be an untrusted run directory.
 const PYTHON_BOOT: &str = "import sys; sys.path[:] = filter(None, sys.path); \
                            exec(sys.stdin.buffer.read(int(sys.stdin.buffer.readline())))";
 
@@ -37,7 +37,7 @@ const MAX_QUOTED_CHARS: usize = 200;
 pub struct ProgramError {
     /// The program's path.
     pub program: String,
-    /// A description of the operation that it was asked about, if that is known.
+    /// A description of the operation that the program was asked about, if that is known.
     pub operation: Option<String>,
     /// What went wrong. It may have several lines, e.g. a traceback.
     pub problem: String,
@@ -67,7 +67,8 @@ pub(crate) enum Capability {
     Generate,
 }
 
-/// Data that a model receives only if it opts in, because operations that differ in this data cannot share cached transitions.
+/// Data that a model receives only if it asks for it with `include`. It is withheld by default because it slows the check down:
+/// operations that differ in this data cannot share cached transitions.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Include {
@@ -88,7 +89,7 @@ pub(crate) struct Hello {
     pub ready: Option<Generated>,
 }
 
-/// A model, checker or workload in a file. It keeps no process: each use starts its own.
+/// A model, checker or workload in a file. This is not a running process: each check or workload session starts its own.
 #[derive(Clone, Debug)]
 pub struct Program {
     path: PathBuf,
@@ -163,7 +164,7 @@ pub(crate) struct Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // These fail only if it has been reaped already.
+        // These calls fail only if the child has been reaped already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -196,7 +197,7 @@ impl Process {
         self.exchange(request.as_bytes(), should_stop)?.map(|line| parse(&line)).transpose()
     }
 
-    /// Asks a hung program where it is, with SIGUSR1, and returns `problem` with whatever it reports.
+    /// Sends SIGUSR1 to a hung program, which asks it to report where it is stuck. Returns `problem`, followed by that report if any.
     pub fn interrupt(&mut self, problem: &str) -> Failure {
         let _ = kill_process(Pid::from_child(&self.child), Signal::USR1);
         let deadline = Instant::now() + GRACE_PERIOD;

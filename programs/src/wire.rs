@@ -30,7 +30,8 @@ pub(crate) fn operations_request<S: AsRef<str>>(operations: impl Iterator<Item =
     request + "}"
 }
 
-/// Returns the members of an operation's JSON object, except its ID. Operations that a model cannot tell apart give equal text.
+/// Returns the `"name":value` members of an operation's JSON object, without the ID and the braces. Two operations give the same text if
+/// a model cannot tell them apart.
 pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
     let mut out = r#""f":"#.to_owned();
     string(&mut out, operation.f());
@@ -81,7 +82,7 @@ fn is_routing((name, _): &(Text, Value)) -> bool {
 fn times(out: &mut String, operation: &Operation) {
     let _ =
         write!(out, r#","start_ns":{},"invoked_at":{}"#, operation.invoke_time_ns(), operation.invoked_at());
-    // An operation with an unknown outcome may take effect after its client gave up.
+    // An operation with an unknown outcome gets no end time, because it may take effect after its client gave up.
     if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } = operation.completion()
         && let Some(at) = operation.completed_at()
     {
@@ -160,7 +161,7 @@ pub(crate) fn describe(operation: &Operation, partition: Option<&Value>) -> Stri
         Completion::Info { .. } => " → unknown".to_owned(),
     };
     let given: String = operation.fields().iter().map(show).collect();
-    // A record of a whole operation has its fields on both events.
+    // An operation that was read from a single record has the same fields on its invocation and its completion. Show them once.
     let returned: String = operation
         .result_fields()
         .iter()

@@ -1,8 +1,8 @@
 //! Generators whose operations come from a program.
 //!
-//! One process serves all clients and phases, so the program can share state between them. Each client asks for its next operation
-//! when its last one has completed. The request blocks the interpreter's scheduler but not the clients, so it cannot
-//! shorten an operation's recorded interval.
+//! One process serves all clients and phases, so the program can share state between them. Each client asks for its next operation when
+//! its last one has completed. While the program answers, the scheduler that hands out operations is blocked. The clients keep running,
+//! so a slow program cannot shorten the recorded interval of an operation.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -76,7 +76,7 @@ struct Shared {
     process: Mutex<Process>,
     options: WorkloadOptions,
     error: OnceLock<ProgramError>,
-    /// For each phase, the reason why it did not complete.
+    /// For each phase that did not complete, the reason.
     incomplete: [OnceLock<String>; 3],
     abort: Box<dyn Fn() + Send + Sync>,
 }
@@ -91,7 +91,7 @@ impl Program {
     /// Fails unless the program is a workload.
     ///
     /// # Errors
-    /// It does not provide `generate`.
+    /// Fails if the program does not provide `generate`.
     pub fn require_workload(&self) -> Result<(), ProgramError> {
         let problem =
             || self.error("it does not define `generate`. See docs/workloads.md".to_owned().into(), |_| None);
@@ -121,10 +121,11 @@ impl Program {
 }
 
 impl Session {
-    /// Returns the generator of the set-up, which must run first, and those of the other phases. Call it once.
+    /// Returns the generator of the set-up phase, which must run first, and a workload with the generators of the main and final phases.
+    /// Call this only once.
     #[must_use]
     pub fn generators(&self) -> (BoxGenerator, Workload) {
-        // `phases` ends only when the last operation has completed.
+        // Wrapped in `phases`, the set-up ends only when its last operation has completed, not when that operation is invoked.
         let setup = clients(phases(vec![self.generator(Phase::Setup)])).boxed();
         let generator = self.0.options.paced(self.generator(Phase::Main));
         (setup, Workload { generator, final_generator: Some(clients(self.generator(Phase::Final)).boxed()) })
@@ -136,13 +137,13 @@ impl Session {
         self.0.error.get()
     }
 
-    /// Returns why the set-up did not complete.
+    /// If the set-up was abandoned, returns the reason.
     #[must_use]
     pub fn incomplete_setup(&self) -> Option<&str> {
         self.0.incomplete[Phase::Setup as usize].get().map(String::as_str)
     }
 
-    /// Returns why the final phase did not complete. In that case the run must not be reported as valid.
+    /// If the final phase was abandoned, returns the reason. In that case the run must not be reported as valid.
     #[must_use]
     pub fn incomplete_final_phase(&self) -> Option<&str> {
         self.0.incomplete[Phase::Final as usize].get().map(String::as_str)
@@ -224,7 +225,7 @@ impl Client {
     fn request(&mut self, previous: Option<&History>) -> Result<Next, Failure> {
         let Shared { program, process, options, .. } = &*self.session.0;
         let (phase, client) = (self.phase.name(), self.number);
-        // Many languages parse JSON integers as doubles.
+        // Only 53 bits of the seed are sent, because many languages parse JSON integers as doubles.
         let Seed(seed) = options.seed.fork(phase).fork_index(client as u64);
         let mut request =
             format!(r#"{{"request":"next","phase":"{phase}","client":{client},"seed":{}"#, seed >> 11);

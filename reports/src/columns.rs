@@ -1,5 +1,5 @@
-//! Encodes the history in columns for the timeline script: numbers, delta-coded where that is shorter, and indices into one string table.
-//! This takes about 45 bytes per operation.
+//! Encodes the history for the timeline script, with one array (column) per field of an operation. Times and event indices are
+//! delta-coded, and strings are replaced by indices into one string table. This takes about 45 bytes per operation.
 //!
 //! The result is embedded in `<script type="application/json">`, which a `</script>` in a value would close. Every `<` is therefore written
 //! as `\u003c`. That escape is valid only in JSON strings, which is also the only place where `<` can occur.
@@ -18,7 +18,8 @@ use crate::nodes::Node;
 use crate::proof::{Proof, Statement, leading_name};
 use crate::violations::{Violation, find};
 
-/// Size budget of the string table. It bounds the page when values keep growing, as lists do.
+/// Size budget of the string table. It bounds the size of the page when values keep growing during a run, as the lists of an append
+/// workload do.
 const STRINGS_BYTES: usize = 3_000_000;
 /// String length limits in characters, tried in order until the table fits its budget.
 const LENGTH_LIMITS: [usize; 4] = [400, 160, 60, 24];
@@ -40,7 +41,7 @@ struct Page<'a> {
     kinds: Vec<String>,
     nodes: Vec<Value>,
     has_leaders: bool,
-    /// Non-linearizable partitions, then all other evidence.
+    /// The keys that are not linearizable, followed by the violated invariants and transactional anomalies.
     violations: Vec<Value>,
     /// (time, source, text).
     logs: Vec<(i64, &'a str, &'a str)>,
@@ -209,14 +210,14 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
         "effect": fault.effect(),
         "evidence": shortened(&fault.evidence, 200),
         "error": shortened(&fault.errors.join("; "), 200),
-        // Start and end of apply, then start and end of undo. An undo that never happened gets the end of the history.
+        // Start and end of apply, then start and end of undo. If the fault was never undone, the last two are the end of the history.
         "times": [fault.apply_ns, fault.applied_ns.unwrap_or(fault.apply_ns), fault.undo_ns.unwrap_or(end), end],
         "open": fault.undone_ns.is_none(),
     })
 }
 
 fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Violation<'_>) -> Value {
-    // The script identifies operations by position; -1 if the history lacks the operation.
+    // The script identifies an operation by its position in the columns, or by -1 if the history lacks it.
     let position =
         |index: u64| find(&facts.operations, index).and_then(|at| i64::try_from(at).ok()).unwrap_or(-1);
     let proof = violation.proof;
@@ -238,7 +239,7 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
         "operation": position(proof.operation),
         "window": violation.window_ns,
         "state": shortened(&proof.state, 200),
-        // Number of steps that precede `steps`, which lists (operation, resulting state) in linearization order.
+        // `steps` lists the end of the linearization, as (operation, resulting state). `omitted` counts the steps before it.
         "omitted": proof.omitted_steps,
         "steps": steps,
         "candidates": candidates,

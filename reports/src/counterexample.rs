@@ -16,11 +16,11 @@ use crate::ci::evidence_text;
 use crate::ci::markdown::{code_block, escape};
 use crate::describe::{display_name, plural, shortened};
 
-/// Width of the bar area in characters. It grows if there are more events than columns.
+/// Target width of the bar area, in characters. The area is wider if there are more events than this, since each needs a column.
 const BARS_WIDTH: usize = 56;
 /// Maximum length of a description, in characters.
 const TEXT_LIMIT: usize = 60;
-/// Maximum number of operations in a diagram, whose size is quadratic in that number.
+/// Maximum number of operations in a diagram. The size of a diagram is quadratic in its number of operations.
 const OPERATIONS_SHOWN: usize = 200;
 
 /// Returns the subject and verb of the caption: `These 3 operations alone are`.
@@ -65,8 +65,8 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
     text
 }
 
-/// Like [`diagram`], but a long counterexample is reduced to a few operations and a summary of the others. `reason` is the explanation of
-/// its partition. Returns `None` if the evidence has no counterexample.
+/// Like [`diagram`], but a long counterexample is reduced to a few operations and a summary of the others. `reason` is the checker's
+/// explanation of the violation; the operations that it mentions are kept. Returns `None` if the evidence has no counterexample.
 pub(crate) fn abridged(proof: &NonLinearizable, reason: &str, history: &History) -> Option<String> {
     let (kept, omitted) = crate::proof::abridge(proof.minimal.as_ref()?, proof.operation, reason);
     Some(diagram(&kept, history) + &omitted.map(|omitted| omitted + "\n").unwrap_or_default())
@@ -112,8 +112,8 @@ impl Columns {
 
 /// Returns the counterexample as a standalone EDN history.
 ///
-/// An operation that did not complete within the shortest non-linearizable prefix completes with `:info`: the other operations are not
-/// linearizable even if it never took effect.
+/// An operation that was still open at the end of the shortest non-linearizable prefix gets an `:info` completion. The result is still a
+/// counterexample, because it is not linearizable whether or not that operation takes effect.
 pub fn edn(minimal: &MinimalHistory, history: &History) -> std::io::Result<String> {
     let mut events: Vec<Event> = Vec::new();
     let mut open: Vec<Event> = Vec::new();

@@ -1,8 +1,8 @@
 //! Draws a dependency cycle as a column of transactions, one micro-operation per line. Each edge has the colour of its kind and joins the
 //! two micro-operations that cause it, as in Elle. The last edge leads back to the first transaction.
 //!
-//! The SVG fits a phone's screen and inherits the page's colours and fonts, so it cannot stand alone. Text is wrapped here because SVG does
-//! not wrap.
+//! The SVG is narrow enough for a phone's screen. It inherits the page's colours and fonts, so it cannot be used as a standalone file.
+//! Text is wrapped here because SVG does not wrap.
 
 use labrys_checker::verdict::{IsolationAnomaly, TransactionDependency};
 use maud::{Markup, html};
@@ -40,7 +40,7 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
-    /// Returns the Y coordinate of a micro-operation's centre, or of the heading's for `None`.
+    /// Returns the Y coordinate of the centre of a micro-operation's line. For `None`, returns that of the box's heading.
     fn y(&self, micro_op: Option<usize>) -> f64 {
         self.top + LINE_PX * micro_op.map_or(0.75, |micro_op| micro_op as f64 + 1.75)
     }
@@ -88,7 +88,8 @@ fn kind(dependency: &TransactionDependency) -> &'static str {
     ["ww", "wr", "rw"].into_iter().find(|kind| *kind == dependency.kind).unwrap_or("order")
 }
 
-/// Draws the edge from transaction `number` to the next: on the right in one of two alternating tracks, or on the left if it leads back.
+/// Draws the edge from transaction `number` to the next. Edges run to the right of the boxes, alternating between two distances so that
+/// they do not overlap. The last edge, which leads back to the first transaction, runs on the left.
 fn edge(rows: &[Row<'_>], number: usize) -> Markup {
     let (source, target) = (&rows[number], &rows[(number + 1) % rows.len()]);
     let dependency = source.dependency;

@@ -214,7 +214,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns an invocation and its completion, which has the kind and value in `end`. `None` leaves the operation open.
+    /// Returns an invocation and its completion. `end` gives the completion's kind and value; `None` leaves the operation open.
     fn events(f: &str, value: Value, end: Option<(EventKind, Value)>) -> (Event, Option<Event>) {
         let event = |index, kind, value| Event::new(index, index, Process::Client(0), kind, f, value);
         (event(0, EventKind::Invoke, value), end.map(|(kind, value)| event(1, kind, value)))

@@ -6,23 +6,27 @@ use labrys_history::Process;
 use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
 
-/// Returns the coverage lines for a run of the harness: how long the system was available and, if there were faults, how often each
-/// situation occurred and which option would provoke the missing ones. O(n log n) for n operations.
+/// Returns the coverage lines for a run of the harness: the first says for how many seconds the system was available. If there were
+/// faults, further lines count situations such as leader changes, and suggest options that would provoke the situations that never
+/// occurred. O(n log n) for n operations.
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some((working_s, all_s)) = seconds_with_success(facts.inputs.history) else { return Vec::new() };
-    let mut lines =
-        vec![format!("{} of {} had a successful operation", count(working_s), plural(all_s, "second"))];
+    let mut lines = vec![format!(
+        "{} of the workload's {} had a successful operation",
+        count(working_s),
+        plural(all_s, "second")
+    )];
     if facts.faults.is_empty() {
         return lines;
     }
-    // The first leader is not a change. A system that does not report its leader has no changes.
+    // The first election does not count as a change of leader. If the system does not report its leader, this list is empty.
     let changes_ns: Vec<u64> = facts.leaders.iter().skip(1).map(|leader| leader.time_ns).collect();
     let reports_leader = !facts.leaders.is_empty();
     let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
     let retried_writes =
         facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == "retried-writes");
     let retried_writes = retried_writes.and_then(|event| u64::try_from(event.value.as_int()?).ok());
-    // The hint includes an interval, because the run may already have had this fault, but too briefly.
+    // The hint sets the fault's interval (`=10s`), because the run may already have had this fault, but too briefly.
     let drop_replies_hint = "try --nemesis partition-client-replies:leader=10s";
     let parts = [
         (
@@ -66,6 +70,7 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
             _ => format!("{kind} faults (none took effect; try a longer --time-limit)"),
         }
     }));
+    missing.extend(idle_nodes(facts));
     lines.extend((!seen.is_empty()).then(|| seen.join(", ")));
     lines.extend((!missing.is_empty()).then(|| format!("not exercised: {}", missing.join(", "))));
     lines
@@ -80,4 +85,15 @@ fn reads_at(times_ns: &[u64], facts: &Facts<'_>) -> u64 {
         times_ns.get(next).is_some_and(|time_ns| *time_ns <= ends_ns)
     });
     overlapping.count() as u64
+}
+
+/// Names the nodes that got no operation because there are fewer clients than nodes.
+fn idle_nodes(facts: &Facts<'_>) -> Option<String> {
+    let (run, nodes) = (facts.inputs.run, &facts.nodes);
+    let is_idle = |position: &usize| !nodes.of_operation.contains(&u8::try_from(*position).ok());
+    let idle = (0..run.nodes.len().min(nodes.list.len())).filter(is_idle);
+    let idle: Vec<&str> = idle.map(|position| nodes.list[position].name.as_str()).collect();
+    let has_too_few_clients = run.concurrency.is_some_and(|clients| clients < run.nodes.len() as u64);
+    (has_too_few_clients && !idle.is_empty() && idle.len() < run.nodes.len())
+        .then(|| format!("operations on {} (raise --concurrency)", idle.join(" ")))
 }

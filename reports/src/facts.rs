@@ -18,7 +18,7 @@ use crate::violations::{Violation, key_text, violations};
 /// The order of outcomes in every table and plot.
 pub(crate) const OUTCOMES: [EventKind; 3] = [EventKind::Ok, EventKind::Fail, EventKind::Info];
 
-/// The families of faults, in the order of their colours.
+/// The built-in fault kinds, in the order of their colours in the palette.
 const FAMILIES: [&str; 11] = [
     "partition",
     "pause",
@@ -44,7 +44,7 @@ pub(crate) struct Facts<'a> {
     pub operations: Vec<Operation<'a>>,
     pub lanes: Lanes<'a>,
     pub faults: Vec<Fault>,
-    /// Fault kinds, sorted by name. A kind's index selects its row.
+    /// Fault kinds, sorted by name. The timeline's data refers to a kind by its index in this list.
     pub fault_kinds: Vec<String>,
     pub coverage: BTreeMap<String, KindCoverage>,
     /// Time from undoing the last fault to recovery, if the verdict records it.
@@ -140,7 +140,8 @@ impl<'a> Facts<'a> {
         self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
     }
 
-    /// Returns the palette index of a fault kind. The built-in families have the same colours in every report.
+    /// Returns the palette index of a fault kind. A built-in kind has the same colour in every report. Other kinds get the colours that
+    /// this run leaves unused.
     pub fn colour_of(&self, kind: &str) -> usize {
         let built_in = FAMILIES.iter().position(|family| *family == kind);
         built_in.unwrap_or_else(|| {
@@ -166,7 +167,8 @@ impl<'a> Facts<'a> {
             .chain(others.map(|statement| &statement.proof))
     }
 
-    /// Returns the name of the anomaly that [`Facts::reason`] describes, or a phrase for the other verdicts.
+    /// For an invalid verdict, returns the name of the anomaly that [`Facts::reason`] describes. For a valid or unknown verdict, returns
+    /// a fixed phrase.
     pub fn headline(&self) -> String {
         let verdict = self.inputs.verdict;
         match verdict.validity {

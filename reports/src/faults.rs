@@ -1,8 +1,8 @@
 //! Extracts fault intervals and observations from the events of the nemesis and the observer.
 //!
 //! Each nemesis action records two events, at its start and at its end. A fault becomes active during its `apply` action and ends during
-//! its `undo` action. Other tools record no `action` field: following Jepsen, `start…` counts as apply, `stop…` as undo, and anything else
-//! as an instantaneous fault.
+//! its `undo` action. Histories from other tools have no `action` field, so Jepsen's naming convention is used instead: an event whose
+//! `f` begins with `start` counts as apply, one that begins with `stop` as undo, and any other as an instantaneous fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -199,7 +199,7 @@ fn cut_links(value: &Value) -> Vec<(&Value, &Value)> {
 /// Each node's clock samples: (time in nanoseconds, offset from the host clock in microseconds).
 pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 
-/// Splits the observer's events into leaders, clock offsets and all others, each in time order.
+/// Splits the observer's events into observed leaders, clock offsets and other observations, each in time order.
 pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Observation>) {
     let (mut leaders, mut clocks, mut others) = (Vec::new(), Clocks::new(), Vec::new());
     for event in history.named(Process::OBSERVER) {

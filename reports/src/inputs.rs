@@ -35,7 +35,7 @@ pub struct RunDescription {
     pub faults: Vec<String>,
     /// The nodes' log files. Only the HTML report reads them.
     pub logs: Vec<NodeLog>,
-    /// Path of the history file if event `index` is on line `index + 1`; otherwise empty.
+    /// Path of the history file, which reports use to cite line numbers. Empty unless every event is on line `index + 1` of that file.
     pub history: String,
     /// Start time, formatted for display: `2026-11-21T03:33:56Z`. Empty if unknown.
     pub started: String,

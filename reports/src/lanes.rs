@@ -1,8 +1,9 @@
 //! Assigns operations to lanes, the rows of the timeline.
 //!
-//! A process is retired after an `info` completion, so a long run has many more processes than threads. If the number of threads is known,
-//! process `p` gets lane `p mod concurrency`. Otherwise, or if processes have names, their lifetimes are packed greedily in order of start
-//! time (interval partitioning), which uses the fewest possible lanes. O(n log n).
+//! A process is retired after an `info` completion, so a long run has many more processes than threads. If the number of threads is
+//! known, process `p` gets lane `p mod concurrency`. If it is unknown, or if processes have names instead of numbers, processes share a
+//! lane when their lifetimes do not overlap. They are assigned greedily in order of start time (interval partitioning), which uses the
+//! fewest possible lanes. O(n log n).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

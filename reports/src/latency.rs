@@ -1,8 +1,8 @@
 //! Plots latency over time on a logarithmic scale, with faults shaded: a scatter plot by outcome, and below it the quantiles of successful
 //! operations.
 //!
-//! The scatter plot is downsampled per outcome to the slowest operation in each cell of a pixel grid, which preserves outliers. The grid is
-//! coarsened until few enough points remain; each pass is O(n).
+//! To bound its size, the scatter plot is divided into a grid. For each outcome, only the slowest operation in each cell is drawn, which
+//! preserves outliers. The grid is coarsened until few enough points remain; each pass is O(n).
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use crate::report::ReportError;
 
 const SCATTER_HEIGHT_PX: u32 = 330;
 const QUANTILES_HEIGHT_PX: u32 = 230;
-/// Maximum number of points per outcome, at about 100 bytes each (a cross is two elements). The larger markers get lower limits so that
-/// they do not hide the small ones.
+/// Maximum number of points for `ok`, `fail` and `info`. A point costs about 100 bytes of SVG, or twice that for the cross of a `fail`.
+/// `fail` and `info` have larger markers, so they get lower limits in order not to hide the `ok` points.
 const POINTS_LIMITS: [usize; 3] = [6_000, 1_000, 800];
 /// Number of time windows for quantiles.
 const WINDOWS: u64 = 60;
@@ -66,7 +66,8 @@ fn latency_range(points: &[Point]) -> std::ops::Range<f64> {
     low * 0.7..(high * 1.5).max(low * 20.0)
 }
 
-/// Keeps the slowest point of each cell, on the finest grid that meets the outcome's limit.
+/// Keeps the slowest point with this outcome in each cell of a grid. Uses the finest grid that leaves at most `POINTS_LIMITS[outcome]`
+/// points.
 fn downsampled(
     points: &[Point],
     outcome: usize,
@@ -164,7 +165,7 @@ fn quantiles(area: &Area<'_>, facts: &Facts<'_>, range: &std::ops::Range<f64>) -
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
     let mut lines = Vec::new();
     for ((points, (_, name)), colour) in series(facts).into_iter().zip(QUANTILES).zip(LINES) {
-        // Without markers, a single window would be an invisible line of zero length.
+        // Mark each point, because a series with only one time window would otherwise be an invisible line of zero length.
         chart.draw_series(points.iter().map(|&at| Circle::new(at, 2, colour.filled())))?;
         lines.push(Line { name: name.to_owned(), colour, dash: None, points });
     }

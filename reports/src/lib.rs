@@ -4,8 +4,9 @@
 //! This crate checks nothing. It displays the evidence in a [`Verdict`](labrys_checker::verdict::Verdict), even if the verdict comes from
 //! another release or names operations that the history lacks.
 //!
-//! Start with [`Inputs`]. The `facts` module indexes them once for [`report`] (the HTML page and SVG files) and [`summary`] (terminal
-//! text). For pipelines, [`ci::Suite`] turns them into test cases. [`runs`] has the pages about several runs.
+//! Start with [`Inputs`]. The `facts` module derives from them the data that is needed by both [`report`] (the HTML page and SVG files)
+//! and [`summary`] (terminal text). For pipelines, [`ci::Suite`] turns the inputs into test cases. [`runs`] has the pages about several
+//! runs.
 //!
 //! Invariants:
 //! - Output is deterministic: it depends on no clock, randomness or hash order.

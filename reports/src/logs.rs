@@ -1,4 +1,4 @@
-//! Merges the nodes' logs and the events of the nemesis and the observer on the history's clock.
+//! Merges the nodes' logs with the events of the nemesis and the observer into one list, ordered by the history's time.
 //!
 //! A line is placed by the first timestamp in it, and a line without one follows the previous line. The `run-started` event relates
 //! wall-clock time to the history. Large logs are reduced to the lines closest to the first violation and to the faults.
@@ -120,7 +120,8 @@ fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
     facts.inputs.history.named(Process::OBSERVER).filter_map(line).collect()
 }
 
-/// Returns the Unix time at which the history starts. A simulated run has no `run-started` event, and starts at the epoch.
+/// Returns the Unix time, in nanoseconds, at which the history starts. A history without a `run-started` event, such as that of a
+/// simulated run, is taken to start at the epoch.
 fn origin_ns(history: &History) -> Option<i128> {
     let Some(started) = history.named(Process::OBSERVER).find(|event| &*event.f == "run-started") else {
         return Some(0);
@@ -131,8 +132,8 @@ fn origin_ns(history: &History) -> Option<i128> {
 
 /// Returns the non-empty lines of a log with their times on the history's clock, or nothing if no line has a timestamp.
 ///
-/// Many logs use local time without naming the zone. If the first timestamp is far outside the run, the zone is assumed to be the one that
-/// moves it closest to the start.
+/// Many logs use local time without naming the zone. If the first timestamp is far outside the run, the log is assumed to use the time
+/// zone that puts this timestamp closest to the start of the run.
 fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
     let Some(first_ns) = text.lines().find_map(timestamp_ns).map(|unix_ns| unix_ns - origin_ns) else {
         return Vec::new();
@@ -152,7 +153,8 @@ fn timestamp_ns(line: &str) -> Option<i128> {
     timestamp(line).map(|(unix_ns, _)| unix_ns)
 }
 
-/// Returns the first timestamp in a line, as Unix time with its zone ignored, and its byte range.
+/// Returns the first timestamp in a line, as Unix time in nanoseconds, and its byte range. The timestamp is read as UTC, even if it names
+/// another zone.
 fn timestamp(line: &str) -> Option<(i128, Range<usize>)> {
     let bytes = line.as_bytes();
     let starts_number =
@@ -208,7 +210,8 @@ impl Anchors {
         Anchors { violation_ns, faults_ns: faults_ns.into_iter().collect() }
     }
 
-    /// Keeps at most `limit` lines in their order: half of them closest to the violation, the others closest to a fault.
+    /// Keeps at most `limit` lines, in their original order. If there is a violation, half of the limit goes to the lines closest to it.
+    /// The rest goes to the lines closest to the start of the run, or to the start or end of a fault.
     fn closest<T>(&self, lines: Vec<(i64, T)>, limit: usize) -> Vec<(i64, T)> {
         if lines.len() <= limit {
             return lines;

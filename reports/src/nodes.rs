@@ -7,9 +7,9 @@ use labrys_history::{Completion, History, Operation, Process, Value};
 use crate::describe::display_name;
 use crate::faults::{Fault, Leader, unquoted};
 
-/// Maximum number of nodes. Operations on further nodes are shown without one.
+/// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were unknown.
 const NODES_LIMIT: usize = 64;
-/// The endpoint of a cut link that stands for all clients.
+/// The name that stands for all clients when it appears as an endpoint of a cut link.
 pub(crate) const CLIENTS: &str = "clients";
 
 /// A state other than being a healthy follower. Later variants are drawn over earlier ones.
@@ -72,7 +72,7 @@ pub(crate) struct Sources<'a> {
     pub operations: &'a [Operation<'a>],
     pub faults: &'a [Fault],
     pub leaders: &'a [Leader],
-    /// The configured names, which come first.
+    /// The node names from the configuration. They are listed before nodes that appear only in the history.
     pub names: &'a [String],
     pub end_ns: u64,
 }
@@ -110,7 +110,9 @@ impl Nodes {
         let role = (self.has_leaders && !spans.iter().any(is_role)).then(|| "follower".to_owned());
         let label =
             |span: &&Span| format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label);
-        role.into_iter().chain(spans.iter().map(label)).collect::<Vec<_>>().join(", ")
+        let has_restarted = spans.last().is_some_and(|span| span.state == State::Down && span.to_ns < to_ns);
+        let restart = has_restarted.then(|| "then restarted".to_owned());
+        role.into_iter().chain(spans.iter().map(label)).chain(restart).collect::<Vec<_>>().join(", ")
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -141,7 +143,8 @@ impl Nodes {
         }
     }
 
-    /// Returns the nodes that lose their two-way link to a majority or to the clients, each with a label.
+    /// Returns the nodes that the fault cuts off, each with a label. A node is cut off if it can no longer exchange messages in both
+    /// directions with a majority of the nodes (counting itself), or with the clients.
     fn cut_off(&self, fault: &Fault) -> Vec<(String, String)> {
         if fault.cut.is_empty() {
             return Vec::new();
@@ -205,7 +208,8 @@ impl Nodes {
         for (leader, to_ns) in leaderships(sources) {
             self.has_leaders = true;
             let Some(position) = self.position(&leader.node) else { continue };
-            // With terms, a restart ends the leadership. Without terms, a restarted primary may still be the primary.
+            // In a system with terms, a leader loses its leadership when it goes down. In a system without terms, a primary may still be
+            // the primary after a restart, so going down ends its leadership only if it stays down until that would have ended anyway.
             let down = self.list[position].spans.iter().filter(|span| span.state == State::Down);
             let down = down.filter(|span| leader.term.is_some() || span.to_ns >= to_ns);
             let down = down.map(|span| span.from_ns).filter(|at| *at > leader.time_ns);
@@ -239,8 +243,8 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
 }
 
-/// Returns each leadership and its end. `role` events record when a leadership starts and ends. Without them, each one is assumed to
-/// last until the next leader is observed.
+/// Returns each leadership and its end. `role` events record when a leadership starts and ends. If the history has no such events, each
+/// leadership is assumed to last until the next leader is observed.
 fn leaderships(sources: &Sources<'_>) -> Vec<(Leader, u64)> {
     let mut ended = Vec::new();
     let mut current: BTreeMap<String, Leader> = BTreeMap::new();

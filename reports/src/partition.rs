@@ -1,4 +1,4 @@
-//! Draws a partition as a small graph of the links that still work. The SVG takes its colours from the page.
+//! Draws a network partition as a small graph of the links that still work. The SVG takes its colours from the page.
 
 use std::f64::consts::TAU;
 
@@ -12,7 +12,7 @@ use crate::plots::px;
 
 const SIZE_PX: f64 = 120.0;
 const NODE_PX: f64 = 12.0;
-/// A larger graph would be unreadable at this size.
+/// Maximum number of nodes in a graph. With more, it would be unreadable, so none is drawn.
 const NODES_LIMIT: usize = 10;
 
 /// Draws the nodes on a circle, with a line for a link that works both ways and an arrow for one that works one way. Returns `None` if the
@@ -53,7 +53,7 @@ pub(crate) fn svg(fault: &Fault, nodes: &Nodes) -> Option<Markup> {
     })
 }
 
-/// Abbreviates a name to three characters. Node names usually differ at their end.
+/// Abbreviates a node's name to its last three characters, because that is where node names usually differ.
 fn label(name: &str) -> String {
     match name {
         CLIENTS => "cli".to_owned(),

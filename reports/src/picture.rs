@@ -28,7 +28,7 @@ const CHARACTER_PX: f64 = 6.6;
 /// Number of operations shown when there is no violation.
 const OPERATIONS_SHOWN: usize = 120;
 const LEADERS_SHOWN: usize = 40;
-/// Maximum number of candidates whose reasons are listed.
+/// Maximum number of candidates (operations in flight at the violation) that are listed with the reason why they do not help.
 const NOTES_SHOWN: usize = 6;
 /// Number of final linearization steps that are labelled with their position.
 const NUMBERED_STEPS: u64 = 40;
@@ -36,7 +36,7 @@ const NUMBERED_STEPS: u64 = 40;
 /// An operation's role in the violation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// Its completion ends the non-linearizable prefix, or it proves another kind of violation.
+    /// Its completion ends the shortest non-linearizable prefix, or it is part of the evidence for a violated invariant or an anomaly.
     Offending,
     /// It is in flight, but linearizing it does not resolve the violation.
     Candidate,
@@ -448,7 +448,8 @@ impl Scene<'_> {
         }
     }
 
-    /// Draws the final state and the reasons for rejecting each candidate. Also returns their height.
+    /// Draws the model's state after the longest linearization, and the reason for rejecting each candidate. Returns the markup and its
+    /// height in pixels.
     fn notes(&self, y: f64) -> (Markup, f64) {
         let Some(violation) = self.violation else { return (html! {}, 0.0) };
         let proof = violation.proof;

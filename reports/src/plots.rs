@@ -1,7 +1,7 @@
 //! Shared plotting code: the palette, panels with a time axis and shaded faults, labelled lines, and the SVG wrapper.
 //!
-//! Plotters writes colours as presentation attributes, which a style sheet overrides. One CSS rule per palette colour therefore gives each
-//! plot a dark theme, both standalone and inside the page.
+//! Plotters writes colours as presentation attributes, and CSS takes precedence over these. Each plot therefore gets its dark theme from
+//! embedded CSS rules that replace the palette's colours. This works both in a standalone SVG and inside the page.
 
 use plotters::coord::Shift;
 use plotters::coord::ranged1d::ValueFormatter;
@@ -20,7 +20,7 @@ const MARGIN_PX: i32 = 8;
 const LABELS_PX: i32 = 64;
 /// Height of the row that holds the title and the legend.
 const TITLE_PX: i32 = 24;
-/// Maximum number of lines that fit in a legend.
+/// Maximum number of series that a legend names.
 const LEGEND_LIMIT: usize = 8;
 
 const BACKGROUND: RGBColor = RGBColor(255, 255, 255);
@@ -38,7 +38,7 @@ pub(crate) const LINES: [RGBColor; 6] = [
     RGBColor(33, 118, 174),
     RGBColor(110, 110, 30),
 ];
-/// Colours of fault kinds, one for each family of the nemesis. `assets/report.css` has the same hues.
+/// The colours of faults, one for each built-in fault kind. `assets/report.css` has the same hues.
 pub(crate) const SHADES: [RGBColor; 11] = [
     RGBColor(226, 88, 75),
     RGBColor(134, 112, 208),
@@ -228,7 +228,8 @@ pub(crate) fn shade(facts: &Facts<'_>, fault: &Fault) -> RGBColor {
     SHADES[facts.colour_of(&fault.kind)]
 }
 
-/// Returns a text style. The size is scaled because plotters measures line height, whereas SVG measures ems.
+/// Returns a text style. `size_px` is the SVG font size. It is scaled up because plotters interprets a size as the height of a line,
+/// which is larger.
 pub(crate) fn text(size_px: u32) -> TextStyle<'static> {
     ("sans-serif", f64::from(size_px) * 1.24).into_font().color(&FOREGROUND)
 }

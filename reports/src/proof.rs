@@ -25,9 +25,9 @@ const DESCRIPTION_LIMIT: usize = 120;
 pub(crate) struct Proof {
     /// In order of invocation.
     pub operations: Vec<Shown>,
-    /// A summary of the counterexample's other operations.
+    /// A summary of the operations that were left out, if the counterexample was too long to show in full.
     pub omitted: Option<String>,
-    /// The time at which the violation is complete.
+    /// The time of the violation: that of the last event needed to establish it.
     pub at_ns: u64,
     /// The start of the first operation, or `at_ns` if there is none.
     pub from_ns: u64,
@@ -42,8 +42,8 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    /// Returns the label of its bar. For a transaction of an anomaly that is only its name, `T1`, because its micro-operations are
-    /// listed beside the diagram.
+    /// Returns the label of the operation's bar, which is usually its description. A transaction in an anomaly is labelled with only its
+    /// name, such as `T1`, because its micro-operations are listed beside the diagram.
     pub fn label(&self) -> &str {
         let name = self.description.split_once(": ").map(|(name, _)| name);
         let is_transaction =
@@ -88,7 +88,7 @@ impl Proof {
             wanted.extend(pending.map(|next| (next.operation, Some(&*next.description), Part::Premise)));
         }
         let mut proof = Proof { omitted, ..Proof::of(wanted, operations, at_ns) };
-        // An abbreviated result may not show what is wrong with it.
+        // If the culprit's result is abbreviated, the wrong part may have been cut off. Append the headline, which says what is wrong.
         let is_abbreviated =
             |shown: &&mut Shown| shown.part == Part::Culprit && shown.description.contains('…');
         if let Some(culprit) = proof.operations.iter_mut().find(is_abbreviated)
@@ -104,7 +104,7 @@ impl Proof {
         let mut seen = BTreeSet::new();
         let show = |(index, description, part): (u64, Option<&str>, Part)| {
             let position = find(operations, index).filter(|position| seen.insert(*position))?;
-            let description = description.map_or_else(|| sentence(&operations[position]), str::to_owned);
+            let description = description.map_or_else(|| with_key(&operations[position]), str::to_owned);
             Some(Shown { position, description: shortened(&description, DESCRIPTION_LIMIT), part })
         };
         let mut shown: Vec<Shown> = wanted.into_iter().filter_map(show).take(OPERATIONS_LIMIT).collect();
@@ -125,13 +125,20 @@ impl Proof {
     }
 }
 
+/// Describes an operation with its key: `claim "ann" on key 7`.
+fn with_key(operation: &Operation) -> String {
+    let key = operation.key().map(|key| format!(" on key {}", shortened(&key.to_string(), 40)));
+    shortened(&sentence(operation), DESCRIPTION_LIMIT / 2 + 10) + &key.unwrap_or_default()
+}
+
 /// Returns the events that `text` refers to as `#123`.
 fn mentioned(text: &str) -> impl Iterator<Item = u64> {
     text.split('#').skip(1).filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
 }
 
-/// Reduces a long counterexample to the operations that make the contradiction, and summarizes the others. It keeps the `culprit` and
-/// the operations that `reason` mentions or, if there are none, those that completed last.
+/// Reduces a long counterexample to the operations that make the contradiction, and summarizes the others. It keeps the `culprit` and the
+/// operations that `reason` mentions. If `reason` mentions no other operation, it keeps the culprit and the operations that completed
+/// last.
 pub(crate) fn abridge(
     minimal: &MinimalHistory,
     culprit: u64,
@@ -192,7 +199,8 @@ pub(crate) struct Statement<'a> {
     pub proof: Proof,
 }
 
-/// Returns whether `evidence` counts against the history. An isolation level allows some of the anomalies that its check finds.
+/// Returns whether `evidence` counts against the history. It may not, because an isolation check also reports anomalies that the
+/// requested level allows.
 pub(crate) fn is_violation(check: &CheckVerdict, evidence: &Evidence) -> bool {
     let level = check.statistics.get("level").and_then(|name| Level::named(name.as_str()?));
     check.validity != Validity::Valid && level.is_none_or(|level| level.is_violated_by(evidence))
@@ -233,6 +241,12 @@ pub(crate) fn statements<'a>(
         let named = names.iter().map(|(index, name)| (*index, Some(name.as_str()), Part::Premise));
         // No transaction of a cycle is more at fault than the others.
         let last = events.iter().max_by_key(|index| time_of(index)).filter(|_| names.is_empty());
+        // Nor is one of several operations that overlap.
+        let began_ns = last
+            .and_then(|last| find(operations, *last))
+            .map(|position| operations[position].invoke_time_ns());
+        let last =
+            last.filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
         let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
         let wanted = named.chain(events.iter().map(|index| (*index, None, part(index)))).collect();
         let mut proof = Proof::of(wanted, operations, at_ns);
@@ -242,8 +256,8 @@ pub(crate) fn statements<'a>(
     all.into_iter().filter_map(statement).take(STATEMENTS_LIMIT).collect()
 }
 
-/// Returns the name of the anomaly that a failed check found: `Stale read`, `G-single-item`. If the check names none, the name is
-/// derived from the checker's.
+/// Returns the name of the anomaly that a failed check found: `Stale read`, `G-single-item`. If the check names no anomaly, returns a
+/// name based on the checker's name.
 pub(crate) fn anomaly_name(check: &CheckVerdict) -> String {
     let anomaly = check.all_evidence().find_map(|evidence| match evidence {
         Evidence::Anomaly(anomaly) if is_violation(check, evidence) => Some(with_common_name(&anomaly.name)),

@@ -37,7 +37,7 @@ fn draw(area: &Area<'_>, facts: &Facts<'_>, panel: &Panel, lines: Vec<Line>) -> 
     draw_lines(area, &mut chart, lines, 130)
 }
 
-/// Returns a round window length in seconds, long enough that most windows contain several operations.
+/// Returns the length of a time window in seconds: a round number, large enough that most windows contain several operations.
 fn window(facts: &Facts<'_>) -> f64 {
     let duration = seconds_range(facts).end;
     let busy_windows = (facts.operations.len() as f64 / 10.0).clamp(10.0, WINDOWS);

@@ -1,5 +1,5 @@
-//! The scope of a verdict: what it assumes, what was not checked, and the alternative interpretations of the history if their
-//! verdicts differ. Every output shows it.
+//! The scope of a verdict: what it assumes, and what was not checked. If the history can be interpreted in several ways that give
+//! different verdicts, the scope also lists these interpretations. Every output shows the scope.
 
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_sanitize::text;
@@ -11,7 +11,7 @@ const SENTENCE_LIMIT: usize = 300;
 /// Maximum number of lines of each kind.
 const LINES_LIMIT: usize = 12;
 
-/// Returns the scope as labels with sanitized sentences.
+/// Returns the scope as pairs of a label, such as `assumed`, and a sanitized sentence.
 pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
     let mut entries = Vec::new();
     for reading in verdict.readings.iter().take(LINES_LIMIT) {

@@ -20,15 +20,15 @@ use crate::violations::{Violation, describe_location, faults_before};
 
 /// Number of final linearization steps that are listed.
 const STEPS_SHOWN: usize = 8;
-/// Maximum number of candidates listed per partition.
+/// Maximum number of candidates (operations in flight at the violation) that are listed for each non-linearizable key.
 const CANDIDATES_SHOWN: usize = 12;
 /// Maximum number of alternative configurations that are listed.
 const CONFIGURATIONS_SHOWN: usize = 3;
-/// Maximum number of partitions that are explained. The rest are only named.
+/// Maximum number of non-linearizable keys that are explained. The rest are only named.
 const VIOLATIONS_EXPLAINED: usize = 2;
 /// Maximum number of anomalies that are explained. The rest are only counted.
 const ANOMALIES_EXPLAINED: usize = 4;
-/// Maximum number of violations that are listed for each other checker.
+/// Maximum number of invariant violations that are listed per checker.
 const CASES_SHOWN: usize = 12;
 /// Maximum number of transactions and dependencies listed per anomaly.
 const TRANSACTIONS_SHOWN: usize = 12;
@@ -262,6 +262,8 @@ fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
         } else {
             format!("{} ({})", node.name, one_line(&state))
         };
+        let has_responded = matches!(operation.completion(), labrys_history::Completion::Ok { .. });
+        let server = server + if has_responded { " served" } else { " was sent" };
         let index = format!("#{}", operation.invoke_index());
         match groups.iter_mut().find(|(known, _)| *known == server) {
             Some((_, indices)) => indices.push(index),
@@ -269,11 +271,12 @@ fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
         }
     }
     for (server, indices) in groups {
-        let _ = writeln!(out, "  {server} served {}.", indices.join(", "));
+        let _ = writeln!(out, "  {server} {}.", indices.join(", "));
     }
 }
 
-/// Lists the alternative configurations, one per line. Only the report shows their candidates.
+/// Lists the other configurations of the search that were possible just before the violation, one per line. Only the HTML report also
+/// shows why each of them cannot continue.
 fn configurations(out: &mut String, proof: &NonLinearizable) {
     let surviving = &proof.surviving;
     let others = surviving.configurations.get(1..).unwrap_or_default();
@@ -322,7 +325,7 @@ pub(crate) fn length(proof: &NonLinearizable) -> u64 {
     proof.omitted_steps.saturating_add(proof.longest_linearization.len() as u64)
 }
 
-/// Returns the sentence that introduces the last `shown` steps of the linearization.
+/// Returns the sentence that precedes a list of the last `shown` steps of the linearization.
 pub(crate) fn linearized_before(proof: &NonLinearizable, shown: usize) -> String {
     match length(proof) {
         0 => "The longest linearization before it is empty.".to_owned(),
@@ -456,8 +459,10 @@ fn violated_invariants(out: &mut String, facts: &Facts<'_>, paint: Paint) {
             let _ =
                 writeln!(out, "\n{}", paint.bold(&format!("{} is violated", display_name(&check.checker))));
         }
-        for case in cases.iter().take(CASES_SHOWN) {
+        let first = facts.statements.iter().find(|statement| std::ptr::eq(statement.check, check));
+        for (number, case) in cases.iter().take(CASES_SHOWN).enumerate() {
             let _ = writeln!(out, "  {case}");
+            first.iter().filter(|_| number == 0).for_each(|first| served(out, facts, &first.proof));
         }
         if cases.len() > CASES_SHOWN {
             let _ = writeln!(

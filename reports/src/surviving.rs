@@ -1,4 +1,5 @@
-//! Formats linearizations, the configurations that survive until a violation, and the parts missing from an explanation.
+//! Formats linearizations, the parts missing from an explanation, and the configurations that were still possible just before a
+//! violation. A configuration is a state of the model together with the pending operations that were linearized to reach it.
 
 use std::fmt::Write as _;
 

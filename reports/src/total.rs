@@ -1,4 +1,4 @@
-//! Plots the sum of the balances that each read of a bank returned. The sum must be constant. O(n log n).
+//! For the bank workload, plots the sum of the balances that each read returned. In a correct system the sum is constant. O(n log n).
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use crate::describe::{display_key, sentence, shortened};
 use crate::faults::Fault;
 use crate::proof::Proof;
 
-/// Maximum number of faults that are named before a violation.
+/// Maximum number of faults that `faults_before` names.
 const FAULTS_NAMED: usize = 5;
 /// Maximum length of an operation's or fault's description, in characters.
 const DESCRIPTION_LIMIT: usize = 60;
@@ -64,8 +64,9 @@ pub(crate) fn describe_location(event: u64, inputs: &Inputs<'_>) -> Option<Strin
     Some(format!("#{event} is in {lines} of {}.", text::line(file)))
 }
 
-/// Names the faults that were active between the last consistent operation and the offending one, or returns `None` if there were none:
-/// `Faults between #12 (read → 4) and #31 (read → nil): pause n1, kill n1.`
+/// Names the faults that were active between the last consistent operation and the offending one. The last consistent operation is the
+/// latest successful one in the linearization that completed before the offending one began. Returns `None` if there is no such operation
+/// or no such fault. For example: `Faults between the last consistent operation #12 (read → 4) and #31 (read → nil): pause n1, kill n1.`
 pub(crate) fn faults_before(
     proof: &NonLinearizable,
     operations: &[Operation],
@@ -75,7 +76,8 @@ pub(crate) fn faults_before(
     let steps = proof.longest_linearization.iter();
     let ended_before = steps.filter_map(|step| {
         let operation = &operations[find(operations, step.operation)?];
-        // A failed operation, such as a `cas` that did not match, is consistent with too many states to serve as the anchor.
+        // A failed operation, such as a `cas` that did not match, is consistent with many states, so it does not show that the state was
+        // still correct.
         let Completion::Ok { time_ns, .. } = operation.completion() else { return None };
         (time_ns <= offending.invoke_time_ns()).then_some((time_ns, operation))
     });
@@ -93,7 +95,11 @@ pub(crate) fn faults_before(
         |operation: &Operation| format!("#{} ({})", operation.invoke_index(), describe(&sentence(operation)));
     (!active.is_empty()).then(|| {
         let named = active[..active.len() - hidden].join(", ");
-        format!("Faults between {} and {}: {named}{more}.", call(last), call(offending))
+        format!(
+            "Faults between the last consistent operation {} and {}: {named}{more}.",
+            call(last),
+            call(offending)
+        )
     })
 }
 

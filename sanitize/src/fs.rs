@@ -1,7 +1,8 @@
 //! Writes into directories that someone else may have prepared, such as a run directory from a CI artifact.
 //!
-//! These functions never follow a symbolic link in the last component of a path. The caller is responsible for the other components: the user
-//! chose them, or [`create_dir`] has checked them. A process that modifies the directory concurrently is out of scope.
+//! These functions never follow a symbolic link in the last component of a path. The caller must make sure that each of the other
+//! components was either chosen by the user or checked by [`create_dir`]. There is no protection against another process that modifies
+//! the directory at the same time.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, Write as _};
@@ -31,7 +32,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
 /// # Errors
 /// Fails if `path` is a symbolic link, or cannot be created.
 pub fn create_dir(path: &Path) -> io::Result<()> {
-    // With a trailing slash, the kernel would resolve the link.
+    // Rebuilding the path from its components removes a trailing slash, which would make the kernel follow a link and so hide it.
     if path.components().collect::<PathBuf>().is_symlink() {
         let message = "refusing to write through a symbolic link. Remove it, or use another directory";
         return Err(io::Error::other(message));

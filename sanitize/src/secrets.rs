@@ -1,7 +1,8 @@
 //! Keeps secrets out of files and logs.
 //!
-//! A secret is a value passed to [`register`], the value of an environment variable `LABRYS_SECRET_*`, or the password of a URL. Secrets stay
-//! in memory unchanged and are removed on output, in one of two ways:
+//! A secret is a value passed to [`register`], the value of an environment variable `LABRYS_SECRET_*`, or the password of a URL. A value
+//! shorter than six bytes, or of only digits, would match unrelated text: `register` and `reveal` reject it.
+//! Secrets stay in memory unchanged and are removed on output, in one of two ways:
 //!
 //! - Files that Labrys reads back (`test.toml`, the journal) get a placeholder such as `${LABRYS_SECRET_TOKEN}`: see [`conceal`] and
 //!   [`reveal`]. The placeholder names the environment variable that supplies the value to a later process.
@@ -9,7 +10,7 @@
 //!
 //! A URL's password is removed only inside URLs, because it is often a common word, as in `postgres://postgres:postgres@host`.
 //!
-//! The registry is global, so that no writer depends on its caller to pass it along.
+//! The registry of secrets is global, so that a secret cannot leak because a caller forgot to pass the registry to the code that writes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -28,7 +29,8 @@ const PREFIX: &str = "LABRYS_SECRET_";
 const URL_PASSWORD: &str = "URL_PASSWORD";
 /// Minimum length of a secret. A shorter one would also match unrelated text.
 const MIN_BYTES: usize = 6;
-/// Maximum length of a secret, and the overlap of the chunks in which files are searched.
+/// Maximum length of a secret. The chunks in which files are searched overlap by this much, so that a secret on the boundary between two
+/// chunks is still found.
 const MAX_BYTES: usize = 64 << 10;
 /// Size of the chunks in which files are searched.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -55,12 +57,16 @@ pub fn register(name: &str, value: &str) -> Result<(), String> {
         return Ok(());
     }
     if !is_distinctive(value) {
-        return Err(format!(
-            "the value of `{name}` cannot be redacted reliably. Use {MIN_BYTES} to {MAX_BYTES} characters, not only digits"
-        ));
+        return Err(not_distinctive(name));
     }
     registry().insert(name, value);
     Ok(())
+}
+
+fn not_distinctive(name: &str) -> String {
+    format!(
+        "the value of `{name}` cannot be redacted reliably. Use {MIN_BYTES} to {MAX_BYTES} characters, not only digits"
+    )
 }
 
 /// Registers the passwords of all URLs in `text`, so that [`conceal`] replaces them.
@@ -84,7 +90,7 @@ pub fn conceal(text: &str) -> String {
 /// Replaces each placeholder in `text` with its secret.
 ///
 /// # Errors
-/// Returns a message that names the environment variable to set.
+/// Fails if the secret for a placeholder is not known. The message names the environment variable to set.
 pub fn reveal(text: &str) -> Result<String, String> {
     registry().reveal(text)
 }
@@ -124,7 +130,8 @@ impl<W: io::Write> io::Write for MaskingWriter<W> {
 
 /// Applies [`mask`] in place to every regular file at or below `path`, except those for which `skip` returns true.
 ///
-/// Offsets do not change, so the files may be binary, or open for appending. Takes time linear in their size.
+/// Each secret is overwritten with as many asterisks as it has bytes, so the files may be binary, or open for appending. Takes time
+/// linear in the size of the files.
 ///
 /// # Errors
 /// Returns the first error, with its path, after it has tried all files.
@@ -148,7 +155,8 @@ impl Registry {
     fn insert(&mut self, name: &str, value: &str) {
         let name = name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let first = format!("{PREFIX}{name}");
-        // The campaigns of a gate can have different values for one option.
+        // One option can have several secret values, e.g. when a gate runs several campaigns. Later values get the suffixes `_2`, `_3`
+        // and so on.
         let mut variables = std::iter::once(first.clone()).chain((2..).map(|n| format!("{first}_{n}")));
         if let Some(free) = variables.find(|variable| self.0.get(variable).is_none_or(|old| old == value)) {
             self.0.insert(free, value.to_owned());
@@ -159,6 +167,12 @@ impl Registry {
     fn literals(&self) -> impl Iterator<Item = (&String, &String)> {
         let is_url_password = |variable: &str| variable[PREFIX.len()..].starts_with(URL_PASSWORD);
         self.0.iter().filter(move |(variable, value)| !is_url_password(variable) && is_distinctive(value))
+    }
+
+    /// Returns whether the value of `variable` is removed from output.
+    fn is_removed(&self, variable: &str) -> bool {
+        variable[PREFIX.len()..].starts_with(URL_PASSWORD)
+            || self.literals().any(|(literal, _)| literal == variable)
     }
 
     fn conceal(&self, text: &str) -> String {
@@ -188,7 +202,11 @@ impl Registry {
             && let Some((variable, after)) = rest[start + 2..].split_once('}')
         {
             let missing = || format!("a secret is missing. Set the environment variable {variable}");
-            revealed.extend([&rest[..start], self.0.get(variable).ok_or_else(missing)?]);
+            let value = self.0.get(variable).ok_or_else(missing)?;
+            if !value.is_empty() && !self.is_removed(variable) {
+                return Err(not_distinctive(variable));
+            }
+            revealed.extend([&rest[..start], value]);
             rest = after;
         }
         Ok(revealed + rest)
@@ -285,6 +303,12 @@ mod tests {
         );
         assert_eq!(registry().reveal(&concealed).unwrap(), text);
         assert!(Registry::default().reveal(&concealed).unwrap_err().ends_with("LABRYS_SECRET_API_TOKEN_2"));
+    }
+
+    #[test]
+    fn a_secret_that_could_not_be_masked_is_not_revealed() {
+        let registry = Registry([("LABRYS_SECRET_PIN".to_owned(), "1234".to_owned())].into());
+        assert!(registry.reveal("${LABRYS_SECRET_PIN}").unwrap_err().contains("cannot be redacted"));
     }
 
     #[test]

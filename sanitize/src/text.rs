@@ -7,7 +7,8 @@ use std::fmt::{Display, Write as _};
 /// Maximum length of a [`line()`] in characters.
 const MAX_LINE_CHARS: usize = 2_000;
 
-/// Replaces control characters, including line breaks, and other characters that XML forbids or that reorder text.
+/// Replaces with U+FFFD all control characters (including line breaks), characters that XML forbids, and characters that change the
+/// direction of text.
 pub fn clean(text: &str) -> String {
     text.chars().map(|c| if is_unsafe(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
@@ -18,7 +19,7 @@ fn is_unsafe(c: char) -> bool {
 
 /// Returns `text` as one line of bounded length that neither a terminal nor a CI runner interprets.
 ///
-/// A long line loses its middle, because an error message ends with its cause and its remedy.
+/// A long line is shortened in the middle, not at the end, because the end of an error message gives the cause and the remedy.
 ///
 /// ```
 /// assert_eq!(labrys_sanitize::text::line("a\n\u{1b}[2J"), "a\u{fffd}\u{fffd}[2J");
@@ -47,7 +48,7 @@ pub fn lines(text: &str) -> String {
 pub fn json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
-        // Inside strings, JSON has already escaped everything below the space.
+        // Characters below U+0020 are already escaped inside JSON strings. Outside strings they are whitespace, which must stay.
         if c > ' ' && is_unsafe(c) {
             let _ = write!(escaped, "\\u{:04x}", u32::from(c));
         } else {

@@ -1,5 +1,6 @@
-//! The reference store's defects. Each has a file, `store/defects/NAME.toml`, that describes which faults expose it. The file also gives
-//! the smallest campaign (test configuration) that finds the defect on real nodes and in the simulator, or explains why no campaign can.
+//! The reference store's defects: known bugs that can be switched on. Each has a file, `store/defects/NAME.toml`, that describes which
+//! faults expose it. The file also gives the smallest campaign (test configuration) that finds the defect on real nodes and in the
+//! simulator, or explains why no campaign can.
 //!
 //! [`search`] runs the simulated campaign with successive seeds. It should find every defect, and nothing in the correct store.
 
@@ -73,7 +74,8 @@ impl DefectFile {
     }
 
     /// Returns whether the defect belongs to the held-out set. The defaults of `labrys test` must not be tuned to held-out defects, so that
-    /// these measure how well the defaults find unanticipated bugs. About a third are held out, chosen by a hash of the name.
+    /// the held-out defects measure how well the defaults find unanticipated bugs. About a third of all defects are held out, chosen by a
+    /// hash of the name.
     pub fn is_held_out(&self) -> bool {
         Seed(0).fork(self.name()).0.is_multiple_of(3)
     }
@@ -130,8 +132,9 @@ impl DefectFile {
         campaign(self) == campaign(other)
     }
 
-    /// Returns the failure that counts as detecting the defect. Some faults, such as disk corruption, can make even a correct store fail.
-    /// For those, `counts` lists the properties that qualify.
+    /// Returns the first failure in `verdict` that counts as detecting the defect. Some faults, such as disk corruption, can make even a
+    /// correct store fail. If the campaign injects such faults, the file's `counts` lists the properties and checkers whose violation
+    /// points to the defect itself.
     fn failure(&self, verdict: &Verdict) -> Option<Failure> {
         let counts = &self.contents.counts;
         let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.name);
@@ -159,7 +162,7 @@ pub struct SearchResult {
     pub found: Option<(TestConfig, Failure)>,
 }
 
-/// Size of each search's range of consecutive seeds.
+/// Number of consecutive seeds reserved for each search, so that searches with different numbers use different seeds.
 const SEEDS_PER_SEARCH: u64 = 1_000_000;
 
 /// Returns the seed of the `run`-th run of a search.
@@ -167,8 +170,8 @@ pub fn seed_of(search: u64, run: u64) -> Seed {
     Seed(search.wrapping_mul(SEEDS_PER_SEARCH).wrapping_add(run))
 }
 
-/// Runs the simulated campaign of `file` with successive seeds until one fails or the budget is spent. If `is_defective` is
-/// false, a failure is a false positive. Deterministic.
+/// Runs the simulated campaign of `file` with successive seeds until a run fails or the budget is spent. `number` selects the range of
+/// seeds. If `is_defective` is false, the campaign runs against the correct store, so any failure is a false positive. Deterministic.
 pub fn search(
     file: &DefectFile,
     number: u64,

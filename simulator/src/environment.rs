@@ -13,11 +13,12 @@ const MIN_SESSION_TTL_MS: u64 = 20_000;
 /// Range of the snapshot interval, in entries, when the `short-log` option is set.
 const SHORT_LOG_ENTRIES: RangeInclusive<u64> = 20..=50;
 
-/// Minimum snapshot chunk size when the `short-log` option is set. Many nodes then need snapshots, and smaller chunks would make recovery
-/// time out.
+/// Minimum snapshot chunk size when the `short-log` option is set. With a short log, lagging nodes often have to catch up from a snapshot.
+/// With smaller chunks, those transfers would make recovery time out.
 const SHORT_LOG_CHUNK_BYTES: u64 = 64 * 1024;
 
-/// Samples a duration within `bounds`, given in units of `unit_ns`. One sample in 100 is up to ten times the upper bound.
+/// Samples a duration within `bounds`, given in units of `unit_ns`. Unless the bounds are equal, one sample in 100 is instead an outlier,
+/// between the upper bound and ten times that bound.
 pub(crate) fn duration_ns(bounds: (u64, u64), unit_ns: u64, rng: &mut labrys_seed::Rng) -> u64 {
     let (shortest, longest) =
         (bounds.0.saturating_mul(unit_ns), bounds.1.max(bounds.0).saturating_mul(unit_ns));
@@ -60,7 +61,8 @@ pub(crate) fn randomize_store(options: &mut ServerOptions, config: &TestConfig) 
     sessions.first_write_ms = sessions.first_write_ms.min(sessions.ttl_ms.max(shortest_ms));
 }
 
-/// Takes frequent snapshots and discards all log entries that they cover. Applied after [`randomize_store`], with its own random stream.
+/// Configures the store to take frequent snapshots and to discard all log entries that they cover. Applied after [`randomize_store`], with
+/// its own random stream.
 pub(crate) fn shorten_log(options: &mut ServerOptions, config: &TestConfig) {
     options.snapshots.entries = config.seed.fork("short-log").rng().random_range(SHORT_LOG_ENTRIES);
     options.raft.kept_entries = 0;

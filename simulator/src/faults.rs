@@ -1,7 +1,8 @@
-//! The simulated nemesis. Applies and undoes scheduled faults, and records the same events and evidence as the real one.
+//! The simulated nemesis. Applies and undoes scheduled faults, and records the same history events as the real nemesis, and the same
+//! evidence that each fault took effect.
 //!
-//! A fault that kills or pauses a process is injected either immediately or, with equal probability, in the middle of its next
-//! step.
+//! A fault that kills or pauses a process is injected either immediately or, with equal probability, in the middle of the process's next
+//! step (the handling of one batch of inputs).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -228,7 +229,7 @@ impl World {
         self.nodes.iter().position(|node| node.name == name)
     }
 
-    /// Maps a link to endpoint indices. The clients' index follows the nodes'.
+    /// Maps a link to the indices of its endpoints. All clients share one endpoint, whose index comes after that of the last node.
     fn link_of(&self, link: &Link) -> Option<(usize, usize)> {
         let end = |name: &str| if name == CLIENTS { Some(self.nodes.len()) } else { self.position_of(name) };
         Some((end(&link.from)?, end(&link.to)?))
@@ -251,7 +252,8 @@ impl World {
         }
     }
 
-    /// Injects a pending fault whose node has not taken a suitable step in time.
+    /// Injects a fault that was waiting for the node's next step, because no step with outputs occurred in time. Does nothing if the fault
+    /// is no longer pending.
     pub(crate) fn inject_now(&mut self, id: u64, node: usize) {
         let Some(waiting) = self.pending_faults.get_mut(&node) else { return };
         let Some(position) = waiting.iter().position(|(fault, _)| *fault == id) else { return };
@@ -302,7 +304,8 @@ impl World {
         self.observe_clock(node);
     }
 
-    /// Records the clock's offset. It is linear between changes, so sampling at each change captures it fully.
+    /// Records the clock's offset. The offset grows linearly while the clock is left alone, so it suffices to record it whenever a fault
+    /// changes the clock.
     fn observe_clock(&mut self, node: usize) {
         let node = &self.nodes[node];
         let offset_us = node.clock.offset_us(self.now_ns);
@@ -400,7 +403,8 @@ impl World {
         let now_ns = self.now_ns;
         let machine = &mut self.nodes[node];
         match resolved {
-            // Links were healed above, the operator restores membership, and the rest are not simulated.
+            // Nothing to do: `undo` has already healed the links, the simulated operator restores the membership, and the other faults in
+            // this list are not simulated.
             Fault::Partition(_)
             | Fault::Network { .. }
             | Fault::IoPoint { .. }

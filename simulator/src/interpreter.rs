@@ -53,7 +53,7 @@ impl ClientThread {
         })
     }
 
-    /// Retires the process. The next operation gets a new client.
+    /// Retires the thread's logical process, as Jepsen does after an `info` result. The next operation gets a new client.
     fn retire(&mut self) {
         self.generation += 1;
         self.logic = None;
@@ -67,7 +67,7 @@ pub(crate) enum Remaining {
     More,
     /// Exhausted, with no operation in flight.
     Exhausted,
-    /// Pending with no operation in flight, which is a bug in the generator.
+    /// Waiting for a completion although no operation is in flight, which is a bug in the generator.
     Stuck,
 }
 

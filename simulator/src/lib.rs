@@ -1,8 +1,8 @@
 //! Deterministic simulation of the reference store. Network, disks and clocks are simulated in one thread from one seed, so a run
 //! is a function of its [`TestConfig`](labrys_harness::config::TestConfig): it produces a byte-identical history on any machine.
 //!
-//! Nothing is reimplemented. The replica, the log, the snapshot files, the client logic, the generators, fault targeting and the
-//! checkers are those of real runs.
+//! The logic under test is not reimplemented. The replica, the log, the snapshot files, the client logic, the generators, fault targeting
+//! and the checkers are those of real runs.
 //!
 //! - `run`: the phases of a run, and its result.
 //! - `world`: the event loop. `event_queue` orders its events.
@@ -13,7 +13,7 @@
 //! - [`explore`]: exhaustive model checking of a tiny cluster.
 //! - [`oracles`]: safety invariants, checked at every step.
 //! - `liveness`: progress checks after all faults are undone.
-//! - [`failure`]: how a run failed. [`defects`] has the campaign that exposes each defect.
+//! - [`failure`]: how a run failed. [`defects`]: the store's known bugs, and the test configuration that exposes each.
 //! - [`trace`]: the messages between nodes, for diagrams.
 
 mod clock;

@@ -25,7 +25,7 @@ fn timeout_ns(world: &World) -> u64 {
     DEADLINE_ELECTION_TIMEOUTS * world.election_timeout_ns() + 5 * SECOND_NS
 }
 
-/// Kills all but a random majority, and checks that a probe write still succeeds.
+/// Kills all nodes except a random majority (the *core*), checks that a probe write still succeeds, and restarts the killed nodes.
 pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
     let count = world.nodes.len();
     let mut order: Vec<usize> = (0..count).collect();
@@ -57,7 +57,7 @@ pub(crate) fn wait_for_full_membership(world: &mut World, recovery_ns: u64) -> R
     if !world.operator.is_active {
         return Ok(());
     }
-    // A new member receives the whole log, perhaps one entry at a time.
+    // Allow four times the usual timeout: a new member must receive the whole log, perhaps one entry at a time.
     wait(world, recovery_ns.saturating_mul(4), "the membership is not restored", World::has_all_members)
 }
 
@@ -84,7 +84,8 @@ fn keeps_a_leader(world: &mut World, message: &str) -> Result<(), Ended> {
     })
 }
 
-/// Cuts all inbound traffic of one node in a recovered cluster, and checks that the cluster still makes progress.
+/// Waits for the cluster to recover, and then drops all messages from the other nodes to one node, which can still send. If that node is
+/// the leader, checks that a write still succeeds. Otherwise, checks that the cluster keeps a stable leader.
 pub(crate) fn progress_with_inbound_cut(
     world: &mut World,
     inbound_cut: InboundCut,

@@ -1,11 +1,12 @@
 //! Membership faults. A simulated operator reconciles the cluster's membership with the membership that the active faults call for.
 //!
-//! Every few milliseconds, it asks every node that considers itself leader to make every outstanding change, whether or not it has already
-//! requested that change. Changes are therefore lost, repeated, concurrent and sent to deposed leaders, and some try to re-add a removed
-//! node under its old ID. A correct store rejects the unsafe ones.
+//! Every few milliseconds, the operator asks every node that considers itself leader to make every outstanding change, whether or not it
+//! has already requested that change. Changes are therefore lost, repeated, concurrent and sent to deposed leaders, and some try to re-add
+//! a removed node under its old ID. A correct store rejects the unsafe ones.
 //!
-//! A removed node then rejoins as a new member with an empty disk. This is the only step that could do harm, so it relies on a
-//! configuration that is certain: one committed by a leader that a majority of its voters follow.
+//! A removed node later rejoins as a new member with an empty disk. Wiping the disk is the only action of the operator that could harm a
+//! correct store, so the operator first waits until a *certain* configuration excludes the node. A configuration is certain if a leader has
+//! committed it and a majority of its voters follow that leader.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -21,8 +22,8 @@ use rand::Rng as _;
 use crate::world::{Event, ID_STEP, World, address_of, position};
 
 const POLL_INTERVAL_NS: RangeInclusive<u64> = 1_000_000..=20_000_000;
-/// The first operator token. It lies far from both other ranges: client tokens count up from 1, and the store's internal tokens count down
-/// from `u64::MAX`.
+/// Start of the range of tokens that identify the operator's requests. It lies far from the other two ranges: client tokens count up from
+/// 1, and the store's internal tokens count down from `u64::MAX`.
 const FIRST_TOKEN: u64 = 1 << 62;
 
 /// A node's membership status, ordered from least to most privileged.
@@ -77,7 +78,7 @@ impl World {
         }
     }
 
-    /// Asks the leader to transfer leadership to the first target, or to any other node if that is the leader itself.
+    /// Asks the leader to transfer leadership to the first target, or to any other node if that target is already the leader.
     fn transfer_leadership(&mut self, targets: &[usize]) {
         let leader = self.leading().first().copied();
         let (Some((_, leader)), Some(target)) = (leader, targets.first().copied()) else { return };
@@ -147,7 +148,8 @@ impl World {
             .filter(|(node, id)| !membership.contains(*id) && self.desired_status(*node) > MemberStatus::Out);
         let mut changes: Vec<Change> =
             newcomers.map(|(_, id)| Change::AddLearner { id, address: address_of(id) }).collect();
-        // Half of the time, make all changes at once through a joint configuration. Demotions always need one.
+        // Half of the time, request removals and promotions one by one. Otherwise, request them all at once through a joint configuration.
+        // Demotions always need a joint configuration.
         if self.operator.rng.random() {
             changes.extend(remove.drain(..).map(|id| Change::Remove { id }));
             changes.extend(promote.drain(..).map(|id| Change::Promote { id }));

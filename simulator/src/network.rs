@@ -26,7 +26,7 @@ impl Fault {
 /// Message counts by (sender, receiver).
 pub type MessageCounts = BTreeMap<(usize, usize), u64>;
 
-/// The links between nodes. Each delivers in order, like a TCP stream, unless a fault reorders it.
+/// The links between nodes. Each link delivers messages in order, like a TCP stream, unless a fault reorders them.
 #[derive(Debug)]
 pub struct Network {
     rng: Rng,

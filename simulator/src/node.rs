@@ -30,9 +30,9 @@ pub struct SimulatedNode {
     /// Number of processes started on this node so far.
     pub incarnation: u64,
     pub process: Option<Process>,
-    /// IDs of the faults that keep it paused.
+    /// IDs of the faults that keep the node paused.
     pub paused_by: BTreeSet<u64>,
-    /// IDs of the faults that keep it down.
+    /// IDs of the faults that keep the node down.
     pub down_by: BTreeSet<u64>,
     pub slow_sync_ns: u64,
     pub failing: BTreeMap<u64, DiskFault>,
@@ -66,7 +66,7 @@ pub struct Process {
     /// Requests that have been accepted and still await a reply.
     pub waiting: BTreeMap<Token, Requester>,
     next_token: u64,
-    /// Remaining outputs of a step during which the process was paused.
+    /// If the process was paused in the middle of a step, the outputs of that step that it has yet to execute.
     pub remaining_outputs: Vec<ReplicaOutput>,
     /// The clock's reading when the process started.
     started_ns: u64,
@@ -176,8 +176,8 @@ impl SimulatedNode {
         Ok(outputs)
     }
 
-    /// Kills the process partway through its pending disk operations; `choose` picks how many complete. Returns the waiting
-    /// clients.
+    /// Kills the process partway through its pending disk operations; `choose` picks how many complete. Returns the clients that were still
+    /// waiting for a reply.
     pub fn kill(&mut self, choose: &mut dyn FnMut(u64) -> u64) -> Vec<Requester> {
         let Some(mut process) = self.process.take() else { return Vec::new() };
         if let Some(group) = process.writing.take() {
@@ -242,8 +242,8 @@ thread_local! {
     static IN_STORE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns whether this thread is running the simulated store's code. Panics there are findings, not bugs in Labrys, so the panic
-/// hook does not print them.
+/// Returns whether this thread is running the simulated store's code. A panic in that code is a test result and is reported in the verdict.
+/// It is not a bug in Labrys, so the panic hook does not print it.
 pub fn is_in_store() -> bool {
     IN_STORE.get()
 }

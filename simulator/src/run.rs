@@ -5,9 +5,9 @@
 //! 1. The cluster starts.
 //! 2. Clients and the nemesis run (*safety*).
 //! 3. All faults are undone.
-//! 4. Only a random majority, the *core*, stays alive and must make progress within a deadline (*liveness*). A store that does
-//!    not is *unavailable*, which is reported separately from safety violations.
-//! 5. The other nodes return, the cluster recovers, clients make their final reads, and digests are compared.
+//! 4. Only a random majority, the *core*, stays alive and must make progress within a deadline (*liveness*). A store that misses the
+//!    deadline is *unavailable*, which is reported separately from safety violations.
+//! 5. The other nodes return, the cluster recovers, clients make their final reads, and the nodes' state digests are compared.
 //!
 //! The split into safety and liveness phases follows TigerBeetle's simulator, the VOPR. The idea of a stable core is from Dwork,
 //! Lynch and Stockmeyer, J. ACM 1988.
@@ -51,7 +51,7 @@ pub enum Ended {
     Violated,
     /// The store failed to make progress.
     Unavailable { what: String },
-    /// The process received a signal.
+    /// Labrys itself received a signal, such as SIGINT.
     Interrupted(Interrupted),
 }
 
@@ -82,7 +82,8 @@ const CHECK_EVERY_NS: u64 = 5 * MILLISECOND;
 /// recorded for a diagram.
 ///
 /// # Errors
-/// Invalid configuration or a bug in Labrys. A misbehaving store is reported in the verdict instead.
+/// Fails if the configuration is invalid, or because of a bug in Labrys. A misbehaving store is not an error: it is reported in the
+/// verdict.
 pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<Simulated> {
     let schedule = planned(config)?;
     let mut world = World::new(config, client_options(config)?, node_options(config)?, &schedule);
@@ -145,7 +146,7 @@ fn parsed_options(test: &TestConfig) -> Result<ServerOptions, ConfigError> {
 /// Why a run stopped early.
 enum Stopped {
     Ended(Ended),
-    /// The generator is pending with nothing in flight.
+    /// The generator is waiting for a completion, but no operation is in flight.
     Stuck,
 }
 
@@ -337,8 +338,8 @@ pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) ->
     })
 }
 
-/// Returns the simulated time from which violation messages count: the start of the history, or of the simulation if the clients never
-/// started.
+/// Returns the simulated time that counts as 0 in the messages of violations: the start of the history, or the start of the simulation if
+/// the clients never started.
 fn clock_origin_ns(world: &World) -> u64 {
     if world.origin_ns == u64::MAX { 0 } else { world.origin_ns }
 }
@@ -372,7 +373,7 @@ fn record_end(world: &mut World, ended: &Ended) {
     }
 }
 
-/// The checkers' memory limit in [`simulate`]. There is no time limit, which would make results depend on the machine.
+/// The checkers' memory limit in [`simulate`]. They have no time limit, because a time limit would make results depend on the machine.
 const CHECKER_BYTES: usize = 256 << 20;
 
 /// Runs `config` with a deterministic checker budget and no trace.

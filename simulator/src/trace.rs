@@ -173,8 +173,8 @@ fn label_of_reply(reply: &Reply) -> String {
 }
 
 impl Trace {
-    /// Returns for each message whether it is routine: a heartbeat or heartbeat reply with the same content and delivery outcome
-    /// as the previous one on its link. O(n).
+    /// Returns for each message whether it is routine. A heartbeat or a successful append reply is routine if the previous message of the
+    /// same kind on its link had the same label and the same outcome (delivered or lost). O(n).
     pub fn routine(&self) -> Vec<bool> {
         let mut last: BTreeMap<(usize, usize, bool), (&str, bool)> = BTreeMap::new();
         let mut routine = Vec::with_capacity(self.messages.len());

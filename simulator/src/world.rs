@@ -4,7 +4,8 @@
 //! streams of the run's seed, and nothing depends on the real world, so a run is a function of its configuration.
 //!
 //! A node runs the server's code without its threads: the work of the node loop, the disk thread and the snapshot thread is done
-//! here, in event order. A process can be killed or paused between any two outputs of a step, and in the middle of a write.
+//! here, in event order. In one *step*, a process handles its queued inputs and produces outputs, such as messages and log writes. It can
+//! be killed or paused between any two outputs of a step, and in the middle of a write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +34,8 @@ use crate::oracles::Oracles;
 use crate::trace::Trace;
 use crate::watches::Watch;
 
-/// A scheduled event. Events for a process are dropped if the node's incarnation has changed.
+/// A scheduled event. An event for a process is dropped if the node has restarted since the event was scheduled, which changes its
+/// `incarnation`.
 #[derive(Debug)]
 pub(crate) enum Event {
     Start { node: usize, incarnation: u64 },
@@ -404,7 +406,8 @@ impl World {
                     let name = self.nodes[node].name.clone();
                     self.record(Observation::Leader { node: name, term: term.0 }.draft());
                     if self.operator.is_active {
-                        // A new leader has not committed an entry of its term yet, so it must reject these membership changes.
+                        // Request the changes at once, to test that a new leader rejects them until it has committed an entry of its own
+                        // term.
                         self.request_changes(node);
                     }
                 }
@@ -558,12 +561,12 @@ impl World {
         let mut choose = |limit: u64| if is_exact { 0 } else { rng.random_range(0..=limit) };
         let requesters = self.nodes[node].kill(&mut choose);
         if let Some(loss) = power {
-            // Choose "nothing survives" and "everything survives" each a quarter of the time, and a random part otherwise. With uniformly
-            // random lengths, a write that has its full length but lacks some blocks would almost never occur.
+            // Of the unsynced data, nothing survives a quarter of the time, everything survives another quarter, and a random part survives
+            // otherwise. With uniformly random lengths, a write that has its full length but lacks some blocks would almost never occur.
             self.nodes[node].disk.lose_power(&mut |limit| match loss {
                 PowerLoss::Everything => 0,
-                // The disk calls this with `HOLE_LIMIT` for each block of the surviving prefix. A torn write has no holes, so never return
-                // 0.
+                // The disk calls this with `HOLE_LIMIT` for each block of the surviving prefix, and loses the block if the result is 0. A
+                // torn write has no such holes, so never return 0.
                 PowerLoss::Torn if limit == SimulatedDisk::HOLE_LIMIT => limit,
                 PowerLoss::Torn | PowerLoss::Reordered => match choose(3) {
                     0 => 0,
@@ -610,7 +613,7 @@ impl World {
         (0..self.nodes.len()).filter_map(move |node| Some((node, self.status_of(node)?)))
     }
 
-    /// Returns the term and index of each node that considers itself leader, newest term first.
+    /// Returns the term and the node index of each node that considers itself leader, newest term first.
     pub(crate) fn leading(&self) -> Vec<(Term, usize)> {
         let leaders = self.statuses().filter(|(_, status)| status.role == Role::Leader);
         let mut leading: Vec<_> = leaders.map(|(node, status)| (status.term, node)).collect();
@@ -619,8 +622,8 @@ impl World {
     }
 }
 
-/// Step between the member IDs of one node. A node that rejoins gets an ID above all earlier ones: n3 is member 3, then 1003. The step
-/// exceeds any cluster's node count, so IDs of different nodes never collide.
+/// The member IDs of one node differ by multiples of this value. A node that rejoins gets an ID above all earlier ones: for example, n3 is
+/// member 3 and then 1003. The value exceeds any cluster's node count, so IDs of different nodes never collide.
 pub(crate) const ID_STEP: u64 = 1_000;
 
 /// Returns the index of the node that hosts `member`.

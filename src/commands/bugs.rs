@@ -133,7 +133,7 @@ fn test(bug: &Bug, arguments: &Arguments, series: &Series, runner: &Runner) -> R
         return row(bug, Some(missing));
     }
     let run = |is_control: bool| {
-        // Nothing after the first violation matters.
+        // A run that should show the bug can stop at its first violation.
         let overrides = TestOptions {
             out: Some(arguments.out.clone()),
             fail_fast: (!is_control).then_some(true),

@@ -27,7 +27,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     Ok(0)
 }
 
-/// Returns the command line without its hidden commands, which the generator would otherwise include.
+/// Returns the definition of the command line without the hidden subcommands, which the generator would otherwise include.
 fn listed_commands() -> Command {
     let all = crate::command();
     let listed = all.get_subcommands().filter(|command| !command.is_hide_set()).cloned();

@@ -21,7 +21,8 @@ Examples:
   labrys gate gate.toml --budget 2h                   search longer, e.g. nightly
   labrys gate gate.toml --seed 20261121 --shard 3/10  the third of ten shards of that day's runs
 
-See docs/gate.md. Exit codes: 0 no new failure, 1 a new failure, 2 unknown or interrupted, 254 usage, 255 a run had no verdict.";
+See docs/gate.md. --test-count counts the runs of each campaign.
+Exit codes: 0 no new failure, 1 a new failure, 2 unknown or interrupted, 254 usage error, 255 the harness or the environment failed.";
 
 const MERGE_EXAMPLES: &str = "\
 Example:
@@ -197,7 +198,7 @@ fn merge(directories: &[PathBuf], json: bool, pipeline: &mut Pipeline<'_>) -> Ou
     report(&results, results.missing_shards(), json, &first.join(FILE), pipeline)
 }
 
-/// Prints the results and returns their exit code. CI attributes them to `file`.
+/// Prints the results and returns their exit code. The CI reports name `file` as the source of the results.
 fn report(
     results: &Results,
     missing_shards: Vec<u64>,

@@ -66,7 +66,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
         .with_context(|| format!("{}: the description of the testbed", journal.display()))?;
     let liveness = testbed.identity.liveness()?;
     let Liveness::Alive { init, .. } = liveness else {
-        // Control groups do not survive a reboot, and a journal from another machine must not name directories to remove here.
+        // Remove control groups only if the run took place on this machine since its last boot. They do not survive a reboot, and a journal
+        // from another machine must not be able to make us remove directories here.
         if testbed.identity.is_of_this_boot() {
             remove_groups(&state)?;
         }

@@ -38,7 +38,7 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| "use a whole number, at least 1".to_owned())
 }
 
-/// Returns a runner that starts this program for real runs.
+/// Returns a runner that executes each run on real nodes by starting another `labrys` process.
 fn runner() -> anyhow::Result<Runner> {
     Ok(Runner { program: std::env::current_exe()?, log: crate::progress::log, checksums: false })
 }

@@ -30,7 +30,7 @@ pub fn serve_nemesis(setup: &Path) -> Outcome {
 }
 
 fn serve_faults(setup: &Path) -> anyhow::Result<()> {
-    // This fails in a process group leader, which then keeps its normal priority.
+    // This fails if the process is a process group leader. The process then continues at normal priority.
     let _ = start_high_priority_session();
     ignore_terminal_signals().context("detaching from the terminal")?;
     let text = std::fs::read(setup).with_context(|| setup.display().to_string())?;

@@ -61,7 +61,7 @@ pub fn print_defects(config: &TestConfig) {
     }
 }
 
-/// Prints the options that the seed has chosen.
+/// Prints the options that were randomized from the seed.
 pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
     if let Some(given) = given_to_swarm(options, system) {
         eprintln!("randomized from seed {}: {}", config.seed, swarm::describe_randomized(&given, config));
@@ -78,7 +78,8 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
     }
 }
 
-/// Prints the states and the I/O points that real runs have reached.
+/// Prints the coverage of runs on real nodes: the states of the system that they reached, and the I/O points (file operations) that faults
+/// have targeted.
 pub fn print_reached(runs: &[TestConfig], system: &System) {
     labrys_harness::reached::describe(runs, &system.description).iter().for_each(|line| println!("{line}"));
     let io_points = runs.first().map(labrys_harness::faults::io_point_coverage).unwrap_or_default();
@@ -106,7 +107,8 @@ fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions>
     (options.swarm == Some(true)).then(|| options.clone().or(system.description.defaults.clone()))
 }
 
-/// Writes the index of the runs in `out`, and prints its path. The runs' verdicts do not depend on it, so an error is only a warning.
+/// Writes the index of the runs in `out`, and prints its path. The runs' verdicts do not depend on the index, so a failure to write it is
+/// only a warning.
 pub fn write_index(out: &Path) {
     match runs::write_index(out, &runs::find(out)) {
         Ok(index) => println!("index   {}", from_here(index)),

@@ -1,4 +1,5 @@
-//! `labrys scenario`: runs scenarios from the literature: Raft scenarios in the simulator, and textbook scenarios on real nodes.
+//! `labrys scenario`: runs scenarios from the literature. Raft scenarios run in the simulator. Textbook scenarios, which show the flaws of
+//! classic protocols, run on real nodes.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
@@ -173,7 +174,8 @@ fn run_raft(scenario: &Scenario, arguments: &RunArguments) -> Outcome {
     Ok(exit::of(validity))
 }
 
-/// Loads a built-in Raft scenario or a file. An unknown name may be a misspelling of one in `textbook`.
+/// Loads a built-in Raft scenario or a file. If the name is unknown, the error suggests a similar one from among both the Raft scenarios
+/// and `textbook`.
 fn load(name: &str, textbook: &[Bug]) -> Result<Scenario, Failure> {
     if Path::new(name).extension().is_none_or(|extension| extension != "toml") {
         let raft = SCENARIOS.iter().map(|(name, _)| *name);

@@ -1,4 +1,4 @@
-//! Many runs of `labrys test` or `labrys sim`: their options, progress and summary.
+//! A series of runs of `labrys test` or `labrys sim`: its options, progress and summary.
 
 use std::time::{Duration, Instant};
 
@@ -87,8 +87,9 @@ fn is_simulated(options: &TestOptions) -> bool {
     options.testbed.as_deref() == Some(SIMULATOR)
 }
 
-/// Rounds the first seed down to the start of a block; the seeds of one block get options that differ as much as possible. A series that is
-/// shorter than a block stays unaligned, because some workloads occur only at certain positions in a block.
+/// Rounds the first seed down to the start of a block of `SEEDS_PER_BLOCK` seeds, because the seeds within one block get options that
+/// differ as much as possible. A series that is shorter than a block is not aligned: some workloads occur only at certain positions in a
+/// block, and a short series that always began at the start would never reach them.
 fn align(first: Seed, count: u64) -> Seed {
     if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
 }
@@ -153,7 +154,7 @@ fn execute(options: &TestOptions, series: &Series, runner: &Runner) -> Vec<RunRe
     })
 }
 
-/// A series is valid only if it had a run, was not interrupted, and all its runs were valid.
+/// A series is valid only if it had at least one run, was not interrupted, and all its runs were valid.
 fn validity_of(runs: &[RunResult]) -> Validity {
     let worst =
         runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
@@ -207,7 +208,7 @@ fn show(
     run_output::print_randomized(options, &config, &system);
     let directory = match &run.run_directory {
         Some(path) => RunDirectory::open(path)?,
-        // The runs of a simulated series write no files, so this one is repeated.
+        // The runs of a simulated series write no files, so simulate this run again to record it.
         None => sim::record(&config)?,
     };
     let recorded = RecordedRun::read(&config, &directory)?;
@@ -217,7 +218,8 @@ fn show(
     Ok(directory)
 }
 
-/// Adds a suite for each run that has a directory, and one suite for all other runs. The campaign file in `shown` can repeat the latter.
+/// Adds a CI test suite for each run that has a directory, and one suite for all runs that have none. That suite says how to repeat its
+/// failed runs with the campaign file in `shown`, the directory of the run whose details were printed.
 fn add_suites<'a>(
     runs: impl Iterator<Item = &'a RunResult>,
     first: &TestConfig,
@@ -263,7 +265,7 @@ fn to_json(runs: &[RunResult], first_seed: u64, elapsed: Duration, shown: Option
         let checksums = runs.iter().map(|run| run.simulation.history_crc32c.to_le_bytes());
         json["simulated_s"] = simulated_s(runs).into();
         json["events"] = runs.iter().map(|run| run.simulation.events).sum::<u64>().into();
-        // In seed order, so it is the same on every machine and for any number of jobs.
+        // The checksums are combined in seed order, so the result is the same on every machine and for any number of jobs.
         json["histories_crc32c"] = checksums.fold(0, |all, one| crc32c::crc32c_append(all, &one)).into();
     }
     json

@@ -35,7 +35,7 @@ Exit codes: 0 written, 2 the failure could not be reproduced, 254 usage error, 2
 const DOES_NOT_FAIL: u8 = 2;
 const SIMULATED_REPEATS: u64 = 20;
 const REAL_REPEATS: u64 = 10;
-/// Extra time for a simulated run to reach the violation of a real one.
+/// Time added when a real run is truncated for simulation, because the simulated run may take longer to reach the violation.
 const SLACK: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
@@ -56,11 +56,11 @@ pub struct Arguments {
     /// Time to spend on real nodes
     #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
     budget: Duration,
-    /// Number of runs for each candidate; raised automatically if the failure is rare on real nodes
+    /// Number of seeds with which each smaller configuration is tried; raised if the failure is rare on real nodes
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
         value_parser = at_least_one)]
     seeds_per_step: u64,
-    /// Maximum number of attempts to reproduce the failure, and number of runs that measure how often the shrunk run fails [default: 20
+    /// First try up to N times to reproduce the failure. At the end, run the result N times to measure how often it fails [default: 20
     /// simulated, 10 real]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     repeat: Option<u64>,
@@ -168,7 +168,7 @@ fn in_simulator(
     Ok(Some((shrunk, Rate { failed, runs: repeats })))
 }
 
-/// Simulates each candidate with up to `seeds` seeds, and returns the first configuration that fails.
+/// Simulates each of the configurations in `candidates` with up to `seeds` seeds, and returns the first configuration that fails.
 fn first_failing(
     candidates: &[&TestConfig],
     property: Option<&str>,
@@ -187,7 +187,8 @@ fn first_failing(
     Ok(None)
 }
 
-/// Truncates the run to the point where `--fail-fast` stopped it. Returns `None` if it was not stopped or its history is unreadable.
+/// Returns `config` with a time limit shortly after the point where `--fail-fast` stopped the run, or after the end of the last planned
+/// fault if that is later. Returns `None` if the run was not stopped early, its history is unreadable, or the limit would be no shorter.
 fn until_stopped(config: &TestConfig, directory: &Path) -> Option<TestConfig> {
     let history = read_history(directory.join("history.jsonl"), &ReadOptions::default()).ok()?.history;
     let stopped = history.named(Process::OBSERVER).find(|event| &*event.f == "stopped-early")?;
@@ -225,10 +226,10 @@ fn simulated_config(
     let real = real.filter(|(_, options)| options.testbed.as_deref() != Some(SIMULATOR));
     let was_real = real.is_some();
     if let Some((directory, options)) = real {
-        // A run without faults has no such file.
+        // A run that injected no faults has no `schedule.jsonl`.
         let schedule = directory.join("schedule.jsonl");
         options.faults = schedule.exists().then(|| FaultList::read(&schedule)).transpose()?;
-        // Plan and require no faults, even if the real run injected none.
+        // Replay only the recorded faults, even if there are none: do not plan random faults, or require that any take effect.
         options.nemesis = Some(vec!["none".to_owned()]);
         options.require_effect = None;
     }

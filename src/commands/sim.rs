@@ -53,7 +53,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
 /// Merges the command line with a campaign file, for the simulator.
 ///
 /// # Errors
-/// The command line names another testbed. A testbed in the file is ignored, because the file can come from a real run.
+/// Fails if the command line names a testbed other than the simulator. A testbed in the file is ignored, because the file can come from a
+/// real run.
 pub(super) fn simulated_options(
     given: &TestOptions,
     file: Option<TestOptions>,

@@ -119,7 +119,7 @@ pub fn run(arguments: Arguments) -> Outcome {
         Command::Show { system } => show(&labrys_systems::find(&system).map_err(Failure::usage)?),
         Command::Install { system } => {
             let program = labrys_systems::install(&system).map_err(|error| match error {
-                // The installer failed. Every other error is about the name.
+                // The installer failed. Every other error means that the system's name or version is wrong.
                 ConfigError::Invalid { option: "install", .. } => Failure::environment(error),
                 _ => Failure::usage(error),
             })?;
@@ -258,7 +258,7 @@ fn check_inside(
             println!("{sign}  {}: {text}", step.what);
         }),
     );
-    // Otherwise the nodes would write into a directory that is being removed.
+    // Kill the nodes now, or they would keep writing into their directory while it is being removed.
     crate::runtime()?.block_on(async {
         for node in 0..nodes {
             cluster.kill(node).await?;

@@ -89,7 +89,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     pipeline.finish(outcome)
 }
 
-/// Merges the command line with the campaign file or the bug.
+/// Merges the command line with the campaign file, or with the options that reproduce the bug named by `--bug`.
 fn merged_options(arguments: &Arguments) -> Result<TestOptions, ConfigError> {
     if let Some(resolved) = &arguments.resolved {
         return TestOptions::parse(resolved, Path::new("--resolved"));
@@ -100,7 +100,7 @@ fn merged_options(arguments: &Arguments) -> Result<TestOptions, ConfigError> {
         (given.testbed, given.hosts) = (Some(ATTACHED.to_owned()), Some(hosts.clone()));
     }
     if let Some(name) = &arguments.bug {
-        // The bug chooses the version of the system, unless the command line names one.
+        // The bug's options select the version of the system, unless the command line names one.
         let unversioned = given.system.take_if(|system| !system.contains('@')).unwrap_or_default();
         let system = given.system.clone().unwrap_or(unversioned);
         given = given.or(labrys_systems::bugs::find(&system, name)?.options(arguments.control));
@@ -131,11 +131,11 @@ pub(super) fn execute(
         return report(&config, &sim::record(&config)?, json, pipeline);
     }
     let exit_code = match config.has_machines() {
-        // Remote nodes need no local namespaces, and could not be reached from them.
+        // Nodes on other machines need no local namespaces, and would be unreachable from inside those namespaces.
         true => report(&config, &record(&config, &system, None)?, json, pipeline)?,
         false => run_in_namespaces(&config, &system, json, pipeline)?,
     };
-    // The child process in the namespaces leaves printing the coverage to its parent.
+    // Only the parent process prints the coverage, not the child that performs the run inside the namespaces.
     if exit_code == 0 && supervisor::test_namespaces()?.is_none() {
         run_output::print_reached(std::slice::from_ref(&config), &system);
         run_output::print_coverage(options, &[config], &system);
@@ -149,7 +149,8 @@ pub(super) fn random_seed() -> Seed {
     Seed(Seed(now.as_nanos() as u64).fork("fresh").0 >> 32)
 }
 
-/// Re-executes this program in new namespaces and waits for it. In that process, the same call performs the run.
+/// Re-executes this program in new namespaces and waits for it. The child process reaches this function too, finds that it is inside the
+/// namespaces, and performs the run.
 fn run_in_namespaces(
     config: &TestConfig,
     system: &System,
@@ -196,8 +197,8 @@ fn record(
     let directory = run_output::create_directory(config)?;
     run_output::print_defects(config);
     start_log(&directory)?;
-    // Runs on a worker thread. On the main thread, every handoff to a worker is a system call, which makes the interpreter five times
-    // slower (harness/src/interpreter/OPTIMIZATIONS.md).
+    // Spawn the run on one of tokio's worker threads. From the main thread, every handoff to another task would be a system call, which
+    // makes the interpreter five times slower (harness/src/interpreter/OPTIMIZATIONS.md).
     let (config, system, run_directory) = (config.clone(), system.clone(), directory.clone());
     let run = async move { run_with_progress(&config, &system, namespaces.as_ref(), &run_directory).await };
     let runtime = crate::runtime()?;
@@ -217,7 +218,7 @@ fn record(
 fn start_log(directory: &RunDirectory) -> Result<(), Failure> {
     let path = directory.log();
     let file = std::fs::File::create(&path).with_context(|| path.display().to_string())?;
-    // `EnvFilter` would pull in a regex engine.
+    // Parse `RUST_LOG` as `Targets`, because `EnvFilter` would pull in a regex engine.
     let chosen = std::env::var("RUST_LOG").ok().and_then(|text| text.parse().ok());
     let targets: Targets = chosen.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
     let lines =

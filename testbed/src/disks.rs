@@ -1,8 +1,9 @@
 //! [`Disks`]: fault-injecting disks that can lose power, fill up, fail and corrupt data.
 //!
-//! Each disk is a process ([`labrys_nemesis::run_disk`]) that mounts a file system over a subdirectory of its node. Its
-//! contents live in the directory underneath, so they survive when the disk is stopped or killed. An ext4 disk is the
-//! exception: its contents are copied there when it is stopped, and otherwise remain in an image (`disk.json.ext4`).
+//! Each disk is a process ([`labrys_nemesis::run_disk`]) that mounts a file system over a subdirectory of its node's directory. The
+//! disk's contents are stored in that same subdirectory, underneath the mount, so they survive when the disk is stopped or killed. An
+//! ext4 disk is the exception: its contents are in an image file (`disk.json.ext4`), and are copied to the subdirectory only when the
+//! disk is stopped, not when it is killed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

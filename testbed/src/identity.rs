@@ -1,8 +1,8 @@
 //! Lets `labrys heal` find out, later and from outside, whether a testbed still exists.
 //!
-//! A testbed lives exactly as long as PID 1 of its PID namespace: when that exits, the kernel kills all other processes
-//! and removes the networks. The boot ID, the PID namespace's inode and the start time together identify that process.
-//! The inode alone is not enough, because the kernel reuses inode numbers.
+//! A testbed lives exactly as long as PID 1 of its PID namespace: when that exits, the kernel kills all other processes and removes the
+//! networks. The boot ID, the PID namespace's inode and the start time of that process together identify it. The inode alone is not
+//! enough, because the kernel reuses inode numbers.
 
 use std::path::Path;
 
@@ -85,7 +85,8 @@ impl TestbedIdentity {
                 others.push(holder);
             }
         }
-        // Without the recorded init process, the inode has been reused by another namespace.
+        // If the recorded init process is gone, so is the testbed. Any processes found belong to another namespace that has reused the
+        // inode.
         Ok(init.map_or(Liveness::Gone, |init| Liveness::Alive { init, others }))
     }
 

@@ -29,8 +29,8 @@ pub fn set_loopback_up() -> Result<()> {
 /// Creates the nodes' namespaces, the bridge, and a veth pair from the bridge to each node. The nodes' ends stay down.
 /// The first of `switch_addresses` is the default source address.
 ///
-/// Works in the current network namespace, which the caller must ensure is not the host's. After an error, the kernel
-/// removes partial state along with the namespaces.
+/// Works in the current network namespace. The caller must ensure that this is not the machine's own namespace. After an error, the
+/// kernel removes partial state along with the namespaces.
 pub fn build_switch(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> Result<()> {
     finish(start(None, switch_script(switch_addresses, nodes))?)
 }
@@ -79,7 +79,7 @@ fn start(namespace: Option<&str>, script: String) -> Result<Running> {
     arguments.extend(["-batch", "-"]);
     let mut command = Command::new("ip");
     command.args(&arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // Init calls this too, and its `PATH` may lack the system directories.
+    // The supervisor's init process calls this too, and its `PATH` may lack the system directories.
     command.env("PATH", crate::process::path_with_system_directories());
     let mut child = command.spawn().context(CANNOT_RUN)?;
     if let Some(mut input) = child.stdin.take() {

@@ -1,9 +1,9 @@
 //! Records the starts, signals and exits of a node's daemon, to distinguish a crash from a kill by the
 //! nemesis.
 //!
-//! `daemon.json` in the node's directory identifies the most recent daemon. `lifecycle.jsonl` gets a line for each
-//! start, for each fatal signal *before* it is sent, and for each exit. The harness and the nemesis share the host, so
-//! both append to it.
+//! `daemon.json` in the node's directory identifies the most recent daemon. `lifecycle.jsonl` gets a line for each start, for each
+//! fatal signal (SIGKILL or SIGTERM) *before* it is sent, and for each exit. The harness and the nemesis both start and signal daemons,
+//! so both append to this file.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::process::system_signal;
 
-/// Where init logs the exits of orphaned processes. No other process sees the exit of a daemon whose nemesis has died.
+/// Where the supervisor's init process logs the exits of orphaned processes. If the nemesis started a daemon and then died, only init
+/// can see that daemon's exit status.
 pub const ORPHANS_FILE: &str = "/run/labrys-orphans.jsonl";
 
 /// One line of `lifecycle.jsonl`.
@@ -51,8 +52,8 @@ pub struct DaemonExit {
     pub exit_code: Option<i32>,
     /// The signal that killed it.
     pub killed_by: Option<i32>,
-    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal or exited with 0. A panic during
-    /// shutdown therefore counts as unexpected.
+    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal, exited with 0, or exited with an unknown
+    /// status. A panic during shutdown therefore counts as unexpected.
     pub expected: bool,
     /// Whether it was sent SIGTERM, regardless of how it exited.
     pub got_sigterm: bool,
@@ -76,7 +77,7 @@ pub(crate) const DAEMON: &str = "daemon.json";
 /// The log of a node's daemon starts, signals and exits, in its directory.
 pub const LIFECYCLE: &str = "lifecycle.jsonl";
 
-/// Returns the exits of all of a host's daemons in the order in which they were observed, orphans last.
+/// Returns the exits of all of a host's daemons in the order in which they were observed. Exits that only init observed come last.
 pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostError> {
     let events = lines_of::<LifecycleEvent>(host, &directory.join(LIFECYCLE))?;
     Ok(exits_in(&events, &lines_of::<LifecycleEvent>(host, Path::new(ORPHANS_FILE))?))

@@ -1,12 +1,12 @@
 //! [`LocalHost`]: a node in a network namespace on this machine or, for an agent, the machine itself.
 //!
-//! Commands and daemons enter the namespace with `setns` between fork and exec. That is one system call, whereas `ip
-//! netns exec` needs another program and a mount namespace. The daemon's state is kept in files, because the harness
-//! and the nemesis are separate processes that share the host.
+//! Commands and daemons enter the namespace with `setns` between fork and exec. That is one system call, whereas `ip netns exec` needs
+//! another program and a mount namespace. The daemon's state is kept in files, because the harness and the nemesis are separate
+//! processes that both operate on the same node.
 //!
-//! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from Labrys's
-//! own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork remains its
-//! descendant. Finding these processes needs no privileges.
+//! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from
+//! Labrys's own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork
+//! remains its descendant. Finding these processes needs no privileges.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::ErrorKind;
@@ -44,7 +44,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a connection from the node to its own port.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// An orphaned daemon is not our child, so it must be polled.
+/// How often to check whether an orphaned daemon has exited. It is not our child, so we cannot wait for it.
 const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node in a network namespace on this machine, or the machine itself.
@@ -251,8 +251,8 @@ impl LocalHost {
 
     fn reap_in_background(&self, mut child: Child, process: ProcessIdentity) {
         self.record_exit(process, move |host| {
-            // Kill the daemon's remaining processes, which may hold ports that its successor needs. Until the daemon is
-            // reaped, its PID is still its group's ID.
+            // Kill the daemon's remaining processes, which may hold ports that its successor needs. Do so before reaping the daemon:
+            // until then, its PID, which is also the ID of its process group, cannot be reused.
             let pid = Pid::from_child(&child);
             let exited = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
             if exited.is_ok() {
@@ -275,7 +275,7 @@ impl LocalHost {
             return;
         }
         if matches!(signal, Signal::Stop | Signal::Kill) {
-            // Stop them until the set is stable: a stopped process cannot fork.
+            // Send SIGSTOP and list the processes again, until no new one appears. A stopped process cannot fork, so none escapes.
             send_to_all(&[daemon], Signal::Stop);
             loop {
                 send_to_all(&others, Signal::Stop);
@@ -288,13 +288,13 @@ impl LocalHost {
         }
         send_to_all(&others, signal);
         if signal == Signal::Kill {
-            // The next daemon needs their ports.
+            // Wait for them to exit, because the next daemon needs their ports.
             eventually(KILL_TIMEOUT, || self.other_processes(daemon).is_empty());
         }
     }
 
-    /// Returns whether a process of the node listens on `port`. Also returns `true` if that is unknown, because the sockets of
-    /// another user's process cannot be listed.
+    /// Returns whether a process of the node listens on `port`. Also returns `true` if that cannot be determined, which happens when a
+    /// process belongs to another user and its sockets cannot be listed.
     fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
         // `tcp6` is missing without IPv6.
         let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
@@ -423,7 +423,8 @@ impl Host for LocalHost {
     fn has_unknown_listener(&self, port: u16) -> Result<bool, HostError> {
         if let Some(daemon) = self.daemon()?
             && self.process_state(daemon)? != ProcessState::Gone
-            // In an attached cluster the user has named the process, which may be behind a proxy.
+            // In an attached cluster, trust that the listener is the node's: the user has identified the process, and the port may
+            // belong to a proxy in front of it.
             && (self.process.is_some() || self.may_listen_on(daemon, port))
         {
             return Ok(false);
@@ -477,7 +478,8 @@ impl Host for LocalHost {
     }
 }
 
-/// Makes orphaned descendants of the command its children instead of init's. The attribute survives exec.
+/// Makes the command's process a subreaper: its orphaned descendants become its own children instead of init's. The attribute survives
+/// exec.
 #[allow(unsafe_code, reason = "pre_exec has no safe form")]
 fn make_subreaper(command: &mut Command) {
     // SAFETY: the closure makes one async-signal-safe system call and does not allocate.

@@ -28,7 +28,7 @@ use crate::supervisor::{TestNamespaces, namespace_inode};
 /// A node's number is the last byte of its address, and the harness uses .253 and .254.
 pub const MAXIMUM_NODES: usize = 250;
 
-/// The source address of clients, and the harness's default.
+/// The source address of clients. The harness's other connections also use it by default.
 const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 
 /// The source address for observing nodes. Faults on client links do not affect it.
@@ -98,7 +98,8 @@ impl NetnsTestbed {
         self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
     }
 
-    /// The network must work before the first fault, or startup losses would count as that fault's effect.
+    /// Waits until the harness and every node can reach every other node. Otherwise packets lost during startup would count as an
+    /// effect of the first fault.
     fn wait_until_reachable(&self) -> Result<()> {
         let reach_all = |from: &str| -> Result<()> {
             self.config.nodes.iter().filter(|node| node.name != from).try_for_each(|node| reach(from, node))

@@ -51,8 +51,9 @@ pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
     Some((stat_field(&stat, STATE)?.chars().next()?, stat_field(&stat, START_TIME)?.parse().ok()?))
 }
 
-/// Returns whether a process has threads besides its main one. The main thread of a dying process can be a zombie while
-/// others still release its memory, and only then its files and ports. With a gigabyte of memory, that takes most of a second.
+/// Returns whether a process has threads besides its main one. The main thread of a dying process can already be a zombie while its
+/// other threads are still releasing its memory. Its files and ports are released only after that, which takes most of a second for a
+/// gigabyte of memory.
 pub(crate) fn has_other_threads(pid: i32) -> bool {
     // Use the count rather than `/proc/PID/task`, whose listing can end early if a thread exits.
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -98,8 +99,9 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
     found
 }
 
-/// Returns the live processes in a network namespace, except those that run this executable and their descendants. Init runs this
-/// executable too, but its descendants are not excluded, because it adopts all orphans.
+/// Returns the live processes in a network namespace, except Labrys's own: the processes that run this executable, and their
+/// descendants. Init (PID 1) runs this executable too, but descending from init does not exclude a process, because init adopts all
+/// orphans.
 ///
 /// The result is empty for the namespace of this process, because unrelated processes may share that namespace.
 pub(crate) fn detached_in_network(namespace: &File) -> Vec<ProcessIdentity> {
@@ -168,8 +170,8 @@ const PARENT: usize = 4;
 const THREADS: usize = 20;
 const START_TIME: usize = 22;
 
-/// Returns a field from the third on. The second is the command name in parentheses, which may itself contain spaces
-/// and parentheses.
+/// Returns field `number` of a `/proc/PID/stat` line. `number` must be at least 3. Field 2 is the command name in parentheses, which
+/// may itself contain spaces and parentheses.
 fn stat_field(stat: &str, number: usize) -> Option<&str> {
     let (_, after_name) = stat.rsplit_once(')')?;
     after_name.split_ascii_whitespace().nth(number.checked_sub(3)?)

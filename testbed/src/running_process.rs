@@ -24,8 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct RunningProcess {
     /// Prints the PID, e.g. `pidof -s etcd` or `cat /run/etcd.pid`.
     pub pid: String,
-    /// Restarts the process after a kill and returns, e.g. `systemctl reset-failed etcd; systemctl start --no-block
-    /// etcd`. Required for kill faults.
+    /// Restarts the process after a kill. The command must exit instead of running the process in the foreground, e.g.
+    /// `systemctl reset-failed etcd; systemctl start --no-block etcd`. Required for kill faults.
     pub restart: Option<String>,
 }
 
@@ -45,8 +45,8 @@ impl RunningProcess {
 
     pub(crate) fn start(&self, host: &LocalHost) -> Result<ProcessIdentity, HostError> {
         let command = self.restart.clone().unwrap_or_default();
-        // The process must outlive the agent, which kills everything that has its marker and waits for its pipes to
-        // close.
+        // The process must outlive the agent. Unset the marker, because the agent kills every process that has it during cleanup.
+        // Redirect the output, because the agent waits until a command's pipes are closed.
         let script = format!("unset {AGENT_MARKER}; exec >> \"$0\" 2>&1; exec sh -c \"$1\"");
         let log = host.directory().join("restart.log");
         host.run_within(RESTART_TIMEOUT, "sh", &["-c", &script, &log.to_string_lossy(), &command])?;

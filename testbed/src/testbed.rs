@@ -49,7 +49,8 @@ impl Testbed {
 
     /// Attaches to a running cluster, whose nodes Labrys neither starts nor stops.
     ///
-    /// Commands that inspect the nodes run on this machine, under `directory`. Agents are started on the nodes' machines only `with_faults`.
+    /// Commands that inspect the nodes run on this machine, under `directory`. Agents are started on the nodes' machines only if
+    /// `with_faults` is set.
     pub fn attached(
         inventory: &Inventory,
         directory: &Path,
@@ -67,8 +68,8 @@ impl Testbed {
         Ok(Testbed { hosts, machines, netns: None })
     }
 
-    /// Collects the nodes' files into `directory` and cleans up the machines. Call it after the nodes have stopped.
-    /// Their data is kept only if the run was not valid.
+    /// Collects the nodes' files into `directory` and cleans up the machines. Call it after the nodes have stopped. The nodes' data
+    /// directories are kept only if `was_valid` is false, that is, if the run did not pass.
     ///
     /// Returns warnings, which do not affect the verdict.
     pub fn tear_down(&self, directory: &Path, was_valid: bool) -> Vec<String> {

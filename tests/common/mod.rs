@@ -1,6 +1,6 @@
 //! Helpers for the end-to-end tests: running the binaries, and finding what they leave on the machine.
 //!
-//! These tests run the real binaries, many of them with real nodes. Anything that a unit test can cover belongs in one.
+//! These tests run the real binaries, many of them with real nodes. Anything that a unit test can cover belongs in a unit test instead.
 
 #![allow(dead_code, reason = "each file uses a part of this")]
 
@@ -35,7 +35,7 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
-/// Serializes the tests that run real clusters, because two cores cannot serve two clusters.
+/// Serializes the tests that run real clusters, because a machine with two cores is too slow to run two clusters at once.
 pub fn whole_machine() -> MutexGuard<'static, ()> {
     static MACHINE: Mutex<()> = Mutex::new(());
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -71,7 +71,7 @@ impl Finished {
         self
     }
 
-    /// Asserts the exit code and exactly one error message, with all `words` and no trace of a panic.
+    /// Asserts the exit code, and that the output has exactly one error message, contains all `words`, and shows no sign of a panic.
     pub fn expect_one_clear_error(self, code: i32, words: &[&str]) -> Finished {
         let finished = self.expect_code(code).expect_words(words);
         let stderr = &finished.stderr;
@@ -193,7 +193,7 @@ pub fn traces() -> BTreeSet<String> {
     let rules = rules.map(|output| Finished::from(output).stdout).unwrap_or_default();
     for (what, text) in [("mount", mounts), ("rule", rules), ("link", names_in("/sys/class/net").join("\n"))]
     {
-        // Comments contain timestamps, and brackets contain packet counters.
+        // Drop the parts of `iptables-save` that always change: comments, which contain timestamps, and the packet counters in brackets.
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         traces.extend(lines.map(|line| format!("{what}: {}", line.split('[').next().unwrap_or(line))));
     }
@@ -228,7 +228,7 @@ pub fn has_operations(history: &Path) -> Result<(), &'static str> {
     if text.matches(r#""kind":"ok""#).count() > 100 { Ok(()) } else { Err("no operations yet") }
 }
 
-/// Asserts that `labrys check RUN` gives the verdict that the run stored, from every checker.
+/// Asserts that `labrys check RUN` gives the same verdict as the run stored, both overall and for each checker.
 pub fn expect_same_verdict_from_check(run_directory: &Path) {
     let results = |verdict: &Value| {
         let checks = verdict["checks"].as_array().expect("a verdict").iter();

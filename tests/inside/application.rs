@@ -1,4 +1,4 @@
-//! Application faults on real nodes of the reference store, verified with `labrys-store ctl`.
+//! Application faults (administrative commands and failpoints) on real nodes of the reference store, verified with `labrys-store ctl`.
 
 use std::time::Duration;
 
@@ -164,7 +164,7 @@ fn failpoint_orphans(fixture: &Fixture) -> Result {
     })?;
     same("all failpoints are cleared", fixture.is_clear()?, true)?;
 
-    // If the nemesis itself is killed, the journal suffices.
+    // If the nemesis itself is killed, its journal has enough information to clear the failpoint.
     let mut client = fixture.nemesis()?;
     client.apply(7, failpoint("n1", "before-intake", "pause 600000"))?;
     fixture.kill_nemesis()?;

@@ -19,7 +19,7 @@ pub const TESTS: &[FixtureTest] = &[
     }),
 ];
 
-/// Much longer than a normal response, but short enough to wait out.
+/// The timeout for requests that should get no reply. It is much longer than a normal response takes, but keeps the test short.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 
 fn cut(fixture: &Fixture, link: &Link) -> Result {

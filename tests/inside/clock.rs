@@ -9,7 +9,7 @@ use super::store;
 
 pub const TESTS: &[FixtureTest] = &[
     ("a_clock_fault_takes_effect_and_is_undone", jumps_freezes_and_drifts),
-    ("a_restarted_node_still_has_the_clock_fault", wrong_clock_after_restart),
+    ("a_restarted_node_loses_a_jump_but_starts_with_a_frozen_clock", wrong_clock_after_restart),
     ("clocks_are_right_after_the_harness_was_killed", frozen_by_killed_harness),
     ("clocks_are_healed_from_the_journal_alone", clock_healed),
 ];
@@ -19,7 +19,7 @@ pub const LIBFAKETIME_TESTS: &[FixtureTest] = &[
     ("a_node_under_libfaketime_is_healed_after_the_harness_was_killed", frozen_by_killed_harness),
 ];
 
-/// One hour: no test runs that long, so only a jump explains it.
+/// One hour: no test runs that long, so only a clock jump can explain an uptime of an hour.
 const JUMP_MS: u64 = 3_600_000;
 
 impl Fixture {

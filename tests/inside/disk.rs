@@ -33,7 +33,7 @@ pub const BODIES: &[Body] = &[("disk", |_, arguments| {
     Ok(())
 })];
 
-/// Returns why `identity` cannot mount a FUSE disk, if it cannot. Without udev, only root may open the device.
+/// Returns why `identity` cannot mount a FUSE disk, if it cannot. On a machine without udev, only root may open `/dev/fuse`.
 pub fn fuse_skip_reason(identity: Identity) -> Option<String> {
     let is_world_accessible = |device: Metadata| device.permissions().mode() & 0o006 == 0o006;
     match std::fs::metadata("/dev/fuse").map(is_world_accessible) {
@@ -190,7 +190,7 @@ fn ext4_after_harness_kill(fixture: &Fixture) -> Result {
     fixture.kill_harness_after(vec![without_power(PowerLoss::Everything)], |_| Ok(()))
 }
 
-/// Exits without cleaning up, so that the kernel has to.
+/// Exits without cleaning up, so that the kernel has to release the mounts and the loop devices.
 fn ext4_without_cleanup(fixture: &Fixture) -> Result {
     let mut client = fixture.nemesis()?;
     client.apply(0, without_power(PowerLoss::Everything))?;

@@ -1,5 +1,5 @@
-//! Tests that run inside the test namespaces. Each one re-executes this program as a *scenario*, which enters the
-//! namespaces as `labrys test` does, and inspects it from outside.
+//! Tests that run inside the test namespaces. Each test re-executes this program as a child process, called a *scenario*. The scenario
+//! enters the namespaces as `labrys test` does, while the test inspects it from outside.
 //!
 //! Under root, each test runs twice: as root and as an ordinary user. Tests whose prerequisites are missing are
 //! reported as ignored.

@@ -155,7 +155,7 @@ impl Fixture {
         Ok(self.runtime.block_on(wait_until_recovered(&self.db, TIMEOUT))?)
     }
 
-    /// Observes until `enough` accepts the exit statuses so far, and checks that none was a crash.
+    /// Collects the exit statuses of nodes until `enough` returns `true` for them, and checks that every exit was expected.
     pub fn wait_for_expected_exits(&self, what: &str, enough: impl Fn(&[String]) -> bool) -> Result {
         let (mut statuses, mut crashes) = (Vec::new(), Vec::new());
         eventually(what, || {
@@ -177,7 +177,7 @@ impl Fixture {
         Ok(read_journal(&self.config.serve.journal)?.outstanding.len())
     }
 
-    /// Waits for the nemesis to exit, and checks that the cluster is clean.
+    /// Waits for the nemesis to exit, checks that the cluster recovers with no fault outstanding, and unmounts the disks.
     fn close(mut self) -> Result {
         if let Some(mut process) = self.nemesis.take() {
             process.wait()?;
@@ -189,7 +189,7 @@ impl Fixture {
         self.unmount_disks()
     }
 
-    /// Heals from the journal twice, and checks that this undoes `faults` faults and then none.
+    /// Heals from the journal twice. Checks that the first pass undoes `faults` faults, and that the second undoes none.
     pub fn heals(&self, faults: usize) -> Result {
         for expected in [faults, 0] {
             let hosts = hosts_from(&self.config.testbed)?;

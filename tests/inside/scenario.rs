@@ -22,7 +22,7 @@ pub const FLAG: &str = "--scenario";
 /// The result of a test.
 pub type Result<T = (), E = Box<dyn Error + Send + Sync>> = std::result::Result<T, E>;
 
-/// Time limit for a condition. Normal waits take less than a tenth of it.
+/// How long `eventually` waits for a condition. A normal wait takes less than a tenth of this time.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 const NOBODY: u32 = 65_534;
@@ -101,7 +101,7 @@ fn inside(namespaces: &TestNamespaces, arguments: &[String]) -> ExitCode {
     }
 }
 
-/// The code that runs inside the namespaces. An error becomes exit code 1.
+/// A scenario's name, and the function that it runs inside the namespaces. If the function fails, the scenario exits with 1.
 pub type Body = (&'static str, fn(&TestNamespaces, &[String]) -> Result);
 
 /// Termination signals, which scenarios reset to their defaults. The test runner may have inherited them as ignored,
@@ -110,7 +110,7 @@ const TERMINATION_SIGNALS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal
 
 pub struct Scenario {
     command: Command,
-    // Executed through this descriptor, because an ordinary user may not be able to reach its path.
+    // The program is executed through this descriptor, because an ordinary user may lack access to the program's directory.
     _program: File,
 }
 

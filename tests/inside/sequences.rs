@@ -22,7 +22,7 @@ pub const TESTS: &[FixtureTest] = &[
 
 const NODES: usize = 3;
 
-/// Returns the first faults that `seed` plans for a kind, from at most one window.
+/// Plans faults of `kind` from `seed`, and returns up to six that start within three seconds of the first.
 fn planned(kind: &str, seed: u64) -> Result<Vec<Scheduled>> {
     let config = PlanConfig::new(vec![kind.parse()?], 8_000, 60_000, NODES);
     let faults = plan(Seed(seed), &config).faults;
@@ -139,7 +139,7 @@ fn flapping(fixture: &Fixture) -> Result {
     same("active faults after each step", seen, vec![1, 0, 1, 0, 1, 0])
 }
 
-/// A reading of a node's clock, and the interval in which it was taken.
+/// A reading of a node's clock, which was taken after the instant `after` and before the instant `before`.
 struct Reading {
     after: Instant,
     before: Instant,
@@ -165,7 +165,7 @@ fn gained_and_lost_ms(first: &Reading, second: &Reading) -> (i64, i64) {
 }
 
 fn strobe(fixture: &Fixture) -> Result {
-    /// Exceeds any rounding error.
+    /// A drift larger than this cannot be a rounding error.
     const CERTAIN_MS: i64 = 5;
     let mut client = fixture.nemesis()?;
     // Find a plan that spares at least one node.

@@ -163,8 +163,8 @@ fn forbidden_user_namespaces_are_explained(identity: Identity) -> Result {
     contains(&printed, "sudo sysctl -w user.max_user_namespaces=")
 }
 
-/// The limit is per user namespace, so we can set it to 0 in ours. A child without capabilities then acts as an
-/// ordinary user.
+/// Runs a scenario as if the machine forbade user namespaces. Each user namespace has its own `max_user_namespaces`, so we can set ours
+/// to 0. The scenario runs without capabilities, like a process of an ordinary user.
 fn without_user_namespaces(_: &TestNamespaces, _: &[String]) -> Result {
     std::fs::write("/proc/sys/user/max_user_namespaces", "0")?;
     let output = Command::new("setpriv")
@@ -200,7 +200,7 @@ fn the_doctor_tests_every_requirement(identity: Identity) -> Result {
     same("iptables", status("iptables"), Some(ProbeStatus::Ok))
 }
 
-/// If the first diagnosis left anything behind, the second one would fail.
+/// Runs the doctor's probes twice. If the first pass left anything behind, the second would fail.
 fn examine_twice(namespaces: &TestNamespaces, _: &[String]) -> Result {
     let system = labrys_systems::find("labrys-store")?;
     let first = examine(Ok(namespaces), Path::new("/tmp"), &system);
@@ -240,7 +240,8 @@ enum Victim {
     Harness,
 }
 
-/// The output of the `park` scenario: its testbed's identity and its PIDs inside.
+/// The output of the `park` scenario: its testbed's identity, and the PIDs that the harness and the daemon have inside the PID
+/// namespace.
 #[derive(Serialize, Deserialize)]
 struct Parked {
     identity: TestbedIdentity,
@@ -278,7 +279,7 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     }
 }
 
-/// A process in the testbed, with its PIDs outside and inside.
+/// A process in the testbed, with its PIDs outside and inside the testbed's PID namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TestbedProcess {
     pid: i32,
@@ -348,7 +349,7 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     same("the daemon is named among the others", names.contains(&"sleep"), true)?;
     same("init is a child of the supervisor", parent_of(init.pid)?, running.pid())?;
 
-    // The same inode with another start time or boot ID is a different testbed.
+    // An identity with the same namespace inodes, but another start time or boot ID, refers to a different testbed.
     let later =
         TestbedIdentity { init_start_ticks: parked.identity.init_start_ticks + 1, ..parked.identity.clone() };
     let rebooted = TestbedIdentity { boot_id: "another".to_owned(), ..parked.identity.clone() };
@@ -397,8 +398,8 @@ fn members(identity: &TestbedIdentity) -> Result<BTreeSet<TestbedProcess>> {
     Ok(members)
 }
 
-/// Returns the processes that are in one of the testbed's namespaces or hold it open. Ignores those started after the
-/// testbed's last process, because the kernel reuses inode numbers.
+/// Returns the processes that are in one of the testbed's namespaces or have a descriptor for one. Ignores processes that started after
+/// the testbed's last process: the kernel reuses inode numbers, so they may be in an unrelated namespace with the same number.
 fn holders(identity: &TestbedIdentity, before: &BTreeSet<TestbedProcess>) -> Result<Vec<i32>> {
     let ticks = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
     let last_start = before.iter().map(|seen| ticks(&seen.start_ticks)).max().unwrap_or(0);

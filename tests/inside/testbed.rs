@@ -78,7 +78,7 @@ fn five_nodes(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
     let host = local_host(&testbed.config().nodes[0])?;
-    // The child holds the pipes too, so killing only the shell would hang.
+    // The shell's child holds the output pipes too, so `run_within` would hang if it killed only the shell.
     let number = directory_of(arguments)?.join("number");
     let script = format!("sleep 100000 & echo $! > {}; wait", number.display());
     let error =
@@ -218,7 +218,9 @@ fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let sleeper = |name: &str| format!("sh -c 'echo $$ > {}/{name}; exec sleep 1000'", directory.display());
     let detach =
         |wrapper: &str, name: &str| format!("(setsid {wrapper} {} >/dev/null 2>&1 &)", sleeper(name));
-    // A container has a network of its own. A runtime's service starts processes that do not descend from the daemon.
+    // Signals must reach three kinds of detached processes. `forked` has left the daemon's session and cleared its environment.
+    // `container` has its own network namespace. `service` does not descend from the daemon, like a process that a container runtime
+    // starts.
     let script =
         format!("{}; {}; exec sleep 1000", detach("env -i", "forked"), detach("unshare -n", "container"));
     let daemon = host.start_daemon(&shell(directory, &script))?;
@@ -251,7 +253,7 @@ fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result
     same("with a listener of another process", host.has_unknown_listener(7000)?, true)
 }
 
-/// Acts as the harness, while another process, like the nemesis, kills its daemon and starts a new one.
+/// Acts as the harness and starts a daemon. A second process acts as the nemesis: it kills that daemon and starts a new one.
 fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 2, arguments)?;
     let host = &testbed.hosts()[0];

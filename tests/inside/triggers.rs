@@ -1,5 +1,5 @@
-//! Fault triggers on real nodes: the gap between two leaders is detected, and a leader that was only unreachable does
-//! not count as new.
+//! Fault triggers on real nodes: a period without a leader is detected, and a leader that was briefly unreachable does not count as a
+//! new leader when it returns.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -68,7 +68,7 @@ fn no_leader(fixture: &Fixture) -> Result {
     same("a period without a leader was observed", was_seen, true)
 }
 
-/// A fault that is triggered by a new leader, fed with the real cluster's signals.
+/// A planned fault that waits for a new leader. Its trigger reads the signals of the real cluster.
 struct Waiting {
     generator: BoxGenerator,
     current_signals: Arc<Mutex<ClusterSignals>>,

@@ -9,7 +9,7 @@ use thiserror::Error;
 /// Extra fields of an operation or an outcome, by name.
 pub type Fields = Vec<(Text, Value)>;
 
-/// Errors with which a healthy system rejects an operation because of its state.
+/// Errors with which a healthy system rejects an operation because the stored data does not meet the operation's condition.
 const REJECTIONS: [&str; 3] = ["precondition-failed", "not-found", "not-empty"];
 
 /// Returns whether a completion shows that the system processed the operation: it is `ok`, or a rejection such as `not-found`.
@@ -23,7 +23,7 @@ pub fn is_answer(kind: EventKind, error: Option<&Value>) -> bool {
 pub struct Op {
     /// The function: `read`, `write`, `cas`, …
     pub f: Text,
-    /// The independent key, if the workload has them.
+    /// The key, if the workload uses independent keys.
     pub key: Option<Value>,
     /// The argument.
     pub value: Value,
@@ -129,8 +129,8 @@ pub struct OpenError {
 /// One process's connection to the system. Operations come one at a time.
 #[async_trait]
 pub trait Client: Send {
-    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if necessary. If it has not returned shortly after the
-    /// timeout, the interpreter records `Info` and drops the client.
+    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if there is no reply by then. If this method has not returned
+    /// shortly after the timeout, the interpreter records `Info` and drops the client.
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome;
 
     /// Returns the node that the last operation was sent to, as a name, a host or `host:port`. `None` means the node that the
@@ -146,8 +146,8 @@ pub trait Client: Send {
 /// Opens clients.
 #[async_trait]
 pub trait ClientFactory: Send + Sync {
-    /// Opens a client for `process`, bound to the node with index `node`. The client may move on to other nodes if the system's
-    /// own clients do.
+    /// Opens a client for `process`, bound to the node with index `node`. The client may switch to other nodes if the system's usual
+    /// client library would.
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError>;
 
     /// Returns whether the clients support the function `f`. Workloads omit optional functions that are unsupported.

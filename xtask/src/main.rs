@@ -124,7 +124,8 @@ fn built(file: &str) -> PathBuf {
 
 fn cargo(args: &[&str]) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // These variables describe xtask. The build script of `ring` watches them, so inheriting them would rebuild half of the workspace.
+    // Remove the variables that Cargo has set to describe the xtask package. The build script of `ring` reruns when they change, so
+    // passing them on would rebuild half of the workspace.
     for (name, _) in env::vars_os() {
         if name
             .to_str()

@@ -47,7 +47,8 @@ pub fn install_for_labrys() -> Result<()> {
     install(FOR_LABRYS)
 }
 
-/// Installs what the tests need. With `all`, a package that cannot be installed is an error; otherwise its tests are ignored.
+/// Installs what the tests need. If a package cannot be installed, this fails when `all` is set. Otherwise it prints a warning, and the
+/// tests that need the package are ignored.
 pub fn install_for_tests(all: bool) -> Result<()> {
     install_for_labrys()?;
     let toolchains = if all { TOOLCHAINS } else { &[] };
@@ -61,7 +62,8 @@ pub fn install_for_tests(all: bool) -> Result<()> {
     Ok(())
 }
 
-/// Under systemd, installing a server also starts it and enables it at boot. Outside CI, that is the user's decision.
+/// Installs the missing servers. Under systemd, installing a server also starts it and enables it at boot. The user should decide that,
+/// so outside CI this returns an error on such a machine instead.
 fn install_servers(servers: &[Package]) -> Result<()> {
     let missing = missing(servers).join(" ");
     let would_start = Path::new("/run/systemd/system").exists() && env::var_os("CI").is_none();

@@ -74,7 +74,7 @@ impl Campaign {
         self.seeds.remaining()
     }
 
-    /// Writes `runs.json`, which lists the runs without a directory for the index.
+    /// Writes `runs.json`, from which the index learns about the runs that have no run directory.
     pub fn write_list(&self, runs: &[RunResult]) -> anyhow::Result<()> {
         crate::runs::write_list(
             &self.directory,
@@ -84,7 +84,7 @@ impl Campaign {
         )
     }
 
-    /// Executes one run per job.
+    /// Executes the next batch of runs: as many as may run concurrently.
     pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
         let started = Instant::now();
         let batch = self.seeds.take_next(jobs_for(&self.options, self.jobs, self.seeds.remaining()));
@@ -119,7 +119,7 @@ impl Campaign {
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
         let repeated = match self.is_simulated() {
             _ if interrupt::received().is_some() => Vec::new(),
-            // A simulated run is deterministic, but it has no report yet.
+            // A simulated run is deterministic, so one repetition is enough. Its purpose is to write the run's report.
             true => vec![runner.run_recorded(&self.options, run.seed)],
             false => {
                 run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
@@ -128,7 +128,7 @@ impl Campaign {
         if run.run_directory.is_none() {
             run.run_directory = repeated.iter().find_map(|repetition| repetition.run_directory.clone());
         }
-        // The file includes the randomized options, so that later releases repeat the same run.
+        // The file includes the randomized options, so that it describes the same run even if a later release randomizes differently.
         let (config, _) = configure(&TestOptions { out: None, ..self.options.clone() }, Seed(run.seed))?;
         let mut reproductions = BTreeMap::new();
         for violation in new {

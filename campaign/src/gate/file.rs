@@ -54,7 +54,7 @@ enum Campaign {
 impl GateFile {
     /// Reads a gate file with its campaigns and findings, whose paths are relative to its directory.
     ///
-    /// A file without `campaigns`, `budget` or `test-count` is read as a single campaign, named after the file.
+    /// A file that has none of the keys `campaigns`, `budget` and `test-count` is read as a single campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
@@ -99,13 +99,13 @@ impl Campaign {
     fn options(self, name: &str, directory: &Path) -> Result<TestOptions, ConfigError> {
         let options = match self {
             Campaign::File(file) => TestOptions::read(&directory.join(file))?,
-            // Like `labrys test` without options.
+            // An empty table randomizes all options, as `labrys test` does when it is given none.
             Campaign::Options(options) if *options == TestOptions::default() => {
                 TestOptions { swarm: Some(true), ..TestOptions::default() }
             }
             Campaign::Options(options) => *options,
         };
-        // Run directories and signatures use the same name.
+        // The campaign's name overrides any name in its options, so that run directories and signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
         let options = own.or(options);
         configure(&options, Seed(0)).map(|_| options)

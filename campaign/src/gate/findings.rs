@@ -19,7 +19,7 @@ pub struct Finding {
     pub since: Day,
     /// Issue number or URL.
     pub ticket: String,
-    /// The last day on which the finding is accepted. After that it counts as new.
+    /// The last day on which the gate tolerates this failure. After that, the failure counts as new.
     pub expires: Day,
 }
 
@@ -46,8 +46,8 @@ impl TryFrom<RawFinding> for Finding {
     }
 }
 
-/// Returns `CAMPAIGN/CHECKER`, or `CAMPAIGN/CHECKER/ANOMALY` for transactions. It contains no keys, values or times, so all failures of one
-/// kind share it.
+/// Returns the signature of a failure: `CAMPAIGN/CHECKER`, or `CAMPAIGN/CHECKER/ANOMALY` for transactions. It contains no keys, values
+/// or times, so it stays the same when the failure recurs with another seed.
 pub fn signature(campaign: &str, violation: &str) -> String {
     format!("{campaign}/{violation}")
 }

@@ -1,4 +1,4 @@
-//! A gate runs several campaigns and fails only on violations that are not known findings.
+//! A gate runs several campaigns and fails only on new violations. Known ones, called *findings*, are listed in `findings.toml`.
 
 mod campaign;
 mod file;
@@ -30,7 +30,7 @@ pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
 use crate::{RunResult, Runner, Seeds, Shard};
 
-/// The largest seed of a gate. The seeds of its runs have six more digits and must fit in 63 bits.
+/// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
 
 /// The settings of a gate that are not in its file.
@@ -165,10 +165,10 @@ impl Gate {
             let (campaign, new) = (&self.campaigns[index], self.new_violations(index, &run));
             if !new.is_empty() {
                 match campaign.reproduce(&mut run, &new, &self.runner) {
-                    // Interrupted repetitions say nothing about the violation.
+                    // Discard interrupted repetitions: they do not show how often the violation recurs.
                     _ if interrupt::received().is_some() => {}
                     Ok(reproductions) => self.results.reproductions.extend(reproductions),
-                    // The violation still counts.
+                    // The violation fails the gate even though it could not be repeated.
                     Err(error) => self.runner.warn(&format!("{error:#}")),
                 }
             }
@@ -187,7 +187,8 @@ impl Gate {
         run.violates.iter().filter(is_new).cloned().collect()
     }
 
-    /// Logs every real run, but only the noteworthy ones among thousands of simulated runs.
+    /// Logs every real run. There are thousands of simulated runs, so one is logged only if it has a new violation, an error or an
+    /// unknown verdict.
     fn log_run(&self, index: usize, run: &RunResult) {
         let campaign = &self.campaigns[index];
         let is_new = !self.new_violations(index, run).is_empty();
@@ -197,7 +198,7 @@ impl Gate {
     }
 }
 
-/// Creates the output directory and removes earlier results, which must not count if this gate is killed.
+/// Creates the output directory and removes any earlier `gate.json`. If this gate were killed, that file would be mistaken for its result.
 fn prepare_directory(out: &Path) -> anyhow::Result<PathBuf> {
     let context = || out.display().to_string();
     fs::create_dir_all(out).with_context(context)?;

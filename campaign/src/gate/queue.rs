@@ -1,7 +1,8 @@
 //! A work queue on NATS JetStream: runs for workers, and their results.
 //!
-//! The server delivers each run to one worker, which sends a heartbeat every few seconds. Without heartbeats, another worker gets the run. So a
-//! run may execute twice, but none is lost. A malformed message is reported and moved to `labrys.GATE.rejected`.
+//! The server delivers each run to one worker, which sends a heartbeat every few seconds. If the heartbeats stop, the server gives the
+//! run to another worker. So a run may execute twice, but none is lost. A malformed message is reported and moved to
+//! `labrys.GATE.rejected`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -28,7 +29,8 @@ const STREAM: &str = "labrys";
 const WORKERS: &str = "workers";
 /// A run without a heartbeat for this long is redelivered.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A run that has been delivered this often gets no verdict: it may be what kills the workers, e.g. by exhausting their memory.
+/// After this many deliveries without a result, a run is reported as an error instead of being executed again. The run itself may be
+/// killing the workers, e.g. by exhausting their memory.
 const MAX_DELIVERIES: i64 = 5;
 /// If a gate has not polled for results for this long, its submitter is presumed dead and workers drop its runs.
 const SUBMITTER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -73,7 +75,7 @@ pub async fn submit(
     on_result: impl Fn(&RunResult),
 ) -> anyhow::Result<QueuedResults> {
     let queue = Queue::open(server, log).await?;
-    // Gates with the same seed can be queued at the same time, so the name is a timestamp.
+    // Gates with the same seed can be queued at the same time, so a gate is identified by a timestamp instead of its seed.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let gate = now.as_nanos().to_string();
     let config = pull::Config {
@@ -94,7 +96,8 @@ pub async fn submit(
         outcome = timeout(budget, all) => outcome.ok(),
         _ = interrupt::wait() => None,
     };
-    // Workers drop the remaining runs. If the server does not respond, it deletes the consumer later.
+    // Deleting the consumer tells the workers to drop this gate's remaining runs. If the request fails, the server deletes the consumer
+    // by itself after `SUBMITTER_TIMEOUT`.
     let _ = queue.stream.delete_consumer(&gate).await;
     match outcome {
         Some(Err(error)) => Err(error),
@@ -121,7 +124,8 @@ pub async fn serve(
         let gate = gate_of(&message);
         if queue.is_awaited(gate).await {
             let mut result = execute_with_heartbeats(&message, &run, execute.clone()).await;
-            // An error can quote the whole message, and the server would refuse a result above its size limit forever.
+            // Shorten the error, which can quote the whole message. The server refuses a result above its size limit, and the worker
+            // would retry forever.
             result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
             let line = format!("{} seed {}: {result}", run.campaign, run.seed);
             let result = as_message(&QueuedResult { campaign: run.campaign, run: result })?;
@@ -240,7 +244,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Reports a malformed message and takes it out of circulation. A copy stays on the server for inspection.
+    /// Reports a malformed message and acknowledges it, so that it is not delivered again. A copy stays on the server for inspection.
     async fn reject(&self, message: &Message, problem: &str) {
         let subject = format!("{STREAM}.{}.rejected", gate_of(message));
         let copied = self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;

@@ -54,7 +54,7 @@ pub struct Reproduction {
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     New,
-    /// Known, but expired. Counts as new.
+    /// The failure is listed as a finding, but that finding has expired. Counts as new.
     Expired,
     Known,
 }
@@ -120,7 +120,7 @@ impl Results {
         run_directories.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }
 
-    /// Adds the results of other shards. If a run is in both, the worse result counts.
+    /// Adds the results of other shards. If `self` and `other` both contain a run, its worse result is kept.
     ///
     /// # Errors
     /// The results belong to different gates.

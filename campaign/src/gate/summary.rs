@@ -36,7 +36,7 @@ pub struct Summary<'a> {
     pub(super) campaigns: BTreeMap<&'a str, Counts>,
     /// Keyed by signature.
     pub(super) failures: BTreeMap<String, FailureKind<'a>>,
-    /// Known failures that occurred in no run. Empty if shards are missing, because the failures may have occurred there.
+    /// Known failures that occurred in no run. Empty if shards are missing, because the failures may have occurred in those shards.
     pub(super) not_seen: Vec<&'a str>,
     missing_shards: Vec<u64>,
     first_error: Option<String>,
@@ -49,7 +49,7 @@ pub struct Summary<'a> {
 pub struct Counts {
     pub runs: u64,
     pub valid: u64,
-    /// Invalid, with a failure that is not known.
+    /// Invalid runs with at least one failure that is new, or whose finding has expired.
     pub new_failures: u64,
     pub known_failures: u64,
     pub unknown: u64,
@@ -88,7 +88,8 @@ impl Counts {
         *counter += 1;
     }
 
-    /// Returns the test case for the campaign as a whole. A run without a verdict does not hide a new failure.
+    /// Returns the CI test case for the campaign as a whole. A run without a verdict makes it an error, unless the campaign also has a
+    /// new failure. In that case it is only unknown, so that the error does not hide the failure.
     fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
         let validity = if self.environment > 0 && self.new_failures == 0 {
             None
@@ -196,7 +197,7 @@ impl<'a> Summary<'a> {
             Suite::of_campaign(name, file, cases)
         };
         let mut suites: Vec<Suite> = self.campaigns.iter().map(of_campaign).collect();
-        // If missing shards decide the exit code, the command's error already becomes a suite.
+        // With the exit code `INCOMPLETE`, the command fails with an error, and that error is reported as a suite of its own.
         if self.exit_code != INCOMPLETE && !self.missing_shards.is_empty() {
             suites.push(Suite::failed("missing shards", &comma_separated(&self.missing_shards)));
         }
@@ -235,7 +236,8 @@ impl<'a> Summary<'a> {
     }
 }
 
-/// Returns the exit code. A new failure takes precedence over missing results, because the gate would fail whatever they were.
+/// Returns the exit code. A new failure takes precedence over missing results, because the gate would fail whatever the missing results
+/// were.
 fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interrupted: bool) -> u8 {
     let any = |has: fn(&Counts) -> bool| campaigns.values().any(has);
     if any(|counts| counts.new_failures > 0) {
@@ -289,7 +291,8 @@ impl FailureKind<'_> {
         self.run_directory.and_then(|directory| evidence(directory, self.violates)).unwrap_or_default()
     }
 
-    /// Returns the reproduction rate, the report and the command that repeats the failure, where known.
+    /// Returns a line for each of these that is known: the reproduction rate, the path of the report, and the command that repeats the
+    /// failure.
     fn next_steps(&self) -> String {
         let repeated = self.reproduction.map(|Reproduction { repetitions, failed, .. }| {
             format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")

@@ -9,7 +9,7 @@ use super::results::Reproduction;
 use super::summary::{Counts, INCOMPLETE};
 use super::*;
 
-/// Returns a run with this verdict and a violation of each checker.
+/// Returns a run with this verdict and one violation for each of `checkers`.
 fn run_with(seed: u64, validity: Validity, checkers: &[&str]) -> RunResult {
     let violation = |checker: &&str| Violation {
         name: (*checker).to_owned(),

@@ -9,7 +9,8 @@
 //! | any other | that file |
 //!
 //! Nodes under test write into run directories, so their contents are untrusted. Every path is resolved, links included, and must stay below
-//! the root. Files are served in a sandbox that can make no request. The `Host` header must name this machine, which defeats DNS rebinding.
+//! the root. Files are served with a content security policy that sandboxes them, so that their scripts cannot make requests. The
+//! `Host` header must name this machine, which defeats DNS rebinding.
 
 mod pages;
 mod response;
@@ -44,7 +45,7 @@ pub fn serve(listener: TcpListener, root: &Path) -> anyhow::Result<()> {
 
 fn respond(root: &Root, request: &Request) -> Result<Response, HttpError> {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    // The port differs from ours behind `ssh -L`.
+    // Ignore the port: behind `ssh -L`, the browser uses a different one than the server listens on.
     if !matches!(host.split(':').next(), Some("127.0.0.1" | "localhost")) {
         return Err(HttpError(StatusCode::FORBIDDEN, "use 127.0.0.1 or localhost".to_owned()));
     }

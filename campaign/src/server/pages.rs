@@ -68,7 +68,7 @@ fn write_archive(directory: &Path, name: &str, out: &mut dyn Write) -> io::Resul
         };
         let (mut header, metadata) = (tar::Header::new_gnu(), file.metadata()?);
         header.set_metadata(&metadata);
-        // The entry must have the size in its header even if the file changes.
+        // Pad or truncate the contents to the size in the header, in case the file changes while it is read.
         let contents = file.chain(io::repeat(0)).take(metadata.len());
         let relative = entry.path().strip_prefix(directory).unwrap_or(entry.path());
         archive.append_data(&mut header, Path::new(name).join(relative), contents)?;
@@ -76,7 +76,7 @@ fn write_archive(directory: &Path, name: &str, out: &mut dyn Write) -> io::Resul
     archive.into_inner()?.finish().map(drop)
 }
 
-/// Opens a run directory, and refuses it unless the files that pages read are regular files below the root.
+/// Opens a run directory. Refuses it if its configuration, history or verdict exists but is not a regular file below the root.
 fn open(root: &Root, path: &str) -> Result<RunDirectory, HttpError> {
     let directory = RunDirectory::open(&root.resolve(path)?).map_err(|_| HttpError::not_found())?;
     for file in

@@ -1,4 +1,4 @@
-//! HTTP responses, with the headers that confine them.
+//! HTTP responses, with security headers that restrict what their content can do in a browser.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -51,7 +51,7 @@ pub(super) fn page(html: String) -> Response {
     with_headers(HTML, PAGE_POLICY, html.into())
 }
 
-/// Streams a regular file. Everything but pages and pictures is plain text.
+/// Streams a regular file. Anything other than HTML and SVG is served as plain text.
 pub(super) fn file(path: &Path) -> Result<Response, HttpError> {
     // Opening a named pipe would block.
     let mut file =

@@ -1,16 +1,17 @@
 //! Shrinking: finds a small run that fails in the same way as a given one.
 //!
-//! First the faults' targets are replaced by the nodes that they actually hit. Then reductions are applied until none helps or
-//! the run limit is reached: an earlier end and start; fewer faults, by delta debugging ([`labrys_checker::delta`]; Zeller and
-//! Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets; shorter faults; default settings;
-//! and fewer nodes, clients, keys and operations. A reduction is kept only if the run still violates the same property or
-//! checker.
+//! First the faults' targets are replaced by the nodes that they actually hit, except that real runs keep targets such as `leader`.
+//! Then reductions are applied until none helps or the run limit is reached: an earlier end and start; fewer faults, by delta debugging
+//! ([`labrys_checker::delta`]; Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets;
+//! shorter faults; default settings; and fewer nodes, clients, keys and operations. Each reduction yields a *candidate*, a smaller
+//! configuration, which is kept only if it still violates the same property or checker.
 //!
-//! If an enabled defect is the cause, meaning that the correct store passes the same run, it must remain the cause. A candidate
-//! that the correct store also fails, e.g. because it lacks an option that the faults need, is rejected.
+//! In the simulator, shrinking also preserves the cause. If the original run passes once its defects are disabled, then a candidate
+//! must pass without them too. This rejects a candidate that fails for an unrelated reason, e.g. because it dropped an option that the
+//! store needs to tolerate the faults.
 //!
 //! A candidate may pass by chance, so each is run several times. The search is the same for [`simulated`](shrink) and
-//! [`real`] runs: it sees a testbed only as `Trials`.
+//! [`real`] runs, because it accesses the testbed only through the trait `Trials`.
 
 pub mod real;
 mod reductions;
@@ -117,7 +118,7 @@ impl Shrunk {
 fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
     let unset = TestConfig::defaults();
     TestConfig {
-        // With an empty list, the planner would generate faults.
+        // An empty fault list means that the planner generates the faults, so a run without faults needs the nemesis `none`.
         nemesis: if faults.is_empty() { vec!["none".to_owned()] } else { unset.nemesis },
         nemesis_interval: unset.nemesis_interval,
         outage_budget: unset.outage_budget,
@@ -213,7 +214,8 @@ mod tests {
 
     use super::*;
 
-    /// Fails in every `period`th run of a candidate that has the fault of 777 ms, and in the first run of any other.
+    /// A fake testbed. A candidate that contains the 777 ms fault fails in every `period`th run. Any other candidate fails only in its
+    /// first run.
     struct Flaky {
         period: u64,
     }

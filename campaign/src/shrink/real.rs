@@ -1,7 +1,8 @@
 //! Shrinking on real nodes, where a run takes seconds and cannot be replayed exactly.
 //!
-//! A candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. Every outcome is appended to
-//! a journal. The search is a function of these outcomes, so replaying the journal resumes it.
+//! A candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. Once is enough if the original
+//! failed only once when it was repeated. Every outcome is appended to a journal. The search depends only on these outcomes, so an
+//! interrupted search is resumed by replaying the journal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -65,19 +66,22 @@ impl<'a> RealRuns<'a> {
             File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
         let mut text = String::new();
         file.read_to_string(&mut text).with_context(named)?;
+        if !text.is_empty() && !text.ends_with('\n') {
+            writeln!(file).with_context(named)?;
+        }
         let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
-        // A line that a crash cut short costs one more run.
+        // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are executed again.
         for entry in text.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok()) {
             recorded.entry(entry.config).or_default().push_back(entry.failures);
         }
-        // Beside the journal, because the system's temporary directory is often too small for a cluster's data.
+        // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
         let out = tempfile::Builder::new().prefix("shrinking-").tempdir_in(journal.with_file_name("."))?;
         let started = Instant::now();
         Ok(RealRuns { runner, journal: file, recorded, out, violates, started, budget, last_error: None })
     }
 
-    /// Shrinks `config`, which is the run in `directory` if there is one. Returns `None` if it does not fail in `repeats` runs.
-    /// `report` is called on each improvement.
+    /// Shrinks `config`. `directory`, if given, holds a failed run of `config`, whose faults are the starting point. Returns `None` if
+    /// the failure cannot be reproduced in `repeats` runs. `report` is called on each improvement.
     ///
     /// # Errors
     /// The run in `directory` is unreadable or did not fail, or `config` cannot run.
@@ -149,7 +153,8 @@ impl<'a> RealRuns<'a> {
         let options = TestOptions::parse(&config.to_toml(), Path::new("a candidate"))?;
         let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
         let result = self.runner.run_recorded(&options, config.seed.0);
-        let tried = format!("{} faults in {:.1} s", config.faults.0.len(), config.time_limit.as_secs_f64());
+        let tried =
+            format!("faults: {}, length: {:.1} s", config.faults.0.len(), config.time_limit.as_secs_f64());
         let verdict = result
             .validity
             .map_or("cannot run".to_owned(), |validity| format!("{validity:?}").to_lowercase());
@@ -204,7 +209,7 @@ fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
     let detected_ms = first_violation(&history, &verdict, level).map(|(time_ns, _)| time_ns / 1_000_000);
     let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-    // Whole seconds, so that jitter does not look like progress.
+    // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
     let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
     Ok(violations(&verdict, level).into_iter().map(|failure| Failed { failure, size, last_ms }).collect())
 }
@@ -215,8 +220,8 @@ fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {
     Ok(if path.exists() { read_schedule(&path)? } else { Vec::new() })
 }
 
-/// Returns `config` with its faults listed. Random targets become the nodes that were hit. Targets such as `leader` stay, because
-/// another node may lead in the next run.
+/// Returns `config` with an explicit list of the faults in `schedule`. Random targets become the nodes that were hit. Targets such as
+/// `leader` stay, because another node may lead in the next run.
 fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
     let faults = schedule.into_iter().filter_map(|fault| {
         let planned = fault.planned?;

@@ -57,7 +57,7 @@ impl<'a> Search<'a> {
         let seen_ms = self.failed.last_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS);
         let ends = match self.best.is_simulated() {
             true => vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms],
-            // Real runs are too slow for guesses.
+            // Real runs are too slow to try several end times, so end shortly after the observed violation.
             false => vec![seen_ms],
         };
         let ends = ends.into_iter().map(|end_ms| end_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
@@ -222,7 +222,7 @@ fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<Ti
     with_faults(config, config.faults.0.iter().cloned().filter_map(change).collect())
 }
 
-/// Returns the fault with a new target, if it has one.
+/// Returns the fault with its target replaced. A fault that has no target is returned unchanged.
 fn with_target(timed: &TimedFault, target: Target) -> TimedFault {
     TimedFault { fault: timed.fault.clone().aimed_at(target), ..timed.clone() }
 }

@@ -1,6 +1,7 @@
 //! Shrinking in the simulator.
 //!
-//! Any reduction shifts all later random choices, so each candidate is tried with several seeds, and the one that fails is kept.
+//! Any reduction changes all later random choices, so the original seed may no longer trigger the failure. Each candidate is therefore
+//! tried with several seeds, and keeps the first seed with which it fails.
 
 use labrys_harness::config::TestConfig;
 use labrys_history::{Event, Process};
@@ -70,7 +71,7 @@ fn fails_without_defect(config: &TestConfig, violates: &str) -> bool {
     simulate(&correct).is_ok_and(|simulated| Failure::first_of(&simulated.verdict, Some(violates)).is_some())
 }
 
-/// Returns `config` with its faults listed as they were injected.
+/// Returns `config` with an explicit list of the injected faults, each aimed at the nodes that it actually hit.
 fn explicit(config: &TestConfig, simulated: &Simulated) -> TestConfig {
     let faults = simulated.schedule.iter().filter_map(|fault| {
         let planned = fault.planned.clone()?;
@@ -81,8 +82,9 @@ fn explicit(config: &TestConfig, simulated: &Simulated) -> TestConfig {
     with_faults(config, faults.into_iter().map(TimedFault::from).collect())
 }
 
-/// Replays a schedule with successive seeds, starting with its own, since the seed determines the interleaving. Yields the
-/// configuration of each run that fails, and `None` for the others. `violates` restricts which failure counts.
+/// Simulates `config` repeatedly, first with its own seed and then with other seeds, each of which gives a different interleaving.
+/// Yields the configuration of each run that fails, and `None` for the others. If `violates` is given, only a violation of that
+/// property or checker counts.
 pub fn reproductions(
     config: &TestConfig,
     violates: Option<&str>,
@@ -93,7 +95,8 @@ pub fn reproductions(
     })
 }
 
-/// Returns `config` for the first attempt, and then with other seeds of 16 bits, which are easy to type.
+/// Returns `config` unchanged for attempt 0, and with a new seed for each later attempt. New seeds have 16 bits, so that they are easy
+/// to type.
 fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
     let other = Seed(config.seed.fork(purpose).fork_index(attempt).0 >> 48);
     TestConfig { seed: if attempt == 0 { config.seed } else { other }, ..config.clone() }

@@ -8,7 +8,8 @@
 //! The measured interval starts with the first operation. It ends when the last operation completes or when the harness starts to
 //! wait for recovery, whichever comes first.
 //!
-//! There is no limit per side of a partition: clients may fail over, and the history does not record to which node.
+//! The limits apply to the whole cluster, not to each side of a network partition. Clients may fail over to another node, and the
+//! history does not record which one.
 //!
 //! O(n log n) for n operations.
 
@@ -25,7 +26,8 @@ use crate::verdict::{CheckVerdict, Evidence, Validity};
 /// Minimum length of an outage that counts towards [`Available::most_percent`]. Shorter gaps are normal.
 pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 
-/// Conditional operations. A failed condition is a valid response, so their failures count neither as successes nor as failures.
+/// Conditional operations. An available system can reject them because the condition does not hold, so those that end in `fail` are
+/// left out of the success rate.
 const CONDITIONAL: [&str; 6] = ["acquire", "cas", "insert", "release", "revoke", "write-if-held"];
 
 /// Observer event that records whether the system recovered at the end of the run.
@@ -215,9 +217,9 @@ fn outages(history: &History) -> (Vec<Span>, Duration) {
     (found, Duration::from_nanos(end_ns - begin_ns))
 }
 
-/// Returns the intervals from the end of the last active fault to the next success or the next fault. If no operation is pending
-/// when the fault ends, the interval starts at the next invocation. After the last operation, it lasts until the harness observes
-/// recovery.
+/// Returns the recovery intervals. Each starts when a fault ends and leaves no other fault active, and ends at the next success or the
+/// next fault. If no operation is pending when the fault ends, the interval starts at the next invocation. If no operation succeeds
+/// afterwards, the interval lasts until the harness observes recovery.
 fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     let recovery = history.named(Process::OBSERVER).find(|event| &*event.f == RECOVERY);
     if let (Some(last), Some(recovery)) = (outages.last().copied(), recovery) {
@@ -249,9 +251,9 @@ fn success_percent(history: &History) -> f64 {
     if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
 }
 
-/// Returns the number of seconds in which a successful operation was invoked, and the number in which any operation was invoked
-/// or pending throughout, up to the last invocation. Returns `None` unless the harness recorded the history. O(n log n) for n
-/// operations.
+/// Divides the run into seconds, up to the last invocation, and returns two counts: the seconds in which an operation was invoked that
+/// later succeeded, and the busy seconds. A second is busy if an operation was invoked in it or was pending throughout it. Returns
+/// `None` unless the harness recorded the history. O(n log n) for n operations.
 #[must_use]
 pub fn seconds_with_success(history: &History) -> Option<(u64, u64)> {
     recovery_wait_start_ns(history)?;
@@ -276,8 +278,8 @@ fn is_success(operation: &Operation<'_>) -> bool {
     operation.completion().kind() == EventKind::Ok
 }
 
-/// Returns the operations that count towards availability: those invoked before the wait for recovery, except failed conditional
-/// ones.
+/// Returns the operations that count towards availability: those invoked before the wait for recovery, except conditional operations
+/// that ended in `fail`.
 pub(crate) fn attempts(history: &History) -> Vec<Operation<'_>> {
     let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
     let mut operations = history.operations();

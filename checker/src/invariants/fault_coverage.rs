@@ -3,10 +3,10 @@
 //! A run is *unknown* if no fault of a required kind took effect, because it has not tested that kind. Without required kinds the
 //! check always passes and only provides statistics.
 //!
-//! A fault's kind is the function of its nemesis events. A fault is active from the completion of its apply step until it is
-//! successfully undone. An operation counts for a kind if it was in flight while a fault of that kind was active. It is *slow* if
-//! it succeeded and took more than ten times the median latency of the run's successful operations. O(n log n) for n faults and
-//! operations.
+//! In this module, a fault's *kind* is the `f` of its nemesis events, e.g. `partition` or `clock`. The nemesis calls this a family. A
+//! fault is active from the completion of its apply step until it is successfully undone. An operation counts for a kind if it was in
+//! flight while a fault of that kind was active. It is *slow* if it succeeded and took more than ten times the median latency of the
+//! run's successful operations. O(n log n) for n faults and operations.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! [`LeaseTtl`]: a lease and its key do not expire early, and they do expire without keep-alives.
+//! [`LeaseTtl`]: checks that a lease and its key do not expire early, and that they do expire once keep-alives stop.
 //!
 //! [`crate::models::Lease`] defines the operations and checks the properties that need no clock. This checker covers timing.
 //!
@@ -8,34 +8,34 @@
 //! since the **invocation**. An observation that the lease is gone (a read of nil, or the error `lease-unknown`) is a violation
 //! if it completed after a promise was invoked and before that promise ran out, unless
 //!
-//! - a `revoke` of the lease that did not fail was invoked by then; or
+//! - a `revoke` of the lease was invoked before the observation completed, and did not fail; or
 //! - for a read of nil: no put with the lease had succeeded before the read was invoked, or the key may have been put with
 //!   another lease.
 //!
 //! *Soundness.* The system guarantees that a lease granted or renewed at time t lasts until at least t + TTL by its own clocks,
-//! and t is after the invocation. The observation took effect before its completion. If the renewal took effect before the
-//! observation, less than the TTL separates the two. If it took effect afterwards, the lease existed then, and since expired
-//! leases never return, it also existed at the observation. Either way the lease existed when it was observed to be gone. Its key
-//! existed too: a completed put had attached it to this lease and no other, and nothing else deletes keys. Late responses and
-//! retries do not affect the argument; an operation without a response promises nothing.
+//! and t is after the invocation. The observation took effect before its completion. If the renewal took effect before the observation,
+//! less than the TTL separates the two. If the renewal took effect afterwards, the lease existed then, and since expired leases never
+//! return, it also existed at the observation. Either way the lease existed when it was observed to be gone. Its key existed too: a
+//! completed put had attached it to this lease and no other, and nothing else deletes keys. Late responses and retries do not affect
+//! the argument; an operation without a response promises nothing.
 //!
-//! *Clocks.* All timestamps come from the harness's monotonic clock, while the system uses its nodes' clocks. They may drift
-//! apart by [`DRIFT_PERCENT`]. A clock disciplined by ntpd or systemd-timesyncd drifts by at most 0.05 %, and a crystal by 0.01
-//! %. chrony may slew by 8 % unless `maxslewrate` is lower, which matters on separate machines (see docs/workloads.md). After the
-//! first clock fault, promises no longer apply for the rest of the run: the clock offset persists, and it can affect leases much
-//! later, when the skewed node becomes leader. Operations that complete after that fault starts are therefore not checked here.
-//! Other checkers still verify that replicas expire a lease at the same entry and that it stays expired. If the harness's machine
-//! is suspended during a run, its monotonic clock stops, and later expiries may look early.
+//! *Clocks.* All timestamps come from the harness's monotonic clock, while the system uses its nodes' clocks. The check allows their
+//! rates to differ by [`DRIFT_PERCENT`]. A clock disciplined by ntpd or systemd-timesyncd drifts by at most 0.05 %, and a crystal by
+//! 0.01 %. chrony may slew by 8 % unless `maxslewrate` is lower, which matters on separate machines (see docs/workloads.md). After the
+//! first clock fault, promises no longer apply for the rest of the run: the clock offset persists, and it can affect leases much later,
+//! when the skewed node becomes leader. Operations that complete after that fault starts are therefore not checked here. Other checkers
+//! still verify that replicas expire a lease at the same entry and that it stays expired. If the harness's machine is suspended during
+//! a run, its monotonic clock stops, and later expiries may look early.
 //!
 //! # Missing expiry
 //!
 //! Few systems bound how late a lease expires: a new leader may restart its TTL. Without faults, however, it must expire. A lease
-//! is *due* one TTL after its last acknowledged renewal or the last leader change. Before the first fault of a run, two reads
-//! that see its key more than [`EXPIRY_GRACE`] after it was due, and [`MIN_READ_GAP`] apart, are a violation. Two reads are
-//! required because the whole machine may stall, and the first response afterwards can precede the leader's expiry check. An
-//! update must also have been invoked after the lease was due and have succeeded before the first read: expiry needs consensus,
-//! and a system with stalled disks may serve reads but commit nothing. A lease with an indeterminate keep-alive is not checked,
-//! because that keep-alive may take effect at any time.
+//! is *due* one TTL after its last acknowledged renewal or the last leader change. It is a violation if two reads, more than
+//! [`MIN_READ_GAP`] apart, both see the lease's key more than [`EXPIRY_GRACE`] after the lease was due. Only reads before the first
+//! fault of the run count. Two reads are required because the whole machine may stall, and after a stall the leader may answer one read
+//! before it checks for expired leases. An update must also have been invoked after the lease was due and have succeeded before the
+//! first read: expiry needs consensus, and a system with stalled disks may serve reads but commit nothing. A lease with an
+//! indeterminate keep-alive is not checked, because that keep-alive may take effect at any time.
 //!
 //! A history without lease operations is valid, with the statistic `leases` at 0. O(n log n) for n operations.
 
@@ -158,7 +158,7 @@ impl KeyState {
         &mut self.leases[position].1
     }
 
-    /// Returns the key's lease, if it was only ever put with one.
+    /// Returns the key's lease if all puts of the key used the same lease.
     fn sole_lease(&self) -> Option<i64> {
         match self.put_with.as_slice() {
             [lease] => Some(*lease),

@@ -5,8 +5,8 @@
 //!
 //! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeaseTtl`] for the soundness argument and
 //! the clock assumptions). The lock is held until its TTL, less [`super::DRIFT_PERCENT`], has passed since the **invocation**, or
-//! until a `release` with its token is invoked, unless that `release` failed. It is a violation if another process invokes an
-//! `acquire` after the first one completed, and succeeds while the lock is held. Nothing is checked after the first clock fault.
+//! until a `release` with its token is invoked, unless that `release` failed. It is a violation if another process invokes an `acquire`
+//! after the holder's `acquire` completed, and succeeds while the lock is still held. Nothing is checked after the first clock fault.
 //!
 //! O(n log n) for n operations, if few processes hold a lock at a time.
 
@@ -51,7 +51,7 @@ fn held<'h>(operations: &[Operation<'h>]) -> Vec<Acquisition<'h>> {
     let mut held: Vec<Acquisition<'h>> = operations.iter().filter_map(Acquisition::of).collect();
     let has_effect = |release: &&Operation<'h>| !matches!(release.completion(), Completion::Fail { .. });
     let releases = operations.iter().filter(|operation| operation.f() == "release").filter(has_effect);
-    // Tokens with the invocation times of releases that may have taken effect.
+    // The token and the invocation time of each release that may have taken effect.
     let mut released: Vec<(i64, u64)> =
         releases.filter_map(|release| Some((release.value().as_int()?, release.invoke_time_ns()))).collect();
     released.sort_unstable();

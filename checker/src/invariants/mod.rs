@@ -1,9 +1,9 @@
 //! Checkers of invariants beyond the workload's model: node state, availability, fault coverage, timing and the completeness of
 //! the run. Many defects are hard to detect from client operations alone.
 //!
-//! Most of them read observer events ([`crate::observer`]). **Without such events they pass**, with the statistic `events` at 0,
-//! so that histories from other tools and systems that expose no internal state do not become unknown. [`crate::statistics`] and
-//! [`OperationsDuringFaults`] check that the run exercised something.
+//! Most of these checkers read observer events ([`crate::observer`]). **Without such events they pass**, with the statistic `events` at 0,
+//! so that a history does not become unknown just because another tool recorded it or the system exposes no internal state.
+//! [`crate::statistics`] and [`OperationsDuringFaults`] check that the run exercised something.
 
 mod available;
 mod fault_coverage;
@@ -27,7 +27,7 @@ pub use run::{RUN_COMPLETED, RecordedFinding};
 
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// Maximum number of pieces of evidence per checker. The reason gives the total.
+/// Maximum number of pieces of evidence per checker. The verdict's `reason` still counts all violations.
 const EVIDENCE_LIMIT: usize = 20;
 
 /// Builds a verdict from statistics and from violations in history order.

@@ -58,7 +58,8 @@ pub const FINAL_READS: Observed = Observed { name: "final-reads", check: final_r
 /// Maximum number of keys listed in a reason.
 const NAMED_KEYS: usize = 5;
 
-/// A term or log index, the value that must be unique for it, and a description of the observation.
+/// One node's report: a term or log index; the leader or digest that it reported, on which all nodes must agree; and a description for
+/// messages.
 type Claim = (i64, String, String);
 
 fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {

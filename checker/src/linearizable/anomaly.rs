@@ -1,8 +1,8 @@
 //! Names the anomaly of a non-linearizable partition.
 //!
 //! The name follows from the role of the operation that cannot be linearized and, for some roles, from one pass over the
-//! operations before it. It describes the symptom and never affects a verdict. `reason` refines it for reads of registers
-//! and sets.
+//! operations before it. The name describes the symptom and never affects a verdict. The module `reason` chooses a more specific name
+//! for reads of registers and sets.
 
 use labrys_history::Value;
 

@@ -1,7 +1,7 @@
 //! A model over interned calls and states, for the inner loop of a search.
 //!
-//! Calls are interned during preprocessing, and states when a search first reaches them. Transitions are cached in a
-//! table while it is small. Beyond that, calling the model is no slower than a lookup that misses the CPU cache.
+//! Calls are interned during preprocessing, and states when a search first reaches them. Transitions are cached in a table of limited
+//! size. A larger table would not help, because a lookup that misses the CPU cache is no faster than calling the model.
 
 use std::hash::BuildHasher;
 
@@ -24,8 +24,8 @@ pub(crate) const REFUSED: StateId = u32::MAX;
 pub(crate) const UNREACHABLE: StateId = u32::MAX - 1;
 /// A table entry that has not been computed.
 const NOT_CACHED: StateId = u32::MAX - 2;
-/// Model work that counts as one search step for budget checks. At the default interval, that is a check every 2 MiB of
-/// states.
+/// Units of model work that count as one search step when scheduling budget checks. At the default interval, the budget is checked
+/// whenever the model has processed 2 MiB of states.
 pub(crate) const WORK_PER_STEP: u64 = 1 << 4;
 /// Maximum number of cached transitions, 4 bytes each.
 const TABLE_LIMIT: usize = 1 << 20;

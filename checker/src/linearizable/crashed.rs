@@ -1,7 +1,8 @@
 //! Interned multisets of used crashed operations.
 //!
-//! A set has a count for each group of equal calls. Within a group, the earliest invocations are used first; any order
-//! can be rewritten to do so. Sets and their increments are interned, so a configuration stores one integer.
+//! A *crash set* records how many operations of each group of equal calls a configuration has used. Counts are enough, because any
+//! linearization can be rewritten to use the members of a group in invocation order. Crash sets are interned, so a configuration stores
+//! one integer, and the result of incrementing a count is cached.
 
 use rustc_hash::FxHashMap;
 

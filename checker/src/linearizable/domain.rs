@@ -3,8 +3,9 @@
 //! If a partition's calls reach only a few states, [`Domain`] computes the whole transition table. Properties of that
 //! table hold for every search, without any declaration by the model:
 //!
-//! - [`blind_writes`] finds the calls that are legal in every state and always lead to the same one, like a write to a
-//!   register. For registers, which may have many values, the role of a call identifies it as a blind write instead ([`crate::class`]).
+//! - [`blind_writes`] finds the calls that are legal in every state and always lead to the same state, like a write to a
+//!   register. A register may have too many values for a table, so its blind writes are recognized by their role instead
+//!   ([`crate::class`]).
 //! - [`furthest_level`] bounds the reachable level without a search. For sets, counters and containers it also works if the state
 //!   space is large.
 
@@ -105,7 +106,8 @@ pub(crate) fn blind_writes(model: Erased<'_>, calls: &Calls, domain: Option<&Dom
     domain.next.iter().map(|next| next[0] != REFUSED && next.iter().all(|&to| to == next[0])).collect()
 }
 
-/// Returns a level that no order gets past, if a relaxation finds one.
+/// Returns a level that no order gets past, or `None` if none is found. It uses a *relaxation*: a cheap analysis that allows more
+/// orders than the history does. The analysis depends on the model:
 ///
 /// - Small state space: [`furthest_level_in`].
 /// - Set: the same analysis for each element separately. A linearization restricted to one element is a linearization of that
@@ -169,8 +171,9 @@ impl Domain {
     }
 }
 
-/// Returns the first level at which a counter read is out of bounds. The lower bound is the increments completed before
-/// the read was invoked, plus the decrements invoked before it completed; the upper bound is symmetric. O(n).
+/// Returns the first level at which a counter read is out of bounds. The lower bound is the sum of the increments that completed before
+/// the read was invoked, minus the sum of the decrements that were invoked before the read completed; the upper bound is symmetric.
+/// O(n).
 fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let amount = |call: CallId| match roles[call as usize] {
         Role::Add(amount) | Role::AddAndTotal(amount, _) => i128::from(amount),

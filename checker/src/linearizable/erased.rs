@@ -83,7 +83,8 @@ pub(crate) trait AnyCalls: Sync {
     fn is_pure(&self, call: u32) -> bool;
     fn role(&self, call: u32) -> Option<Role<'_>>;
     fn step(&self, state: &State, call: u32) -> Option<State>;
-    /// Applies the calls in `order` to the initial state, without relying on any hint. Returns the first illegal call and its refusal.
+    /// Applies the calls in `order` to the initial state, without relying on hints such as `is_pure`. Fails with the first illegal call
+    /// and the model's reason for refusing it.
     fn replay(&self, order: &[u32]) -> Result<(), (u32, String)>;
     fn refusal(&self, state: &State, call: u32) -> String;
     fn is_unreachable(&self, state: &State, call: u32) -> bool;
@@ -135,7 +136,8 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
     fn step(&self, state: &State, call: u32) -> Option<State> {
         let call = self.call(call);
         let next = self.model.step(state.typed(), call)?;
-        // For a pure call, sharing `state` saves an allocation and later comparisons.
+        // A pure call leaves the state unchanged, so share `state`. That saves an allocation, and later comparisons only need to
+        // compare pointers.
         Some(if self.model.is_pure(call) { state.clone() } else { State::new(next) })
     }
 

@@ -114,8 +114,8 @@ impl Ending {
         interval.invoked_at <= self.completed.at
     }
 
-    /// Returns the operations in flight at the end of the prefix that are not in `order`: first the completed ones by
-    /// completion, then one crashed operation for each distinct non-pure call, by invocation.
+    /// Returns the operations that are in flight at the end of the prefix and are not in `order`. Those that eventually complete come
+    /// first, in completion order. They are followed by one crashed operation for each distinct non-pure call, in invocation order.
     pub fn pending(
         &self,
         model: Erased<'_>,
@@ -157,7 +157,7 @@ struct Explained {
     candidates: Vec<Candidate>,
     /// The configuration at the end of the order.
     own: crate::verdict::Configuration,
-    /// The requested cuts, each with its state.
+    /// The points in the order from which `surviving` searches, each with the state at that point.
     states: Vec<(Cut, State)>,
 }
 

@@ -1,8 +1,9 @@
 //! Configurations of the breadth-first search, and sets of them without dominated members.
 //!
-//! A configuration has two bits for each operation in flight. *Done* means that its completion requires nothing more;
-//! *available* means that it can still be used for its effect. An unlinearized operation is available but not done, and a used
-//! one is done but not available. An operation that can be hidden before a blind write is both (see [`super::breadth`]).
+//! A configuration has two bits for each operation in flight. *Done* means that the operation has a place in the order, so the
+//! configuration will survive its completion. *Available* means that a later step can still apply the operation to the state. An
+//! unlinearized operation is available but not done, and a used one is done but not available. An operation that can be hidden before a
+//! blind write is both (see [`super::breadth`]).
 //!
 //! **Dominance.** Configuration A dominates B if it has the same state, has all bits of B, and has used no more crashed
 //! operations. Every step of B is then a step of A that preserves this relation, and A survives every completion that B
@@ -35,7 +36,7 @@ pub(crate) type Bits<const W: usize> = [u64; W];
 /// A node of the breadth-first search.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Configuration<const W: usize> {
-    /// Operations in flight whose completion requires nothing more.
+    /// Operations in flight that already have a place in the order.
     pub done: Bits<W>,
     /// Non-pure operations in flight that can still be used.
     pub available: Bits<W>,
@@ -74,7 +75,7 @@ impl<const W: usize> Configuration<W> {
     }
 }
 
-/// A list of configurations in which none dominates a later one.
+/// A list of configurations that rejects a new one if a member dominates it. The test is limited by `DOMINANCE_SCAN_LIMIT`.
 #[derive(Debug)]
 pub(crate) struct Antichain<const W: usize> {
     pub members: Vec<Configuration<W>>,

@@ -2,7 +2,8 @@
 //!
 //! The checks follow the definition (Herlihy and Wing 1990, section 2) and do not depend on how the order was found.
 //! They use only [`Model::init`](crate::model::Model::init) and [`Model::step`](crate::model::Model::step), so neither
-//! a bug in an algorithm nor a wrong hint of a model can cause a false `valid`. O(n) steps of the model.
+//! a bug in an algorithm nor a wrong declaration by a model, such as its class or its pure calls, can cause a false `valid`. O(n) steps
+//! of the model.
 
 use super::erased::Operations;
 

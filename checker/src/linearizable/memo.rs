@@ -4,8 +4,8 @@
 //! the size is known exactly.
 //!
 //! **Dominance.** A configuration need not be entered if a visited one differs only in having used fewer crashed
-//! operations: any order that completes the new one also completes the old one. Each entry therefore stores the minimal
-//! crash sets with which it was entered.
+//! operations: any order that completes the new one also completes the old one. The key therefore omits the crash set, and each entry
+//! stores a list of the crash sets with which its key was visited. Supersets of other members are removed from that list.
 
 use std::hash::Hasher;
 
@@ -95,7 +95,8 @@ impl Memo {
         Ok(())
     }
 
-    /// Adds `used` to an entry's list unless the list contains a subset of it, and unlinks its supersets.
+    /// Returns `false` if an entry's list contains a subset of `used`. Otherwise adds `used` to the list, and removes the supersets of
+    /// `used`.
     fn insert_used(&mut self, entry: u32, used: CrashSetId, sets: &CrashSets) -> bool {
         let mut position = self.entry(entry)[self.key_words] as u32;
         let mut previous = END;

@@ -6,9 +6,9 @@
 //! 28(2), 2002). The first guess keeps the last operations to complete and their dependencies. Then chunks of halving
 //! size are removed, down to single operations.
 //!
-//! Each candidate is decided by a polynomial algorithm or by a short general search, and rejected if that is
-//! inconclusive. There is no counterexample if the prefix exceeds [`OPERATIONS_LIMIT`], or if too much is left when the
-//! budget runs out.
+//! Each candidate subset is checked by a polynomial algorithm or by a short general search. If the check is inconclusive, the candidate
+//! is rejected. No counterexample is reported if the prefix exceeds [`OPERATIONS_LIMIT`], or if more than `MINIMAL_LIMIT` operations
+//! remain in the end.
 
 use std::cell::Cell;
 
@@ -37,9 +37,9 @@ const MINIMAL_LIMIT: usize = 200;
 const GUESS: usize = 8;
 /// Factor by which each further guess grows.
 const GROWTH: usize = 4;
-/// Work limit, as the total weight of all candidates checked: a constant, and a multiple of the prefix's weight.
+/// The pair (a, b) limits the work: the weights of all checked candidates may add up to a + b × the weight of the prefix.
 const DECIDED_OPERATIONS: (usize, usize) = (100_000, 50);
-/// An operation's weight is 1, plus the number of bytes or elements that it observed divided by this.
+/// An operation's weight estimates the cost of checking it. It is 1, plus 1 for every this many bytes or elements that it read.
 const OBSERVED_PER_OPERATION: usize = 8;
 const STEPS: u64 = 50_000;
 /// Number of states in which [`apparently_pure`] tries each call.
@@ -170,8 +170,8 @@ fn prefix(
     Ok(prefix)
 }
 
-/// Drops all pure calls, or else all failed comparisons, if the rest is still a violation. This reduces the number of bonds
-/// (dependencies between operations). Dropping pure calls is sound for every model.
+/// Drops all pure calls except `blocked`, if the rest is still a violation. Otherwise tries the same with only the failed comparisons.
+/// This reduces the number of bonds (dependencies between operations). Dropping pure calls is sound for every model.
 fn with_fewer_pure(
     model: Erased<'_>,
     prefix: Vec<Interval<Call>>,
@@ -293,8 +293,8 @@ struct Reduction<'r> {
 }
 
 impl Reduction<'_> {
-    /// Returns the sorted positions of a non-linearizable subset: `blocked`, the last operations to complete before it,
-    /// and their dependencies.
+    /// Returns the sorted positions of a non-linearizable subset: `blocked`, the last operations to complete before it, and their
+    /// dependencies. Tries growing numbers of operations, and falls back to the whole prefix.
     fn guess(&self, blocked: u32) -> Vec<u32> {
         let mut by_completion: Vec<u32> = (0..self.prefix.len() as u32).collect();
         by_completion.retain(|&position| self.prefix[position as usize].completed.is_some());

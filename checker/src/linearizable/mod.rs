@@ -6,12 +6,13 @@
 //! hard partition cannot use up the whole budget: each gets a fixed number of steps, and the undecided ones restart
 //! with more.
 //!
-//! The verdict does not depend on the number or speed of threads. Unless all partitions are requested, the first invalid
-//! partition decides, where partitions are ordered by the turn in which they are decided and then by size. Partitions after it
-//! are not reported even if they finished, and neither are earlier ones that were undecided in that turn.
+//! The verdict does not depend on the number or speed of threads. Unless all partitions are requested, the check ends with the first
+//! turn in which a partition is found invalid, and reports the largest invalid partition of that turn. Smaller partitions of that turn
+//! are not reported, even if they finished, because that depends on timing. Partitions that are still undecided are not reported
+//! either.
 //!
 //! - `parts` splits a history and combines the verdicts.
-//! - `problem` preprocesses a partition into levels and slots.
+//! - `problem` preprocesses a partition for the searches. Read it first: it defines *level*, *slot* and *in flight*.
 //! - `search` is the depth-first search, with the proof that its pruning is complete.
 //! - `breadth` is the breadth-first search; `frontier` and `path` are its data structures.
 //! - `race` interleaves the two searches; `domain` exploits small state spaces.
@@ -106,8 +107,8 @@ impl Linearizable {
         Operations::on(&*self.model).extend(operations)
     }
 
-    /// Starts an incremental check of a growing history. The model is not prepared for the history, which is
-    /// not known yet.
+    /// Starts an incremental check of a growing history. The history is not known yet, so `Model::prepared` is not called to specialize
+    /// the model.
     pub fn online<'b>(&'b self, budget: Budget<'b>) -> Online<'b> {
         Online::new(&*self.model, budget)
     }
@@ -254,7 +255,8 @@ fn search(
             if let Some(level) = solved.bound
                 && !matches!(exhausted, Exhausted::Cancelled | Exhausted::Decided) =>
         {
-            // The violation is at or before this completion: no order that reaches it was found.
+            // The bound proves that no order gets past this completion. The search gave up before it found an order that reaches the
+            // completion, so the first violation may be earlier.
             let parts = [ExplanationPart::ShortestPrefix, ExplanationPart::LongestLinearization];
             let cut_short = parts.map(|part| CutShort { part, reason: exhausted.to_string() });
             let blocked = problem.completes_at(level);

@@ -1,7 +1,7 @@
 //! Checks linearizability incrementally, event by event, until the first violation.
 //!
-//! This runs the breadth-first search of [`crate::linearizable`] on the events as they arrive. It reports the same
-//! completion as the offline check, but no evidence: run the offline check on the history so far for that.
+//! This runs the breadth-first search of [`crate::linearizable`] on the events as they arrive. It finds the same first non-linearizable
+//! completion as the offline check, but gives no evidence. To get evidence, run the offline check on the history so far.
 //!
 //! **Latency.** An operation's result is unknown until it completes, so a completion is checked once all operations
 //! invoked before it, on any key, have ended. A violation is therefore reported late by at most the duration of the
@@ -123,7 +123,7 @@ impl<'b> Online<'b> {
         Ok(())
     }
 
-    /// Checks all completions before `horizon`. No open operation may have been invoked before it.
+    /// Checks all completions before `horizon`. The caller must ensure that all operations invoked before `horizon` have ended.
     fn check_operations(&mut self, horizon: u64) {
         let mut first: Option<Violation> = None;
         for position in std::mem::take(&mut self.waiting) {

@@ -1,8 +1,8 @@
 //! The paths of the breadth-first search, and their reconstruction as orders.
 //!
 //! Only non-pure steps are stored, each with its level, in a tree that all configurations share. Unreferenced steps are
-//! garbage-collected periodically, so memory is linear in the history plus the differences between the surviving
-//! configurations.
+//! garbage-collected periodically, so the tree holds only the prefix that the surviving configurations share, which is linear in the
+//! history, and the steps in which their paths differ.
 
 use super::breadth::Facts;
 use super::compiled::{Compiled, REFUSED, StateId};
@@ -128,8 +128,8 @@ impl Paths {
             if placed[number] {
                 continue;
             }
-            // The positions that real time allows: after its invocation, and with all earlier steps taken before its
-            // completion.
+            // The positions at which real time allows this operation: those after its invocation, as long as every step before the
+            // position was taken before the operation completed.
             let mut visited = 0;
             let mut positions = (from..=steps.len())
                 .take_while(|&at| at == from || steps[at - 1].level <= entry.level)

@@ -1,21 +1,22 @@
 //! Preprocesses a partition for the searches: levels, slots and groups of crashed calls.
 //!
 //! **Order.** Intervals are closed. Their endpoints are sorted by time, with invocations before completions at a tie,
-//! so operations that touch are concurrent. Ties occur only in histories ordered by timestamps. Remaining ties are
-//! broken by event index, which affects only the choice among equally good answers.
+//! so an operation that is invoked at the instant when another completes is concurrent with it. Ties occur only in histories ordered by
+//! timestamps. Remaining ties are broken by event index, which affects only the choice among equally good answers.
 //!
 //! **Levels.** Completions are numbered 0, 1, … in this order. A search is *at level k* when the operations of all
 //! earlier completions are linearized and that of completion k is not. At level k, exactly the operations invoked
 //! before completion k may be linearized.
 //!
-//! **Slots.** A configuration therefore needs only one bit for each operation *in flight*: invoked before completion k
-//! and not completed before it. An operation takes the lowest free slot when it is invoked and releases it when it
-//! completes. The size of a configuration depends on the concurrency, not on the length of the history or of any
-//! operation.
+//! **Slots.** A *configuration* is a node of a search. To record which operations it has linearized, it needs only its level k and one
+//! bit for each operation *in flight*: invoked before completion k and not completed before it. The position of that bit is the
+//! operation's slot. An operation takes the lowest free slot when it is invoked and releases it when it completes. The size of a
+//! configuration depends on the concurrency, not on the length of the history or of any operation.
 //!
-//! **Crashed calls** would be in flight forever, so they get no slots. Equal ones are interchangeable except for their
-//! invocation times, and a configuration only counts how many of each group it has used. For sets, a group also records
-//! which calls can observe it: the group need not be used until one of those calls is in flight.
+//! **Crashed calls**, whose outcome is unknown, would be in flight forever, so they get no slots. Equal crashed calls form a *group*.
+//! Its members are interchangeable except for their invocation times, so a configuration only counts how many of each group it has
+//! used. If the model is a set, a group also records which calls can observe its effect: the group need not be used until one of those
+//! calls is in flight.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -54,7 +55,7 @@ pub(crate) struct Group {
     pub arrivals: Vec<u32>,
     /// The positions of their intervals, in the same order.
     pub positions: Vec<u32>,
-    /// For each call, whether it can observe their effect; `None` if unknown.
+    /// For each call of the partition, whether it can observe the effect of this group; `None` if unknown.
     pub observers: Option<Vec<bool>>,
 }
 
@@ -68,7 +69,7 @@ pub(crate) struct Problem {
     pub positions: Vec<u32>,
     /// The entry that completes at each level.
     pub completes: Vec<u32>,
-    /// The entries that arrive at level k are `arrivals[k]..arrivals[k + 1]`.
+    /// The entries that *arrive* at level k, i.e. are first in flight there, are `arrivals[k]..arrivals[k + 1]`.
     pub arrivals: Vec<u32>,
     /// Maximum number of operations in flight, not counting crashed ones.
     pub slots: usize,

@@ -44,7 +44,7 @@ impl<'w> Turn<'w> {
     }
 }
 
-/// Length of the first turn: configurations per operation, and a constant.
+/// The pair (a, b) sets the length of the first turn: a × the number of completed operations + b configurations.
 const FIRST_TURN: (u64, u64) = (4, 10_000);
 /// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
@@ -151,7 +151,7 @@ struct Lane<'r> {
     account: Account<'r>,
 }
 
-/// Searches `problem`, tracking the `counted` groups of crashed operations. `bound` is a known upper bound on the
+/// Searches `problem`, counting the uses of the `counted` groups of crashed operations. `bound` is a known upper bound on the
 /// reachable level.
 pub(crate) fn race(
     model: Erased<'_>,
@@ -231,8 +231,8 @@ pub(crate) fn race(
     }
 }
 
-/// Builds the breadth-first search with one or eight words of slots; `None` if there are more than 512. Each word count is
-/// monomorphized, and more than 64 concurrent operations on one key are rare.
+/// Builds the breadth-first search for up to 64 or up to 512 slots; returns `None` if the problem has more. There are only two sizes,
+/// because each is compiled separately and more than 64 concurrent operations on one key are rare.
 fn breadth_first<'r>(
     model: Erased<'r>,
     problem: &'r Problem,

@@ -3,10 +3,10 @@
 //!
 //! This works on the history rather than on the search, which never sees failed writes.
 //!
-//! A read may return the initial value, or the value of a write invoked before the read completed, unless that value
-//! was certainly overwritten: another write ran entirely between the two. If real time rules out the value, the text
-//! names the write that the read missed. Otherwise it names an operation that had already seen a newer value or,
-//! failing that, a state that was possible.
+//! A read may return the initial value, or the value of a write invoked before the read completed, unless that value was certainly
+//! overwritten, because another write ran entirely between that write and the read. If this rule excludes the returned value, the
+//! explanation lists the possible values and names the write that the read missed, if there is one. Otherwise it names an operation
+//! that had already seen a newer value or, if there is none, a state that was possible.
 
 use std::fmt::Write as _;
 
@@ -183,7 +183,8 @@ fn possible<'h>(
 }
 
 /// Returns the last operation before `read` that saw a value newer than `returned`, and that value. Returns `None` if
-/// there is none, or if the register may have held `returned` twice. O(n).
+/// there is none, or if `returned` does not have exactly one source (a write or the initial value), because "newer" is then ambiguous.
+/// O(n).
 fn newer<'h>(
     operations: &'h [Operation<'h>],
     written: &[Written<'_>],

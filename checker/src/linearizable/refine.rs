@@ -1,18 +1,18 @@
 //! Gets an exact answer from searches that count only the crashed operations that matter.
 //!
 //! Tracking which of c crashed operations were used can multiply the configurations by 2^c, and it rarely matters. An
-//! invalid history usually stays invalid even if crashed operations may take effect any number of times, and a valid
-//! one rarely depends on using them up. So the first search does not count uses of crashed operations or, if the model is not
-//! finite, counts only their total. If its result uses a group of crashed operations too often, that group is counted from then
-//! on and the search restarts. This is counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV
+//! invalid history usually stays invalid even if crashed operations may take effect any number of times, and a linearization of a valid
+//! history rarely uses one more often than it was invoked. So the first search does not count uses of crashed operations or, if the
+//! model is not finite, counts only their total. If its result uses a group of crashed operations too often, that group is counted from
+//! then on and the search restarts. This is counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV
 //! 2000).
 //!
 //! **Why the answer is exact.** A search that counts fewer groups admits every sequence of steps that the history
-//! admits. If it finds a linearization that overuses nothing, that is a linearization of the history. If it finds none,
-//! the history has none and reaches no further level than the search did. Whether the history does reach that level is
-//! decided in the same way, by searches that stop there; these are usually fast, because a reachable level is as easy
-//! to find as a linearization. If the level is unreachable after all, the process is repeated for a lower level. Each round that
-//! does not lower the level counts at least one more group.
+//! admits. If it finds a linearization that overuses nothing, that is a linearization of the history. If it finds none, the history has
+//! none, and no legal order gets past the furthest level that the search reached. Whether a legal order reaches that level is decided
+//! in the same way, by searches that stop there. These are usually fast, because finding an order that reaches a level is as easy as
+//! linearizing a valid history. If the level is unreachable after all, the process is repeated for a lower level. Each round that does
+//! not lower the level counts at least one more group.
 
 use super::erased::Erased;
 use super::problem::Problem;

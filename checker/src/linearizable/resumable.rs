@@ -1,7 +1,7 @@
-//! A breadth-first search of a partition that grows at its end.
+//! A breadth-first search that can be resumed when more operations are appended to its partition.
 //!
 //! The checked prefix is discarded. Only the frontier, the operations in flight and the crashed operations are carried
-//! over to the next search. All crashed operations are counted, so no search needs refinement.
+//! over to the next search. The uses of all crashed operations are counted, so the answer is exact without the module `refine`.
 
 use labrys_history::Operation;
 
@@ -39,7 +39,8 @@ impl<'m> Resumable<'m> {
         Resumable { operations: Operations::on(model), known: Vec::new(), frontier: vec![start] }
     }
 
-    /// Adds an operation invoked at or after the last horizon. Returns whether it has a completion to check.
+    /// Adds an operation, which must not have been invoked before the `horizon` of the last check. Returns whether it has a completion
+    /// to check.
     pub fn push(&mut self, operation: &Operation) -> Result<bool, ModelError> {
         Ok(self.operations.push(operation)?.is_some_and(|interval| interval.completed.is_some()))
     }

@@ -4,32 +4,32 @@
 //! 1993), with Lowe's memoization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29, 2017). A
 //! configuration consists of a level (see [`super::problem`]), the linearized operations in flight, the state, and the
 //! crashed operations used. A step linearizes an operation in flight or uses a crashed one. When the operation that
-//! completes at the current level is linearized, the level advances to the next completion that is not. Reaching the
-//! last level means that everything is linearized.
+//! completes at the current level is linearized, the level advances to the next completion whose operation is not yet linearized.
+//! Reaching the last level means that everything is linearized.
 //!
-//! The worst case is exponential in the number of operations in flight (the problem is NP-complete), not in the length:
+//! The worst case is exponential in the number of operations in flight (the problem is NP-complete), not in the length of the history:
 //! for each level there are at most 2^(in flight) × states × crash sets configurations, and each is entered once.
 //!
 //! # Uncounted crashed operations
 //!
-//! A search may count the uses of only some groups of crashed operations. Each other group can be used any number of
-//! times once its first member is invoked. If the model is not finite ([`Model::is_finite`]), that might not terminate,
-//! so the uncounted groups share one limit: the number of their operations invoked so far. Such a search
-//! over-approximates the history; [`super::refine`] makes the answer exact.
+//! A search may count the uses of only some groups of crashed operations. An uncounted group can be used any number of times once its
+//! first member is invoked. If the model is not finite ([`Model::is_finite`]), such a search might not terminate, so the uncounted
+//! groups together may be used only as often as their operations have been invoked so far. Such a search over-approximates the history;
+//! [`super::refine`] makes the answer exact.
 //!
 //! # Pruning rules and their proof
 //!
 //! Call a configuration *good to level l* if some sequence of steps leads from it to level l or beyond, and let its
-//! *distance* be the least number of steps of such a sequence. Call it *closed* if no pure operation in flight is legal
-//! in it, and *searched* if its steps were tried. The claim is that, if the start is good to l, then the search reaches
-//! l.
+//! *distance* be the least number of steps of such a sequence. Call a configuration *closed* if it has linearized every pure operation
+//! in flight (one that changes no state, like a read) that is legal in it, and *searched* if its steps were tried. The claim is that,
+//! if the start is good to l, then the search reaches l.
 //!
 //! From every configuration the search first moves to a closed one (first rule below), which is good to l if the
 //! original is, at no greater distance. Suppose that l is not reached. Among the searched closed configurations that
 //! are good to l, take those of minimal distance d, and among those the one searched first, C. Then d > 0, and a
-//! shortest sequence from C starts with a step to some C' of distance d - 1. Each rule that could have pruned C' or its
-//! closure gives a contradiction: it exhibits a searched closed configuration that is good to l and has a smaller
-//! distance than d, or the same distance and was searched before C.
+//! shortest sequence from C starts with a step to some C' of distance d - 1. Each rule that could have pruned C' or its *closure*, the
+//! closed configuration that C' moves to, gives a contradiction: it exhibits a searched closed configuration that is good to l and has
+//! a smaller distance than d, or the same distance and was searched before C.
 //!
 //! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once and nothing else is
 //!   tried. Real time allows this, because p is in flight. If p occurs in a shortest sequence, it can move to the front,
@@ -37,19 +37,19 @@
 //!   distance. There are finitely many operations in flight, so this ends in a closed configuration.
 //! - **Memo.** The closure of C' equals a searched configuration, whose distance is at most d - 1.
 //! - **Equal calls in flight.** Of operations in flight with equal calls, only the one that completes first is tried.
-//!   Suppose a sequence takes b now and an equal a, which completes before b, later or never. Swap them: both are in
-//!   flight now, and b is allowed wherever a was, because b completes after a. The sequence is no longer and starts
-//!   with a step that is tried.
-//! - **Operations in flight before crashed ones.** A crashed operation is not tried while an equal one in flight is not linearized. The
-//!   same swap applies, because a crashed operation never completes.
+//!   Let a and b be equal, with a completing first, and suppose that a sequence takes b now and takes a later or never. Swap them: both
+//!   are in flight now, and b is allowed wherever a was, because b completes after a. The sequence is no longer and starts with a step
+//!   that is tried.
+//! - **Operations in flight before crashed ones.** A crashed operation is tried only after all equal operations in flight are
+//!   linearized. The same swap applies, because a crashed operation never completes.
 //! - **Fewer crashed operations** ([`super::memo`]). A searched configuration D differs from the closure of C' only in
 //!   having used fewer crashed operations. The remaining steps are legal from D, so its distance is at most d - 1.
 //! - **Crashed operations without effect.** A crashed operation that leaves the state unchanged is not used. C' differs from C
-//!   only in having used more, so the d - 1 steps from C' are legal from C, whose distance is d.
+//!   only in having used one more crashed operation, so the d - 1 steps from C' are legal from C, whose distance is d.
 //! - **Crashed operations that enable nothing.** If a crashed operation x led from B to C, a step y from C is not tried if it is also
-//!   legal in B and leads to the same state. Using x does not advance the level, so the shortest sequence from C is
-//!   legal from B, which is closed and was searched before C. If every step that can follow x is of this kind, x is not
-//!   used in B at all: it could be dropped from a shortest sequence.
+//!   legal in B and leads to the same state. Using x does not advance the level, so a shortest sequence from C that starts with y is
+//!   also legal from B, which is closed and was searched before C. If every step that can follow x is of this kind, x is not used in B
+//!   at all: it could be dropped from a shortest sequence.
 //! - **Unobserved crashed operations.** A crashed update x of a set is not used while no operation in flight can observe it
 //!   ([`super::problem::Group`]). Take a shortest sequence from C in which crashed operations come as late as possible,
 //!   and suppose that it starts with x. Its first non-crashed operation y is in flight, so y does not observe x. If a
@@ -60,8 +60,9 @@
 //!
 //! A search has a *target* level, by default the last one. If an operation in flight completes before the target and
 //! can never become legal ([`Model::is_unreachable`]), the configuration is not good to the target and is pruned. By
-//! the argument above with l = target, a search that misses its target proves that the target is unreachable. But it
-//! may have pruned configurations that are good to a lower level, so [`super::race`] retries with lower targets.
+//! the argument above with l = target, a search that misses its target proves that the target is unreachable. But it may have pruned
+//! configurations that are good to a lower level, so it does not learn the furthest reachable level. To find that level,
+//! [`super::race`] retries with lower targets.
 //!
 //! # The result of a failed search
 //!
@@ -82,7 +83,7 @@ use super::problem::{Entry, Group, NONE, Problem};
 use crate::budget::{Account, Exhausted, Meter, Pulse};
 use crate::model::Model;
 
-/// Extra configurations spent on finding a longer order once the goal level is reached.
+/// Number of further configurations that a search may enter after reaching its goal level, to look for a longer order to report.
 pub(crate) const CONFIGURATIONS_FOR_LONGER: u64 = 20_000;
 
 /// The pseudo-group that counts the uses of all uncounted groups together.
@@ -101,8 +102,8 @@ pub(crate) enum Found {
     Linearization(Vec<Taken>),
     Nothing {
         level: u32,
-        /// An order that reaches `level` and does not end in a crashed operation. It is a longest one unless the search
-        /// had a goal.
+        /// An order that reaches `level` and does not end in a crashed operation. It is a longest such order, unless the search was
+        /// told to stop at a goal level.
         longest: Vec<Taken>,
     },
     GivenUp(Exhausted),
@@ -156,7 +157,7 @@ pub(crate) struct Search<'p> {
     crash_sets: CrashSets,
     /// Slots of the operations in flight.
     in_flight: Vec<u64>,
-    /// Slots of those that are linearized.
+    /// Slots of the operations in flight that are linearized.
     linearized: Vec<u64>,
     /// The entry in each slot.
     current: Vec<u32>,
@@ -166,7 +167,7 @@ pub(crate) struct Search<'p> {
     candidates: Vec<Candidate>,
     /// For each group of crashed operations, whether its uses are counted.
     counted: &'p [bool],
-    /// Whether the total use of the other groups is counted.
+    /// Whether the uses of all uncounted groups are limited by a shared total. This is the case if the model is not finite.
     counts_total: bool,
     /// See [`Problem::uncounted_arrivals`].
     uncounted_arrivals: Vec<u32>,
@@ -231,7 +232,8 @@ impl<'p> Search<'p> {
         search
     }
 
-    /// Stops soon after reaching `level`, which must be an upper bound.
+    /// Makes the search stop soon after reaching `level`. It then reports no linearization, which is a proof only if `level` is known
+    /// to be an upper bound on the reachable level.
     pub fn stopping_at(self, level: u32) -> Self {
         Search { goal: Some(level), ..self }
     }
@@ -252,7 +254,8 @@ impl<'p> Search<'p> {
             + self.last_seen.capacity() * size_of::<u64>()
     }
 
-    /// Runs until it has an answer or the budget runs out. Returns `None` after entering `configurations` more.
+    /// Runs until it has an answer or the budget runs out. Returns `None` if it has entered another `configurations` configurations
+    /// without finishing; it can then be resumed.
     pub fn run(&mut self, configurations: u64, account: &mut Account<'_>) -> Option<Found> {
         let until = self.configurations.saturating_add(configurations);
         self.run_until(until, account).unwrap_or_else(|exhausted| Some(Found::GivenUp(exhausted)))
@@ -413,8 +416,8 @@ impl<'p> Search<'p> {
         PureScan::Neither
     }
 
-    /// Adds the legal operations in flight as candidates, earliest completion first, and marks their calls. If one is
-    /// unreachable, adds nothing and returns `false`.
+    /// Adds the legal operations in flight as candidates, earliest completion first, and marks the calls in flight in `last_seen`. If
+    /// an operation that completes before the target can never become legal, adds nothing and returns `false`.
     fn add_in_flight(&mut self, before: Option<StateId>, start: usize) -> bool {
         for word in 0..self.in_flight.len() {
             let mut bits = self.in_flight[word] & !self.linearized[word];
@@ -452,8 +455,9 @@ impl<'p> Search<'p> {
         true
     }
 
-    /// Returns the state after `call`, unless it is illegal or has the same outcome in `before`, the state before the
-    /// last crashed step.
+    /// Returns the state after `call`, or `None` if the call is illegal. If the last step used a crashed operation, `before` is the
+    /// state before that step. If `call` leads to the same state from there, the crashed step was unnecessary, and the result is also
+    /// `None`.
     fn useful_step(&mut self, before: Option<StateId>, call: CallId) -> Option<StateId> {
         let next_state = self.compiled.step(self.state, call);
         let is_useful = next_state != REFUSED
@@ -545,7 +549,7 @@ impl<'p> Search<'p> {
         after != REFUSED && self.compiled.step(self.state, call) != after
     }
 
-    /// Applies a step to everything but the state.
+    /// Updates the level, the slots and the crash set for a step. The caller updates the model's state.
     fn take(&mut self, taken: Taken) {
         match taken {
             Taken::Crashed(group) if self.counted[group as usize] => {

@@ -1,9 +1,11 @@
 //! Finds the configurations that survive until just before the failing completion.
 //!
-//! They come from a breadth-first search, whichever algorithm gave the verdict, and each is replayed through the model.
-//! Searching the whole prefix could cost more than a polynomial verdict did. So the search uses a narrow beam and starts from a
-//! point in the known order: 100 completions before the end or, if that is too expensive, 20 or 4. Shorter histories are searched
-//! from the start, which finds all configurations unless the beam was too narrow.
+//! A configuration is a model state, together with the pending operations that were linearized to reach it. Whichever algorithm
+//! gave the verdict, a breadth-first search finds the configurations, and each is then replayed through the model. Searching the
+//! whole prefix could cost more than a polynomial verdict did. So the search uses a narrow beam, and starts from a point in
+//! the *known order*, the linearization that was found for the operations before the failure. That point is 100 completions
+//! before the failure or, if that is too expensive, 20 or 4. Shorter histories are searched from the start, which finds all
+//! configurations unless the beam was too narrow.
 
 use std::cmp::Reverse;
 
@@ -25,7 +27,7 @@ use crate::verdict::{Configuration, Surviving};
 pub const CONFIGURATIONS_LIMIT: usize = 8;
 const CANDIDATES_LIMIT: usize = 20;
 const CRASHED_LIMIT: usize = 100;
-/// Window sizes in completions, tried in order until one needs at most [`STEPS`].
+/// Window sizes in completions. They are tried in order, until the search of a window finishes within [`STEPS`] steps.
 const WINDOWS: [usize; 3] = [100, 20, 4];
 const STEPS: u64 = 5_000;
 /// Initial beam width.
@@ -34,9 +36,9 @@ const WIDTH: usize = 16;
 /// A point in the known order from which to search.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cut {
-    /// Number of steps before it.
+    /// Number of operations of the known order before the cut.
     pub at: usize,
-    /// The first completion after it; `None` at the start of the history.
+    /// The time and event index of the first completion after the cut; `None` if the cut is at the start of the history.
     from: Option<(u64, u64)>,
 }
 
@@ -62,7 +64,7 @@ pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32])
     cuts
 }
 
-/// Returns the surviving configurations, starting with `own`, the one that `order` leads to.
+/// Returns the surviving configurations. The first is `own`, which is the configuration that `order` leads to.
 pub(crate) fn surviving(
     explainer: &Explainer<'_>,
     order: &[u32],
@@ -131,7 +133,8 @@ struct Window<'i> {
     is_from_the_beginning: bool,
     /// Operations before the cut that crashed or are still in flight at the end of the prefix.
     carried: Vec<&'i Interval<Call>>,
-    /// Operations not yet placed, and placed ones that complete within the window.
+    /// The operations that the known order has not placed before the cut, and those that it has placed but that complete after
+    /// the cut.
     intervals: Vec<Interval<Call>>,
     /// Positions in `intervals` of the operations that are already placed, ascending.
     done: Vec<u32>,
@@ -214,8 +217,8 @@ impl<'i> Window<'i> {
         }
     }
 
-    /// Replays an order of the window and describes the result. Returns `None` if the order is illegal, which a correct
-    /// search rules out.
+    /// Replays an order of the window and describes the result. Returns `None` if the order is illegal, which can happen only if
+    /// the search has a bug.
     fn configuration(
         &self,
         problem: &Problem,

@@ -45,7 +45,7 @@ pub enum AccountsCall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Balance {
     Known(i128),
-    /// The net change since the unknown initial balance.
+    /// The initial balance is unknown; this is the net change since the start.
     Changed(i128),
 }
 
@@ -72,8 +72,8 @@ impl Accounts {
     /// The model's name.
     pub const NAME: &'static str = "accounts";
 
-    /// Parses `--initial`. A total, or the option `negative-balances`, applies only to the `bank` checker and leaves
-    /// the balances unknown.
+    /// Parses `--initial`. A total and the option `negative-balances` are meant for the `bank` checker. If `initial` has either,
+    /// this model treats the initial balances as unknown.
     pub fn with_initial(initial: &Value) -> Result<Accounts, ModelChoiceError> {
         let is_option = |name: &str| initial.get(name).is_some();
         if matches!(initial, Value::Nil | Value::Int(_))
@@ -219,7 +219,7 @@ impl Model for Accounts {
         wrong.unwrap_or_default()
     }
 
-    /// A read is impure if the initial balances are unknown, because it determines them.
+    /// If the initial balances are unknown, a read is not pure, because the state records the balances that it reveals.
     fn is_pure(&self, call: &AccountsCall) -> bool {
         self.initial.is_some() && matches!(call, AccountsCall::Read(_))
     }

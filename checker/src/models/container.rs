@@ -106,7 +106,7 @@ pub trait Discipline: Send + Sync + 'static {
     /// The data type, for specialized algorithms.
     const CLASS: Class;
 
-    /// Returns the state without `value`, or `None` if a removal cannot return it.
+    /// Returns the state without `value`, or `None` if a removal cannot return `value` in `state`.
     fn remove(state: &Self::State, value: &Value) -> Option<Self::State> {
         if state.next() == Some(value) { state.without_next() } else { None }
     }
@@ -117,7 +117,7 @@ pub trait Contents: Clone + Eq + Hash + fmt::Debug + Default + Send + Sync + 'st
     /// Returns the contents with `value` inserted.
     fn inserted(&self, value: &Value) -> Self;
 
-    /// Returns the next value, or any value of a bag; `None` if empty.
+    /// Returns the value that the next removal takes, or `None` if the container is empty. For a bag, this is the least value.
     fn next(&self) -> Option<&Value>;
 
     /// Returns the contents without [`Contents::next`].

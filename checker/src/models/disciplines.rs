@@ -8,8 +8,8 @@
 //! gives the same verdicts. Take a linearization in which each crashed removal takes some value. Such a removal never
 //! completes, so real time allows it to move later. An extra value never makes an insertion, a successful removal or
 //! another crashed removal illegal. So the removal can move to just before the next removal that finds the bag empty,
-//! or be dropped if there is none. The remaining crashed removals then form blocks, each with as many removals as the
-//! bag has values, and such a block empties the bag in any order.
+//! or be dropped if there is none. The remaining crashed removals then form blocks, each with as many removals as the bag has
+//! values at that point. A block empties the bag whichever value each of its removals takes.
 
 use labrys_history::Value;
 

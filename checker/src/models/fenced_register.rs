@@ -7,12 +7,12 @@
 //! | `acquire` | `ok t` | `t` is greater than all earlier tokens |
 //! | `write-if-held [t v]` | `ok` | writes `v`; no greater token was issued or used, and `t` was not released |
 //! | `write-if-held [t v]` | `info` | may take effect at any later time |
-//! | `release t` | `ok` | requires the same as a write with `t`; afterwards, writes with `t` are illegal |
+//! | `release t` | `ok` | legal only if a write with `t` would be; afterwards, writes with `t` are illegal |
 //! | `read` | `ok v` | the register held `v` |
 //! | any | any other | ignored |
 //!
-//! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. So is an acquisition with an
-//! unknown token: it could only forbid writes, so every order that is legal with it is legal without it.
+//! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. An acquisition with an unknown token
+//! is ignored too: it could only forbid other operations, so every order that is legal with it is legal without it.
 //!
 //! The initial value is the value of the register.
 
@@ -157,7 +157,7 @@ impl Model for FencedRegister {
     fn describe_state(&self, state: &FencedState) -> String {
         let FencedState { token, is_held, value } = state;
         let released = if *is_held { "" } else { ", which allows no write" };
-        format!("register = {value}, the last token is {token}{released}")
+        format!("register = {value} (last token {token}{released})")
     }
 }
 

@@ -16,17 +16,18 @@
 //!
 //! Values cannot be nil. Initially there are no leases.
 //!
-//! A lease may expire at any moment, which deletes its key. A sequential specification has no time, so early expiry is
-//! left to [`crate::invariants::LeaseTtl`]. This model checks that expired leases and deleted keys never return, and
-//! that reads return only written values.
+//! A lease may expire at any moment, which deletes its key. A sequential specification has no notion of time, so a separate
+//! checker, [`crate::invariants::LeaseTtl`], detects leases that expire too early. This model checks that expired leases and
+//! deleted keys never return, and that reads return only written values.
 //!
 //! # Expiry needs no search
 //!
-//! The model expires a lease at the first call that observes its absence: a read of nil while its key exists, or
-//! `lease-unknown`. (A grant observes nothing, since IDs are never reused.) Take a legal order that includes the actual
-//! expiries. No call between an expiry and its first observation depends on that lease: a call that needs it would be
-//! illegal, and a crashed put can be dropped. So the expiry can move to just before the observation. Conversely, an
-//! expiry at that point is always possible.
+//! The model expires a lease at the first call that observes its absence: a read that returns nil while the key is attached to
+//! that lease, or an operation that fails with `lease-unknown`. (A grant observes nothing, since IDs are never reused.) To see
+//! that this loses no legal order, take one that includes the actual expiries. No call between an expiry and its first
+//! observation depends on that lease: a call that needs it would be illegal, and a crashed put can be dropped. So the expiry can
+//! move to just before the observation. Conversely, every order that the model allows is legal, because a lease may expire at any
+//! moment.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -129,7 +130,7 @@ fn grant_meaning(operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError
     }
 }
 
-/// Interprets an operation on `lease` whose successful form is `call`.
+/// Interprets an operation on `lease`. `call` is what the operation means if it succeeds.
 fn with_lease(operation: &Operation, lease: i64, call: LeaseCall) -> Meaning<LeaseCall> {
     match operation.completion() {
         completion if is_unknown(&completion) => Meaning::Completed(LeaseCall::Unknown(lease)),

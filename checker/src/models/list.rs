@@ -115,7 +115,7 @@ impl Model for List {
         }
     }
 
-    /// The list only grows, so it must be a prefix of any later read.
+    /// The list only grows, so a read can become legal only if the current list is a prefix of its result.
     fn is_unreachable(&self, current: &Chain<Value>, call: &ListCall) -> bool {
         let ListCall::Read(read) = call else { return false };
         let is_prefix = elements(read).get(..current.len()).is_some_and(|begin| is_equal(current, begin));

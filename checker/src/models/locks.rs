@@ -10,21 +10,21 @@
 //! | completion | meaning |
 //! | --- | --- |
 //! | `ok` | the operation was legal and took effect |
-//! | `fail` with the error above | too few permits were free; for a `release`, the lock was free or held by another client |
+//! | `fail` with the error above | `acquire`: too few permits were free; `release`: the lock was free or held by another client |
 //! | any other `fail` | no effect |
 //! | `info` | may take effect at any later time |
 //!
-//! The errors `already-held` and `not-held` of Jepsen's etcd test describe the client's own state, so they are ignored
-//! too. The argument of a semaphore operation is a number of permits, 1 by default.
+//! The errors `already-held` and `not-held` of Jepsen's etcd test describe the client's own state and not the lock's, so they
+//! count as any other `fail`. The argument of a semaphore operation is a number of permits, 1 by default.
 //!
-//! The client is the `:client` field of the argument, or else the process. A client that outlives a crashed operation,
-//! unlike a Jepsen process, should set that field.
+//! The client is the `:client` field of the argument, or else the process. Jepsen replaces a process after a crashed operation,
+//! so a client that may still hold the lock after such an operation should set that field.
 //!
 //! # Fencing tokens
 //!
 //! `acquire` on a fenced lock returns a token greater than all earlier ones. If the token is unknown, the model uses
-//! the last token plus one. A greater token only restricts later tokens, so an order that is legal with any token is
-//! legal with the least.
+//! the last token plus one. A greater token only restricts later tokens, so if an order is legal with some choice of the unknown
+//! token, it is legal with this smallest choice too.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashSet;
@@ -148,10 +148,10 @@ impl Lock {
     }
 }
 
-/// Returns whether no `acquire` returned a token and every `release` came from a client that had acquired the lock.
-/// Then `mutex` finds every violation that a model that tracks the holder would find: each acquisition needs a release of the previous
-/// one, and only the holder releases. After an indeterminate operation, Jepsen's clients continue as new processes, so in a
-/// history with such an operation, the process of a release is ignored.
+/// Returns whether no `acquire` returned a token, no `release` failed with `not-holder`, and every `release` that did not fail
+/// came from a client that had acquired the lock. If so, tracking the holder would reveal no violation that `mutex` misses: each
+/// acquisition needs a release of the previous one, and only the holder releases. Jepsen's clients continue as new processes
+/// after an indeterminate operation, so if the history has one, this does not check which client a release came from.
 pub(super) fn is_plain(operations: &[Operation]) -> bool {
     let is_unknown = |operation: &Operation| matches!(operation.completion(), Completion::Info { .. });
     let processes_may_change = operations.iter().any(is_unknown);
@@ -170,7 +170,8 @@ pub(super) fn is_plain(operations: &[Operation]) -> bool {
     })
 }
 
-/// Returns whether every argument is a number, as for a semaphore.
+/// Returns whether the history may be that of a semaphore: every argument is a number, and every result is nil or echoes the
+/// argument.
 pub(super) fn may_have_permits(operations: &[Operation]) -> bool {
     operations.iter().all(|operation| match operation.completion() {
         Completion::Ok { value, .. } if !value.is_nil() && value != operation.value() => false,

@@ -7,14 +7,15 @@
 //! | `send v` | `fail` | no effect |
 //! | `send v` | `info` | may take effect at any later time |
 //! | `poll o`, `poll` | `ok [[o v] …]` | the records from offset `o` (or 0); more may follow |
-//! | `poll o`, `poll` | `ok [[o v position] …]` | the same, up to the end of the log |
+//! | `poll o`, `poll` | `ok [[o v position] …]` | the records from offset `o` (or 0) up to the end of the log |
 //! | `poll o`, `poll` | `ok []`, `ok nil` | the log had no record at `o` |
 //! | `poll` | `fail`, `info` | ignored |
 //!
-//! Completions may echo a numeric argument. So if every `send` returned its own argument, the results are not offsets.
+//! A numeric result of `send` is ambiguous: it may be an offset, or just echo the argument. If every such result equals its
+//! argument, the model treats them all as echoes, and the offsets as unknown.
 //!
-//! A watch is `poll [o position]` with records `[o v position]`, and returns all changes up to some moment. The model
-//! ignores the positions.
+//! A watch is recorded as `poll [o position]`, with records of the form `[o v position]`. Unlike a plain poll, it must return
+//! every record from `o` on that existed when it took effect. The model ignores the values of `position`.
 //!
 //! The initial value is a vector or list of records, and is empty by default. Use one key for each topic and partition.
 
@@ -177,7 +178,7 @@ impl Model for Log {
         }
     }
 
-    /// The log only grows, so an illegal call can become legal only through offsets beyond its end.
+    /// The log only grows, so a call that contradicts the records already in the log never becomes legal.
     fn is_unreachable(&self, log: &Chain<Value>, call: &LogCall) -> bool {
         let next = log.len() as u64;
         match call {

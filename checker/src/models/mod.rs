@@ -55,7 +55,8 @@ pub struct ModelEntry {
     pub name: &'static str,
     /// One line for `--help`.
     pub description: &'static str,
-    /// Models that detection prefers if they fit too, because they have fewer functions or are stricter.
+    /// If one of these models also fits a history, detection chooses it over this one, because it has fewer functions or is
+    /// stricter.
     yields_to: &'static [&'static str],
     /// Builds the checker from the initial value, which is nil if none was given.
     make: fn(Value) -> Result<Linearizable, ModelChoiceError>,
@@ -204,7 +205,8 @@ const PUSH_AND_POP: [&str; 2] = ["pop", "push"];
 /// The number of operations per function that detection samples.
 const SAMPLED: usize = 1_000;
 
-/// Detects the model of a history. Returns the history's functions and the model's name.
+/// Detects the model of a history. Returns the history's functions and the model's name. The name is that of the `bank` checker
+/// if `accounts` fits but has too many indeterminate transfers to search.
 ///
 /// # Errors
 /// Fails unless exactly one model fits.
@@ -242,8 +244,8 @@ pub fn meant_by(operations: &[Operation]) -> Result<(Vec<String>, &'static str),
     }
 }
 
-/// Returns the error of a model that supports all functions but rejects an operation. `operations` must be grouped by
-/// function.
+/// If the model of `entry` supports every function in `operations` but rejects an argument or result, returns that error.
+/// `operations` must be grouped by function.
 fn shape_error(entry: &ModelEntry, operations: &[Operation]) -> Option<ModelError> {
     let model = (entry.make)(Value::Nil).ok()?;
     let is_unknown = |of_function: &[Operation]| {

@@ -9,9 +9,9 @@
 //! | `delete` of a key or range | optionally, the number of keys deleted, or whether there were any |
 //! | `batch [[f key value] …]`, where `f` is `put`, `delete` or `get` | the same steps, with the values that were read |
 //!
-//! The extra field `prefix: true` makes the key a prefix, which is the default for `list`. With `range_end`, the key is the start
-//! of a range and `range_end` is its exclusive end. `limit` keeps only the first keys of a read; 0 means no limit. The initial
-//! value is a map, or nil.
+//! The extra field `prefix: true` makes the key a prefix; `list` treats its key as a prefix even without that field. With
+//! `range_end`, the key is the start of a range and `range_end` is its exclusive end. `limit` keeps only the first keys of a
+//! read; 0 means no limit. The initial value is a map, or nil.
 
 use labrys_history::{Completion, Operation, Value};
 

@@ -16,8 +16,8 @@
 //!
 //! `r` and `w` are aliases of `read` and `write`. The initial value defaults to nil.
 //!
-//! If several readable versions have the value of a read, the model picks the earliest. That loses no legal order:
-//! every read that is legal after a later version is legal after an earlier one.
+//! If several readable versions have the value of a read, the model picks the earliest. That loses no legal order, because a
+//! session at an earlier version can read everything that it could read at a later one.
 
 use labrys_history::{Operation, Value};
 

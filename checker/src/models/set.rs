@@ -12,13 +12,13 @@
 //! | `add v`, `remove v` | `info` | may take effect at any later time |
 //! | `contains v` | `ok true`, `ok false`, `ok [v true]`, `ok [v false]` | whether `v` was present |
 //! | `read` | `ok` with a set, vector or list | all members; a duplicate is a violation |
-//! | `contains v`, `read` | `ok nil`, `not-found` | false, or the empty set |
+//! | `contains v`, `read` | `ok nil`, `not-found` | `v` was absent; for `read`, the set was empty |
 //! | `contains v`, `read` | `fail`, `info` | ignored |
 //!
 //! The initial value is a set, vector or list, and is empty by default.
 //!
-//! Without a `read`, values are independent, and each is a partition. The state is a bit mask if the history has at
-//! most 64 distinct values, and a persistent tree otherwise.
+//! If the history has no `read`, operations on different values are independent, so each value is checked as its own partition.
+//! The state is a bit mask if the history has at most 64 distinct values, and a persistent tree otherwise.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashSet;
@@ -32,7 +32,7 @@ const NAME: &str = "set";
 /// The maximum number of distinct values for a bit mask.
 const BITS: usize = u64::BITS as usize;
 
-/// A value and its bit in [`Members::Few`], or 0 if the state is a tree.
+/// A value and its bit in [`Members::Few`]. The bit is 0 if the state is a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     value: Value,
@@ -44,7 +44,7 @@ pub struct Member {
 pub enum SetCall {
     /// Sets the membership of a value.
     Put(Member, bool),
-    /// Sets the membership of a value, which must have been the opposite.
+    /// Like `Put`, but legal only if it changes the set.
     Change(Member, bool),
     Contains(Member, bool),
     /// A read of all members.
@@ -94,8 +94,8 @@ pub struct Set {
     few: Option<Vec<Value>>,
     /// Whether each value is a partition.
     is_split: bool,
-    /// The values that are added more than once; `None` before [`Model::prepared`]. The only `add` of any other value
-    /// always changes the set.
+    /// The values that are added more than once; `None` before [`Model::prepared`]. A value that is added only once, and is not
+    /// initially present, is always absent before its `add`.
     added_again: Option<FxHashSet<Value>>,
 }
 
@@ -143,7 +143,8 @@ impl Set {
         }
     }
 
-    /// Interprets an `add` or a `remove`. `unchanged` is the error that means that the value was already present or absent, respectively.
+    /// Interprets an `add` or a `remove`. `unchanged` is the error that says that the set did not change: `present` for an `add`,
+    /// and `absent` for a `remove`.
     fn update(&self, operation: &Operation, is_added: bool, unchanged: &str) -> Meaning<SetCall> {
         let member = self.member(operation.value());
         match operation.completion() {

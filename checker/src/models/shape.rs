@@ -58,7 +58,7 @@ pub(crate) fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'
     (!value.is_nil() && value.as_text() != Some("")).then_some(value)
 }
 
-/// Returns the extra field `name` of the invocation, or else of the completion.
+/// Returns the extra field `name` of the invocation or, if the invocation lacks it, that of the completion.
 pub(crate) fn field<'h>(operation: &Operation<'h>, name: &str) -> Option<&'h Value> {
     field_in(operation.fields(), name).or_else(|| field_in(operation.result_fields(), name))
 }
@@ -131,7 +131,8 @@ pub(crate) fn format_list(values: impl IntoIterator<Item = impl std::fmt::Displa
     }
 }
 
-/// Returns the name of the partition `part` within the independent key `key`.
+/// Returns the name of the partition `part` within the independent key `key`: the pair `[key part]`, or whichever of the two is
+/// given.
 pub(crate) fn part_within(key: Option<&Value>, part: Option<Value>) -> Option<Value> {
     match (key, part) {
         (Some(key), Some(part)) => Some(Value::vector(vec![key.clone(), part])),

@@ -12,8 +12,8 @@
 //! | existence | `if_absent` or `nx`, `if_present` or `xx` | `delete` may return a boolean, 0 or 1 | |
 //!
 //! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. Such a
-//! rejection counts as an observation of the state, and so does the error `not-found`. After a write with an unknown outcome, its
-//! ETag and revision are unknown until a later operation returns them.
+//! rejection counts as an observation of the state, and so does the error `not-found`. If a write with an unknown outcome takes
+//! effect, the key's ETag and revision are unknown until a later operation returns them.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ enum Fact {
     Value(Value),
     Exists(bool),
     Version(i64),
-    /// An ETag, with the value that it identifies if the history shows that.
+    /// The key has this ETag. The second field is the value that the ETag identifies, if the history reveals it.
     Etag(Value, Option<Value>),
     OtherEtag(Value),
     Revision(i64),
@@ -186,7 +186,7 @@ impl VersionedRegister {
         let after = match operation.completion() {
             Completion::Ok { value, .. } => {
                 let mut facts = vec![Fact::Value(value.clone())];
-                // Go programs record a zero version with the input of a read.
+                // Use only the version in the completion: Go programs record a version of 0 in the invocation of a read.
                 let version = shape::field_in(operation.result_fields(), "version");
                 facts.extend(
                     version.map(|version| as_integer(operation, version)).transpose()?.map(Fact::Version),
@@ -234,8 +234,8 @@ impl VersionedRegister {
     }
 }
 
-/// Returns the `version` of a write's completion if it differs from the `version` of its invocation. Zero is Go's value for a
-/// field that was not set.
+/// Returns the `version` of a write's completion if it differs from the `version` of its invocation. A version of 0 counts as
+/// missing, because Go records 0 for a field that was not set.
 fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
     let returned = shape::field_in(operation.result_fields(), "version");
     let created = returned.filter(|&returned| Some(returned) != field(operation, "version"));

@@ -61,7 +61,8 @@ impl<T: Clone + Hash> Fifo<T> {
         Fifo { elements: self.elements.enqueue(value), hash, power: self.power.wrapping_mul(BASE) }
     }
 
-    /// Returns the queue without its first element, or `None` if it is empty. O(1), amortized over a linear sequence of versions.
+    /// Returns the queue without its first element, or `None` if it is empty. Amortized O(1), provided that each version is
+    /// updated at most once.
     pub fn without_first(&self) -> Option<Fifo<T>> {
         let elements = self.elements.dequeue()?;
         let power = self.power.wrapping_mul(INVERSE);

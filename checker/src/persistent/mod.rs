@@ -6,7 +6,7 @@
 //! | type | used for | update | hash | equality |
 //! | --- | --- | --- | --- | --- |
 //! | [`Chain`] | lists, stacks, logs | O(1), at the end | O(1) | linear in the unshared suffix |
-//! | [`Fifo`] | queues | O(1), amortized over a linear sequence of versions | O(1) | O(n) if the hashes match |
+//! | [`Fifo`] | queues | amortized O(1) if each version is updated at most once | O(1) | O(n) if the hashes match |
 //! | [`Entries`] | sets, bags, maps | O(log n) | O(1) | O(n) if the hashes match |
 
 mod chain;

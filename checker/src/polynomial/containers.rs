@@ -4,25 +4,26 @@
 //! (Bouajjani, Emmi, Enea and Hamza, "On reducing linearizability to state reachability", ICALP 2015; Lee and Mathur,
 //! "Efficient decrease-and-conquer linearizability monitoring", OOPSLA 2025).
 //!
-//! **Incomplete operations.** Three rules produce a history in which every operation takes effect and every inserted
-//! value is removed. They rely on three properties that all four containers have: (1) dropping all operations on one
-//! value from a legal order leaves a legal order; (2) from every state, all values can be removed in some order; (3)
-//! prefixes of legal orders are legal.
+//! **Incomplete operations.** The three rules below turn the history into one in which every operation takes effect and every
+//! inserted value is removed. They rely on three properties that all four containers have: (1) dropping all operations on one
+//! value from a legal order leaves a legal order; (2) from every state, all values can be removed in some order; (3) prefixes of
+//! legal orders are legal.
 //!
 //! - *An incomplete insertion whose value no completed operation removed is dropped*, along with any incomplete removal
 //!   of it. By (1), this preserves every legal order.
 //! - *An incomplete insertion whose value a completed operation removed took effect* before that removal.
 //! - *A value that no completed operation removed is removed by the end of time*: by its incomplete removal if it has
-//!   one, at any time after the invocation, and otherwise by an added operation at the end of time. An order of the new
-//!   history gives one of the old when it is cut at the first operation placed at the end of time, since all completed
-//!   operations come before that. An order of the old history gives one of the new when removals of the remaining
-//!   values are appended, which exist by (2).
+//!   one, at any time after the invocation, and otherwise by an added operation at the end of time. This rule preserves the
+//!   verdict. Given an order of the new history, cut it at the first operation placed at the end of time: all completed
+//!   operations come before the cut, so the result is an order of the old history. Given an order of the old history, append
+//!   removals of the remaining values, which is possible by (2): the result is an order of the new history.
 //!
-//! An incomplete `Empty` has no effect. Crashed removals without a result are handled in `unknown`.
+//! An `Empty` is a removal that found the container empty; an incomplete one has no effect. Crashed removals without a result are
+//! handled in `unknown`.
 //!
-//! **Tightening.** A value is inserted before it is removed. If its insertion has the span [e, e'] and its removal [d,
-//! d'], the insertion happens by min(e', d') and the removal not before max(d, e). If d' < e, there is no order. From
-//! here on, all spans are *tight*, that is, narrowed in this way.
+//! **Tightening.** An operation's *span* is its interval in ranks (see `ranks`). A value is inserted before it is removed. If its
+//! insertion has the span [e, e'] and its removal [d, d'], the insertion happens by min(e', d') and the removal not before max(d,
+//! e). If d' < e, there is no order. From here on, all spans are *tight*, that is, narrowed in this way.
 //!
 //! **Core.** If the insertion's span ends before the removal's begins, the value is certainly in the container in
 //! between. This open interval of ranks is its *core*. No `Empty` can be placed inside a core. A value without a core
@@ -81,7 +82,7 @@ pub(super) struct Container {
 /// The algorithm for one type of container.
 pub(super) struct Containers<'c> {
     pub values: Values<'c>,
-    /// Orders all operations except crashed removals, if possible.
+    /// Finds a linearization that ignores the crashed removals without a result, if there is one.
     pub order: fn(&Container) -> Option<Vec<u32>>,
     /// Computes the deadlines for [`unknown::decide`], if the type supports crashed removals.
     pub deadlines: fn(&Container) -> Option<Vec<u32>>,
@@ -171,7 +172,7 @@ impl<'c> Values<'c> {
 struct Contradiction;
 
 impl<'c> Mentions<'c> {
-    /// Returns the value's element, or `None` if the value was never inserted.
+    /// Returns the value's element, or `None` if the value is dropped because no completed operation inserted or removed it.
     fn element(&self, ranked: &Ranked) -> Result<Option<Element>, Contradiction> {
         let enters = self.insert.and_then(|insert| ranked.span(insert));
         let removal = self.removal(ranked)?;
@@ -194,7 +195,8 @@ impl<'c> Mentions<'c> {
         }))
     }
 
-    /// Returns the completed removal or else the earliest incomplete one, which can stand in for any other.
+    /// Returns the value's completed removal or, if there is none, the incomplete one that was invoked first. That one can take
+    /// effect wherever another incomplete removal of the value could.
     fn removal(&self, ranked: &Ranked) -> Result<Option<(u32, Span)>, Contradiction> {
         let mut best: Option<(u32, Span)> = None;
         for &remove in self.remove.iter().chain(&self.remove_again) {
@@ -212,7 +214,7 @@ impl<'c> Mentions<'c> {
 }
 
 impl Container {
-    /// Returns the ranks outside the cores of the elements selected by `counts`. O(n α(n)).
+    /// Returns the ranks that lie outside the cores of all elements for which `counts` is true. O(n α(n)).
     pub fn gaps(&self, counts: impl Fn(usize) -> bool) -> Gaps {
         let mut gaps = Gaps::new(self.end);
         for (number, element) in self.elements.iter().enumerate() {
@@ -268,7 +270,7 @@ pub(super) fn to_order(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<
     operations
 }
 
-/// The ranks outside a set of open intervals, none of which begins where another ends. All operations together take O(n
+/// The ranks outside a set of open intervals, none of which begins where another ends. All calls on one `Gaps` together take O(n
 /// α(n)).
 #[derive(Debug)]
 pub(super) struct Gaps {
@@ -291,7 +293,8 @@ impl Gaps {
 
     /// Returns the first rank in `span` that lies in no interval.
     ///
-    /// A rank lies in an interval if and only if both sides of it are covered, because intervals never touch.
+    /// A rank r lies in an interval if and only if both (r - 1, r) and (r, r + 1) are covered, because no interval begins where
+    /// another ends.
     pub fn first_in(&mut self, span: Span) -> Option<u32> {
         let follows_gap = span.from > 0 && self.first_free(span.from - 1) < span.from;
         let first = if follows_gap { span.from } else { self.first_free(span.from) };

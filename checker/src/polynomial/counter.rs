@@ -2,13 +2,12 @@
 //!
 //! With different amounts, even explaining one total is the subset-sum problem, so those histories go to the general
 //! search. With a single amount d, the counter takes the values 0, d, 2d, …, and increments differ only in their
-//! timing. A total that is negative or not a multiple of d is a violation. Dividing by d, a reader of v saw exactly v
-//! increments.
+//! timing. A total that is negative or not a multiple of d is a violation. A read that returned v × d saw exactly v increments.
 //!
-//! An increment that is in flight at the end of a prefix may have a known total. If all increments return totals, it took effect
-//! if and only if its total was reached and belongs to no other increment; if several in flight have the same total, the earliest
-//! is used. If some increments return no total, one of them could have produced that total instead, and the general search
-//! decides.
+//! An increment that is in flight at the end of a prefix may have a known total. Suppose that all increments return totals. Then
+//! the one in flight took effect if and only if a completed operation shows that the counter reached its total, and no other
+//! increment has that total. If several increments in flight have the same total, the one invoked first is used. If some
+//! increments return no total, one of them could have produced that total instead, and the general search decides.
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;
@@ -45,7 +44,7 @@ impl Counter {
                 _ => return None,
             };
             let least = if is_addition { addend } else { 0 };
-            // A total above the number of operations is impossible too.
+            // A total that needs more increments than there are operations is impossible too.
             match u32::try_from(total / addend) {
                 Ok(times) if total % addend == 0 && total >= least && times as usize <= operations.len() => {
                     if is_addition {

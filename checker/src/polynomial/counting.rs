@@ -1,19 +1,19 @@
 //! The common core of `counter` and `log`: additions, and readers that observe how many have happened.
 //!
-//! Additions differ only in their timing, except that some have a known number: the first, the second, and so on. Each
-//! reader saw at least v and at most w additions.
+//! Additions differ only in their timing, except that some have a known *number*, which says that the addition was the first, the
+//! second, and so on. Each reader has bounds v and w: it saw at least v and at most w additions.
 //!
-//! **Ranks of the additions.** Let V be the greatest number that a completed operation proves to be reached. The j-th
-//! addition happens at rank cⱼ, with c₁ ≤ c₂ ≤ … . A reader can be placed if and only if its span meets [c_v, c_{w+1}].
+//! **Ranks of the additions.** Let V be the greatest number of additions that some completed operation proves to have happened.
+//! The j-th addition happens at rank cⱼ, with c₁ ≤ c₂ ≤ … . A reader can be placed if and only if its span meets [c_v, c_{w+1}].
 //! So an order exists if and only if the additions can be given ranks in their spans such that:
 //!
-//! - for j ≤ V, the j-th is in the window [lⱼ, hⱼ], where lⱼ is the last start of a reader with w < j and hⱼ is the
-//!   first end of a reader with v ≥ j;
+//! - for j ≤ V, the j-th is in the window [lⱼ, hⱼ], where lⱼ is the latest start among the readers with w < j, and hⱼ is the
+//!   earliest end among the readers with v ≥ j;
 //! - all other additions are at l_{V+1} or later;
 //! - for each reader with w ≥ V, at most w additions come before its start.
 //!
-//! An addition with the known number v must also be the v-th. Its span is folded into the windows: its start into lⱼ
-//! for j ≥ v, and its end into hⱼ for j ≤ v. Both bounds are monotonic in j.
+//! Moreover, an addition with the known number k must be the k-th. Its span narrows the windows: lⱼ is at least its start for j ≥
+//! k, and hⱼ is at most its end for j ≤ k. Both bounds are monotonic in j.
 //!
 //! **Matching.** It suffices to match each j ≤ V with a distinct addition whose span meets its window (numbered
 //! additions with their own numbers), such that every other completed addition ends at l_{V+1} or later. Put each
@@ -22,16 +22,16 @@
 //! its window and its successor allow; that is no earlier than its predecessor, because h is monotonic.
 //!
 //! **Greedy choice.** For j = 1, …, V without a numbered addition, take the unused addition that ends first among those
-//! that meet the window. If some solution agrees with the choices before j, one agrees with this choice too. Suppose
-//! that it gives y to j where the greedy choice is x, which ends no later. If x is matched with a later number j′, swap them: x
-//! meets window j by construction, and y meets window j′ because it starts by hⱼ ≤ h_{j′} and ends no earlier than x.
-//! If x is unmatched and completed, y can follow V in its place, since y ends no earlier. If x is unmatched and
-//! incomplete, so is y, which can be dropped. ∎
+//! that meet the window. If some solution agrees with the choices before j, one agrees with this choice too. Suppose that the
+//! solution matches j with the addition y, while the greedy choice is x, which ends no later than y. If x is matched with a later
+//! number j′, swap them: x meets window j by construction, and y meets window j′ because it starts by hⱼ ≤ h_{j′} and ends no
+//! earlier than x. If x is unmatched and completed, y can take its place after the first V additions, since y ends no earlier. If
+//! x is unmatched and incomplete, so is y, which can be dropped. ∎
 //!
-//! **Readers with w ≥ V.** In every order, the additions before such a reader's start f include those of the windows
-//! that end before f, and all others that ended before f. By the exchange argument, for each j the greedy choice has as
-//! many additions that end before f in the first j windows as any matching, so it leaves the fewest of them unmatched. Each is
-//! placed as late as possible, so no more precede f than necessary. ∎
+//! **Readers with w ≥ V.** Let f be the start of such a reader. In every order, the additions before f include those matched with
+//! windows that end before f, and all other additions that end before f. By the exchange argument, for each j the greedy choice
+//! puts at least as many additions that end before f into the first j windows as any other matching does, so it leaves the fewest
+//! of them unmatched. Each addition is placed as late as possible, so no more precede f than necessary. ∎
 //!
 //! **Incomplete additions.** Their spans never end, so they are chosen last, and unmatched ones are dropped. An
 //! incomplete addition with a known number takes effect if that number is at most V and belongs to no other addition; if several

@@ -6,8 +6,8 @@
 //! and every operation in it was invoked within the shorter prefix, because one invoked later follows all required
 //! ones. Bisection therefore finds the shortest non-linearizable prefix with O(log n) runs of the algorithm.
 //!
-//! **The order before it** is the algorithm's linearization of the longest linearizable prefix. It contains all
-//! completed operations, but not necessarily as many operations in flight as possible.
+//! **The order before the violation** is the algorithm's linearization of the longest linearizable prefix. It contains all
+//! completed operations of that prefix, but not necessarily as many operations in flight as possible.
 
 use super::{Answer, Partition, Wanted};
 use crate::budget::Meter;
@@ -15,8 +15,8 @@ use crate::failure::{Failure, Order, guarded};
 use crate::interval::Interval;
 use crate::verdict::{CutShort, ExplanationPart};
 
-/// Finds the shortest non-linearizable prefix or, if the budget runs out, the shortest one tried. Returns `None` if the
-/// algorithm cannot decide some prefix.
+/// Finds the shortest non-linearizable prefix or, if the budget runs out, the shortest prefix known by then to be
+/// non-linearizable. Returns `None` if the algorithm cannot decide some prefix.
 pub(crate) fn failure<C>(
     intervals: &[Interval<C>],
     partition: &Partition<'_>,

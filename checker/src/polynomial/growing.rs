@@ -13,18 +13,19 @@
 //! precondition is that every observed value is the result of only one path that the history's operations could form.
 //! The paths that completed operations observed, and their prefixes, are *seen*.
 //!
-//! *From an order of the history to one of the translation.* An observer found the register at the end of its path, so
-//! all operations of the path took effect there. An append happens once, so if two different seen paths end in the same append,
-//! there is no order. Hence a seen append always finds the register at the seen path before it, and its compare-and-set
-//! is legal. All other appends become writes, which are always legal.
+//! *From an order of the history to one of the translation.* An observer found the value that its path produces, so the
+//! operations of that path were the last changes before the observer. An append happens once, so if two different seen paths end
+//! in the same append, there is no order. Hence a seen append always finds the register at the seen path before it, and its
+//! compare-and-set is legal. All other appends become writes, which are always legal.
 //!
-//! *Conversely*, follow an order of the translation. Whenever its register holds the value of a path, the original is
-//! at the end of that path: a write starts a path, and each translated append extends it. Whenever it holds the value
-//! of an unobserved append, the original is at some path that ends in that append, and no completed operation observes
-//! anything until the next write. Appends are legal in every reachable state ([`Kind`]). ∎
+//! *Conversely*, follow an order of the translation. Whenever the translated register holds the value of a path, the original
+//! register is at the end of that path: a write starts a path, and each translated append extends it. Whenever the translated
+//! register holds the value of an unobserved append, the original is at some path that ends in that append, and no completed
+//! operation observes anything until the next write. Appends are legal in every reachable state ([`Kind`]). ∎
 //!
-//! A failed comparison (`CompareUnequal`) is true of an unobserved append's value only if no path that ends in an
-//! append produces the compared value. Otherwise this algorithm does not apply.
+//! In the translation, a failed comparison (`CompareUnequal`) is always legal after an unobserved append, because that append
+//! writes a fresh value. This is correct only if no path that ends in an append produces the compared value. If such a path
+//! exists, this algorithm does not apply.
 //!
 //! Fewer paths are seen in a prefix of the history, so the translation is repeated for each prefix.
 //!
@@ -42,7 +43,8 @@ use crate::class::Role;
 
 /// The ID of any value that the history cannot produce.
 const IMPOSSIBLE_VALUE: u32 = INITIAL + 1;
-/// Maximum number of distinct lengths of writes or appends. More would make parsing too slow.
+/// Maximum number of distinct lengths of writes or appends. With more, splitting observed values into writes and appends would be
+/// too slow.
 const LENGTHS_LIMIT: usize = 32;
 
 /// The type of every value that a register with appends can hold.
@@ -227,7 +229,8 @@ impl ByRank for Growing {
     }
 }
 
-/// The parser's worklist, longest prefix first: a prefix length, a path that produces it, and whether other paths produce it too.
+/// The worklist for splitting an observed value into a write and appends, sorted with the longest prefix first. Each entry has
+/// the length of a prefix of the value, a path that produces that prefix, and whether other paths produce it too.
 #[derive(Default)]
 struct Reached(Vec<(usize, (u32, bool))>);
 
@@ -292,7 +295,7 @@ impl<'v> Paths<'v> {
         (self.writes.lengths.len() <= LENGTHS_LIMIT).then_some(number)
     }
 
-    /// Registers an append, and returns the fresh value that it writes if it is unobserved.
+    /// Registers an append. Returns the ID of a fresh value, which the append writes in the translation if nothing observes it.
     fn append(&mut self, kind: Kind, value: &'v Value, position: u32) -> Option<u32> {
         let text = match (kind, value) {
             (Kind::Texts, Value::String(text)) => Text::Characters(text.as_bytes()),
@@ -342,8 +345,8 @@ impl<'v> Paths<'v> {
         Some(path)
     }
 
-    /// Returns the only path that produces `text`, or `None` if there are several. `known` is a prefix length and a
-    /// path that all derivations pass through.
+    /// Returns the only path that produces `text`, or `None` if there are several. If given, `known` is the length of a prefix of
+    /// `text` and the path to that prefix; every derivation of `text` must start with that path.
     fn path_to(&mut self, text: Text<'v>, known: Option<(usize, u32)>) -> Option<u32> {
         let length = text.length();
         let mut reached = Reached::default();

@@ -1,15 +1,15 @@
 //! Logs in which every polled record was sent once. O(n log n) plus the number of records polled, using [`Counting`].
 //!
-//! A log only grows, so the record at an offset never changes. A poll, or a send that returns its offset, determines the position
-//! of that send in the log. The other sends differ only in their timing. Beyond that, a poll that returned records up to offset o
-//! shows that the log had at least o + 1 records, or exactly that many if it reached the end. An empty poll from offset o shows
+//! A log only grows, so the record at an offset never changes. The offset of a send is known if the send returned it, or if a
+//! poll returned its record. The other sends differ only in their timing. Beyond that, a poll that returned records up to offset
+//! o shows that the log had at least o + 1 records, or exactly that many if it reached the end. An empty poll from offset o shows
 //! that it had at most o records.
 //!
 //! Two offsets for one record, two records at one offset, a record that was never sent, and a skipped offset are
 //! violations.
 //!
-//! In a prefix, a send in flight may have a known offset that no poll has reached. If other sends could fill that
-//! offset instead, the general search decides.
+//! In a prefix of the history, a send in flight may have an offset that is known only because the send returned it later. If
+//! other sends could fill that offset instead, the general search decides.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;

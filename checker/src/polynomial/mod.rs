@@ -40,7 +40,8 @@ use register::Register;
 /// An algorithm's answer for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// A linearization, as positions. It contains every completed operation, and the crashed ones that took effect.
+    /// A linearization, as positions in the partition's list of intervals. It contains every completed operation, and the crashed
+    /// ones that took effect.
     Linearizable(Vec<u32>),
     NonLinearizable,
 }
@@ -93,7 +94,7 @@ pub(crate) fn decide<M: Model>(
     Ok(Partition::of(&class, &intervals).and_then(|partition| partition.decide()))
 }
 
-/// A partition preprocessed for its algorithm, reusable for all its prefixes.
+/// A partition that is preprocessed for its algorithm. The result can be reused to decide any prefix of the partition.
 struct Partition<'c> {
     ranked: Ranked,
     by_rank: Box<dyn ByRank + 'c>,
@@ -101,7 +102,8 @@ struct Partition<'c> {
 
 /// An algorithm that was prepared for the whole history and works on ranks instead of times.
 trait ByRank {
-    /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], the order may be empty.
+    /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], a linearizable answer may leave its order
+    /// empty.
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer>;
 }
 
@@ -136,7 +138,7 @@ impl<'c> Partition<'c> {
         }
     }
 
-    /// Decides the prefix that ends with the completion of `ending`. Operations that are not required count as
+    /// Decides the prefix that ends with the completion of `ending`. Operations for which `is_required` is false count as
     /// incomplete.
     fn decide_prefix(&self, ending: u32, is_required: impl Fn(u32) -> bool, order: Wanted) -> Option<Answer> {
         let end = self.ranked.completed(ending).expect("a prefix ends with a completion").by;

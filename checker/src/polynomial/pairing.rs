@@ -1,12 +1,12 @@
 //! A heuristic for queues and bags with repeated values: guess which insertion each removal matches.
 //!
 //! The container algorithms need distinct values, so each guessed pair is renamed to a fresh value. A linearization of
-//! the renamed history is a linearization of the original. *If there is none, nothing follows*: another guess may work,
-//! and the general search decides.
+//! the renamed history is a linearization of the original. *If the renamed history has no linearization, that proves nothing*,
+//! because another guess may work. If no guess works, the general search decides.
 //!
-//! The first guesses pair the insertions and removals of each value in order of invocation or completion. While there
-//! is no linearization, two overlapping equal operations near the end of the shortest failing prefix swap names, and
-//! the swap is kept if it repairs that prefix.
+//! The first guesses pair the insertions and removals of each value in order of invocation or completion. As long as there is no
+//! linearization, the heuristic swaps the fresh values (*names*) of two operations that overlap and make the same call, near the
+//! end of the shortest failing prefix. It keeps the swap if that prefix becomes linearizable.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;

@@ -1,9 +1,9 @@
 //! FIFO queues of distinct values. O(n log n).
 //!
-//! See `containers` for the precondition and the terms. Without empty dequeues, every violation is a pair of values
-//! (Gibbons, Bruno and Phillips, "Black-box correctness tests for basic parallel data structures", SPAA 2002;
-//! Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs", CONCUR 2013). The order is built by
-//! repeatedly taking a value that can come first, as in Lee and Mathur (OOPSLA 2025).
+//! See `containers` for the precondition and the terms. If no dequeue found the queue empty, two values suffice to show any
+//! violation (Gibbons, Bruno and Phillips, "Black-box correctness tests for basic parallel data structures", SPAA 2002;
+//! Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs", CONCUR 2013). The order is built by repeatedly
+//! taking a value that can come first, as in Lee and Mathur (OOPSLA 2025).
 //!
 //! **Items.** Each value is an item with the spans `enters` and `leaves`. Each `Empty` is an item too: both its spans are [t, t], where
 //! t is the first rank of the operation's span that lies in no core. If there is no such rank, there is no order (see `containers`).
@@ -11,11 +11,12 @@
 //! **Relation.** Let a ▷ b if a.enters precedes b.enters or a.leaves precedes b.leaves. A legal order inserts and
 //! removes values in the same sequence, and that sequence extends ▷.
 //!
-//! **Lemma 1.** If ▷ has a cycle, it has a cycle of two values. Each half of ▷ is an interval order: it is transitive,
-//! and a → b and c → d imply a → d or c → b. The steps of a shortest cycle alternate between the halves. If it had four
-//! items a → b ⇒ c → d ⇒ …, then either a → d shortens it, or c → b forms a two-cycle with b ⇒ c. A two-cycle contains
-//! no `Empty` at t: if v.enters precedes t and t precedes v.leaves, t is in v's core; in the opposite case v leaves
-//! before it enters; and two `Empty`s have the same order in both halves.
+//! **Lemma 1.** If ▷ has a cycle, it has a cycle of two values. The two *halves* of ▷ are the order of the `enters` and the order
+//! of the `leaves`. Each is an interval order: it is transitive, and a → b and c → d imply a → d or c → b. The steps of a
+//! shortest cycle alternate between the halves. Write → for one half and ⇒ for the other. If the cycle had four or more items a →
+//! b ⇒ c → d ⇒ …, then either a → d shortens it, or c → b forms a two-cycle with b ⇒ c. A two-cycle contains no `Empty` at t: if
+//! v.enters precedes t and t precedes v.leaves, t is in v's core; in the opposite case v leaves before it enters; and two
+//! `Empty`s have the same order in both halves.
 //!
 //! So if ▷ has a cycle on the items, it has one on the values, and there is no order.
 //!
@@ -87,7 +88,7 @@ fn items(container: &Container) -> Option<Vec<Item>> {
 struct Half {
     /// Spans by item.
     spans: Vec<Span>,
-    /// Items sorted by start; the first `open` have been returned by `next_open`.
+    /// Items sorted by start; the first `open` of them have been returned by `next_open`.
     by_beginning: Vec<u32>,
     open: usize,
     /// Items sorted by end; the first `numbered` are already numbered.

@@ -1,8 +1,8 @@
 //! Replaces times by ranks: every event of a partition gets a distinct small integer.
 //!
-//! At a tie, invocations come before completions, so closed intervals that touch still overlap. An operation precedes
-//! another if and only if its span ends before the other's begins. The container algorithms rely on no completion
-//! having the rank of an invocation.
+//! An operation's *span* runs from the rank of its invocation to that of its completion. At equal times, invocations come before
+//! completions, so closed intervals that touch still overlap. An operation precedes another if and only if its span ends before
+//! the other's begins. The container algorithms rely on no completion having the rank of an invocation.
 //!
 //! A *placement* gives each operation a rank in its span, and orders operations of equal rank. Sorting by it respects
 //! real time: if a precedes b, every rank in a's span is below every rank in b's. Conversely, every order that respects
@@ -56,7 +56,8 @@ impl Ranked {
         Ranked { spans, end, is_sorted }
     }
 
-    /// Restricts the operations to those present, and makes those that are not required incomplete.
+    /// Returns the ranks of a prefix of the history. Operations for which `is_present` is false are left out, and those for which
+    /// `is_required` is false become incomplete.
     pub fn prefix(&self, is_present: impl Fn(u32) -> bool, is_required: impl Fn(u32) -> bool) -> Ranked {
         let in_prefix = (0..).zip(&self.spans).map(|(position, &span)| match span {
             _ if !is_present(position) => Span::ABSENT,

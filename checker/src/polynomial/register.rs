@@ -9,16 +9,17 @@
 //! chain v₁ → v₂ → … → vₖ that starts with a plain write or the initial value. Two successful compare-and-sets from the
 //! same value, a cyclic chain, and an observed value that was never written are violations.
 //!
-//! An incomplete read is ignored. An incomplete write or compare-and-set took effect, and completes at infinity, if its value is
-//! observed by a completed operation or by an incomplete one that took effect. Otherwise it can be dropped: the previous value is
-//! held longer, and neither value is read meanwhile. Only a failed comparison can tell the difference; see [`unequal`].
+//! An incomplete read is ignored. An incomplete write or compare-and-set took effect if its value is observed, either by a
+//! completed operation or by an incomplete one that took effect. It is then treated as completing at infinity. Otherwise it can
+//! be dropped: the register just holds the previous value longer, and nothing reads the register in that time. Only a failed
+//! comparison can tell the difference; see [`unequal`].
 //!
 //! # One block
 //!
 //! Let tᵢ be the time at which vᵢ is written. Then lᵢ ≤ tᵢ ≤ hᵢ, where lᵢ is the latest invocation among the writer of
 //! vᵢ and the reads of vᵢ₋₁, and hᵢ is the earliest completion among the writer and the reads of vᵢ. Also t₁ ≤ t₂ ≤ … ≤
-//! tₖ. Conversely, given such times, every read of vᵢ fits between tᵢ and tᵢ₊₁. They exist if and only if max(l₁…lᵢ) ≤
-//! hᵢ for every i: take the earliest ones.
+//! tₖ. Conversely, given such times, every read of vᵢ fits between tᵢ and tᵢ₊₁. Such times exist if and only if max(l₁…lᵢ) ≤ hᵢ
+//! for every i: take tᵢ = max(l₁…lᵢ).
 //!
 //! # All blocks
 //!
@@ -28,11 +29,12 @@
 //! (a *forward* zone), and a block with s ≤ f occupies some instant of [s, f] (a *backward* zone).
 //!
 //! Intervals are closed, so blocks may touch in either order. The conditions are therefore that forward zones overlap
-//! only at their ends, and that no backward zone lies strictly inside a forward one. Any other backward zone has an
-//! instant in the interior of no forward zone, because disjoint open intervals cannot jointly cover a connected set.
+//! only at their ends, and that no backward zone lies strictly inside a forward one. These suffice: a backward zone that is not
+//! strictly inside a single forward zone has an instant outside the interiors of all of them, because disjoint open intervals
+//! cannot jointly cover a connected set.
 //!
-//! Sorting the blocks by the start of their zones, backward before forward at ties, then gives a linearization: a zone
-//! that starts inside a forward zone is a backward one that reaches its end, and is placed after it.
+//! Sorting the blocks by the start of their zones, backward before forward at ties, then gives a linearization: a zone that
+//! starts inside a forward zone F must be a backward zone that extends to the end of F, so it can be placed after F.
 //!
 //! O(n + m log m) for m values, given the ranks.
 
@@ -197,7 +199,8 @@ impl<'r> Clusters<'r> {
         Some(())
     }
 
-    /// Marks `value` and, transitively, the values that its writers expected.
+    /// Marks `value` as having taken effect. If a compare-and-set wrote it, also marks the value that was expected, and so on
+    /// back to a plain write. Returns `None` on a contradiction.
     fn take_effect(&mut self, mut value: u32) -> Option<()> {
         loop {
             let cluster = &mut self.clusters[value as usize];
@@ -234,7 +237,7 @@ impl<'r> Clusters<'r> {
         (in_blocks == in_all).then_some(zones)
     }
 
-    /// Returns the zone of the block that starts with `first`, and adds its length to `clusters`.
+    /// Returns the zone of the block that starts with `first`, and adds the block's number of clusters to `clusters`.
     fn zone(&self, first: u32, clusters: &mut u32) -> Option<Zone> {
         let mut zone = Zone { earliest_completion: NEVER, latest_invocation: BEFORE_ALL, first };
         let mut value = first;

@@ -1,25 +1,26 @@
 //! Sets. O(n log n), plus the total size of the whole-set reads.
 //!
 //! Two kinds of histories are decided. In the first, nothing is removed; values may be inserted repeatedly and observed
-//! by [`Role::Members`] or [`Role::Contains`]. In the second, there is no [`Role::Members`], and a removed value is
-//! inserted at most once and removed once. Incomplete operations are optional, and incomplete observations are dropped.
+//! by [`Role::Members`] or [`Role::Contains`]. In the second, there is no whole-set read ([`Role::Members`]), and a value that is
+//! removed has exactly one removal and at most one insertion. Incomplete operations are optional, and incomplete observations are
+//! dropped.
 //!
 //! **Without removals**, an order is legal if and only if each observation of a value's presence follows one of its
 //! insertions, and each observation of its absence precedes all of them. The observed sets grow along such an order, so
-//! the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value *belongs* to the first set that contains it, or, if none contains it,
-//! after the last set. An order is then legal if and only if:
+//! the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value *belongs* to the first set that contains it. A value that no set contains
+//! counts as later than all sets. An order is then legal if and only if:
 //!
 //! 1. all readers of Gₖ follow some insertion of each value that belongs to Gₖ, and precede all insertions of later
 //!    values;
 //! 2. `Contains(v, false)` precedes all insertions of v, and `Contains(v, true)` follows one.
 //!
-//! A placement (see `ranks`) gives each operation the least rank that real time and these rules allow, along the chain.
-//! First comes each `Contains(v, false)`, which waits for nothing. The insertions of the values of Gₖ wait for those
-//! and for the readers of Gₖ₋₁. `Contains(v, true)` waits for the first insertion of v, and the readers of Gₖ wait for
-//! the first insertions of all its values. The first insertion is the one invoked first, since all wait for the same
-//! operations; if it is incomplete, it takes effect if and only if the value was observed. By induction, no legal order has
-//! any operation at a lower rank. So if a rank exceeds its operation's span, there is no order; otherwise, sorting
-//! stably by rank gives one. ∎
+//! A placement (see `ranks`) is built along the chain, giving each operation the least rank that real time and these rules allow.
+//! First comes each `Contains(v, false)`, which waits for nothing. The insertions of a value v that belongs to Gₖ wait for each
+//! `Contains(v, false)` and for the readers of Gₖ₋₁. `Contains(v, true)` waits for the first insertion of v, and the readers of
+//! Gₖ wait for the first insertions of all its values. The first insertion is the one invoked first, since all insertions of v
+//! wait for the same operations. If it is incomplete, it takes effect if and only if the value was observed. By induction, no
+//! legal order has any operation at a lower rank. So if a rank exceeds its operation's span, there is no order; otherwise,
+//! sorting stably by rank gives one. ∎
 //!
 //! **With a removal**, and no whole-set reads, each value is an independent history. Let its insertion I happen at
 //! x and its removal R at y. There are three cases:
@@ -27,9 +28,9 @@
 //! - *I is incomplete and does not take effect.* There must be no `Contains(v, true)`.
 //! - *R precedes I, or does not take effect.* Then x is at least the start of I, of each `Contains(v, false)`, and of R
 //!   if R completed. The maximum of these is the best x.
-//! - *I precedes R.* Then x ≤ X, the first end among I, R and each `Contains(v, true)`, and y ≥ Y, the last start among
-//!   them. No `Contains(v, false)` may lie strictly between x and y, so the shortest interval is best: x = X and y = Y
-//!   or, if Y < X, x = y = Y, which lies in all those spans.
+//! - *I precedes R.* Then x ≤ X, the earliest end among I, R and each `Contains(v, true)`, and y ≥ Y, the latest start among
+//!   them. No `Contains(v, false)` may lie strictly between x and y, so the shortest interval is best: x = X and y = Y or, if Y <
+//!   X, x = y = Y, which lies in all those spans.
 //!
 //! There is an order if and only if one of the three cases allows it. ∎
 

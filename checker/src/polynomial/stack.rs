@@ -7,27 +7,27 @@
 //! **Stays.** A value's *stay* lasts from its insertion to its removal. An order is legal for a stack if and only if
 //! any two stays are disjoint or nested, and no `Empty` is inside a stay.
 //!
-//! **Values without a core** can be inserted and removed at once in any order, so they do not affect whether one
-//! exists.
+//! **Values without a core** can be added to any legal order, as an insertion directly followed by its removal. So they do not
+//! affect whether an order exists.
 //!
 //! **Lemma 1.** If there is an order, there is one in which the stack is empty at every rank t outside all cores. The
 //! stays that strictly contain t are nested. Since t is not in their cores, each of their values can be removed at t or
-//! inserted at t. Remove those that can be, innermost first, and then insert the others, outermost first. Any other
-//! stay does not strictly contain t, so it lies within the part cut off one of these stays, within the part that
-//! remains, or outside both. Stays only shrink, so the stack remains empty wherever it was.
+//! inserted at t. At t, remove the values that can be removed there, innermost first, and then insert the others, outermost
+//! first. Any other stay does not strictly contain t, so it lies within the piece that was cut off one of these stays, within the
+//! piece that remains, or outside both. Stays only shrink, so the stack remains empty wherever it was.
 //!
 //! Hence an `Empty` can be placed if and only if its span has a rank outside all cores, and the gaps between cores
 //! split the history into independent parts. A part is a maximal open interval (A, B) covered by cores, with the values
 //! whose cores lie in it. Their stays can be assumed to lie within [A, B].
 //!
-//! **Lemma 2.** In a part, one value lies at the bottom from A to B: between two successive bottom values there would
-//! be a rank outside all cores. That value's spans must allow it to enter by A, the first end of an `enters` in the part, and to
-//! leave no earlier than B, the last start of a `leaves`. *Any* value r whose spans allow this will do: take r out of
-//! an order, and let it enter first at A and leave last at B. So a part has an order if and only if it has such a value
-//! and the rest, which splits into parts again, has an order. ∎
+//! **Lemma 2.** In a part, a single value lies at the bottom of the stack from A to B: between two successive bottom values there
+//! would be a rank outside all cores. That value's spans must allow it to enter by A, the first end of an `enters` in the part,
+//! and to leave no earlier than B, the last start of a `leaves`. *Any* value r whose spans allow this will do: take r out of an
+//! order, and let it enter first at A and leave last at B. So a part has an order if and only if it has such a value r, and its
+//! other values have an order. Without r, those values split into parts again. ∎
 //!
-//! An order that ignores crashed removals without a result is a linearization. If there is none, the general search
-//! decides.
+//! Crashed removals without a result are left out: a legal order without them is a linearization. If the history has such
+//! removals and no order exists without them, the general search decides.
 //!
 //! **Implementation.** The leftmost part is always processed next, so A never decreases, and a value whose `enters` has
 //! started by A stays eligible. A segment tree over the values, sorted by the start of their cores, holds the end of
@@ -38,7 +38,8 @@ use super::containers::{Container, Element, Step, to_order};
 use super::ranks::sorted_by_rank;
 use super::trees::{Cover, Maxima};
 
-/// Returns the insertions and removals of the values with cores in a legal order, with their ranks, if there is one.
+/// Finds a legal order for the values that have cores. Returns their insertions and removals with their ranks, or `None` if there
+/// is no such order.
 fn stays(container: &Container) -> Option<Vec<(u32, Step<'_>)>> {
     let mut parts = Parts::of(container);
     let mut steps = Vec::with_capacity(2 * container.elements.len());
@@ -122,7 +123,7 @@ impl<'a> Parts<'a> {
         Some(Part { begins, ends: self.cover.first_gap(begins) })
     }
 
-    /// Takes a value that can lie at the bottom of `part`, the leftmost one.
+    /// Takes a value that can lie at the bottom of `part`, which must be the leftmost part.
     fn take_bottom(&mut self, part: &Part) -> Option<&'a Element> {
         while let Some(&number) = self.by_entering.get(self.entering) {
             let element = self.by_core[number as usize];

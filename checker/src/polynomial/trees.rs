@@ -110,7 +110,7 @@ impl Cover {
         }
     }
 
-    /// Returns the first uncovered position from `from` on. The end is never covered.
+    /// Returns the first uncovered position from `from` on. The last position must be uncovered, so that there is one.
     pub fn first_gap(&self, from: u32) -> u32 {
         // Sum of the pending additions above `node`.
         let mut node = self.leaves + from as usize;

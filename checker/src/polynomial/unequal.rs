@@ -1,24 +1,24 @@
 //! Failed comparisons on a register with unique writes: a compare-and-set that found a value other than `a`.
 //!
-//! These observations change nothing, so the history must be linearizable without them. Each value is held for one
-//! contiguous *stretch*, and an observation only requires that its interval [x, y] is not strictly inside the stretch
-//! of `a`. Let `a` be the i-th value of its block; the notation is that of `register`.
+//! In this module, an *observation* is a failed comparison. Observations change nothing, so the history must be linearizable
+//! without them. Each value is held for one contiguous *stretch*, and an observation only requires that its interval [x, y] is
+//! not strictly inside the stretch of `a`. Let `a` be the i-th value of its block; the notation is that of `register`.
 //!
 //! **A necessary condition**, independent of the order of the blocks. The stretch begins at tᵢ ≤ min(hᵢ…hₖ). If that is
 //! before x, the observation must follow the stretch, so the next value must be written by y. Within the block, that
-//! happens no earlier than max(l₁…lᵢ₊₁). If `a` is last, it happens no earlier than the block's latest invocation, and
-//! it needs one of two things. Either another block starts with an operation invoked by y and does not precede this one
-//! in real time, or an otherwise unused incomplete operation is available: a write, or a compare-and-set that expects
-//! `a`. If this fails, the history is not linearizable.
+//! happens no earlier than max(l₁…lᵢ₊₁). If `a` is the last value of its block, the next write happens no earlier than the
+//! block's latest invocation, and must come from one of two sources. The first is another block that starts with an operation
+//! invoked by y and does not precede this block in real time. The second is an otherwise unused incomplete operation: a write, or
+//! a compare-and-set that expects `a`. If the next value cannot be written by y, the history is not linearizable.
 //!
 //! **A sufficient condition.** Given an order of the other operations, observations are inserted greedily by
-//! invocation, each at the first place that respects real time and where the register holds another value. If any
-//! insertion works, this one does, because it places each observation no later. Four orders are tried: all blocks as
-//! early as possible, all as late as possible, and both again with unused incomplete operations inserted after the
-//! blocks whose last value is held too long.
+//! invocation, each at the first place that respects real time and where the register holds another value. If the observations
+//! can be inserted at all, the greedy choice succeeds, because it places each of them as early as possible. Four orders are
+//! tried: all blocks as early as possible, all as late as possible, and both again with unused incomplete operations inserted
+//! after each block whose last value is held so long that an observation does not fit.
 //!
-//! **Otherwise** the general search decides. Each observation is a choice between "begins late" and "ends early", and
-//! satisfying all of them at once may well be hard.
+//! **Otherwise** the general search decides. Each observation requires that a stretch either begins late or ends early, and
+//! making all these choices consistently may well be a hard problem.
 
 use super::Answer;
 use super::ranks::Span;
@@ -33,8 +33,8 @@ struct Observation {
     span: Span,
 }
 
-/// Decides the history, given zones that are feasible without the observations. Returns `None` if neither condition
-/// applies.
+/// Decides the history, given zones that are feasible without the observations. Returns `None` if the necessary condition holds
+/// but the sufficient one does not.
 pub(super) fn decide(clusters: &Clusters<'_>, zones: &mut [Zone]) -> Option<Answer> {
     let observations = observations(clusters);
     let spare = Spare::of(clusters);
@@ -95,21 +95,22 @@ impl Spare {
         spare
     }
 
-    /// Returns whether a spare operation invoked by `by` can overwrite `value`.
+    /// Returns whether a spare operation that was invoked no later than `by` can overwrite `value`.
     fn can_follow(&self, value: u32, by: u32) -> bool {
         self.writes.first().is_some_and(|&(invoked, _)| invoked <= by)
             || self.compare_and_set(value, by).is_some()
     }
 
-    /// Returns the new value of a spare compare-and-set that expects `value` and was invoked by `by`.
+    /// Returns the new value of a spare compare-and-set that expects `value` and was invoked no later than `by`.
     fn compare_and_set(&self, value: u32, by: u32) -> Option<u32> {
         let first = self.compare_and_sets.partition_point(|&(expected, ..)| expected < value);
         let &(expected, invoked, new) = self.compare_and_sets.get(first)?;
         (expected == value && invoked <= by).then_some(new)
     }
 
-    /// Returns the blocks with spare operations inserted after those whose last value is held too long. The earliest
-    /// deadline is served first, since an operation that meets it meets the others too.
+    /// Returns the blocks with spare operations inserted after those whose last value is held too long. The observation that
+    /// completes first gets a spare operation first, because it has the fewest choices: an operation that is invoked in time for
+    /// it is in time for all the others.
     fn inserted(
         &self,
         blocks: &[Zone],
@@ -155,8 +156,9 @@ struct Stretch {
 struct Stretches<'s> {
     /// Indexed by value ID.
     of_value: Vec<Option<Stretch>>,
-    /// One entry per block, sorted by the invocation of the block's first write. Among the blocks up to that one, it holds the
-    /// two whose earliest completion is greatest, as (completion, first value).
+    /// One entry per block, sorted by the invocation of the block's first write. An entry holds that invocation, and two of the
+    /// blocks up to and including its own: those whose earliest completions are latest. Each of the two is stored as (earliest
+    /// completion, first value).
     latest: Vec<(u32, [(u32, u32); 2])>,
     spare: &'s Spare,
 }
@@ -200,7 +202,7 @@ impl<'s> Stretches<'s> {
         })
     }
 
-    /// Returns whether another block can follow this one and begin by `by`.
+    /// Returns whether another block can follow the block of `stretch`, and begin no later than `by`.
     fn can_be_followed(&self, stretch: Stretch, by: u32) -> bool {
         let (block, latest_invocation) = stretch.block;
         let begun = self.latest.partition_point(|&(first_write, _)| first_write <= by);
@@ -289,7 +291,7 @@ impl<'c, 'r> Order<'c, 'r> {
         value
     }
 
-    /// Returns the order with the observations inserted, or those that do not fit.
+    /// Returns the order with the observations inserted or, as the error, the observations that do not fit.
     fn with(&self, observations: &[Observation]) -> Result<Vec<u32>, Vec<Observation>> {
         let places = self.places(observations)?;
         let mut placed: Vec<(u32, u32)> =

@@ -1,31 +1,32 @@
 //! Assigns values to crashed removals from a queue or a bag, whose results are unknown.
 //!
-//! The rules of `containers` still apply, and remove some values only at the end of time. (If a crashed removal took
-//! the value of a crashed insertion, drop both.) Call those values *lost*. Assigning a crashed removal invoked at u to
-//! a lost value lets it leave from u on. An earlier u, and more removals, only permit more orders. If there is an order
-//! without any assignment, none is needed.
+//! The rules of `containers` still apply. (If a crashed removal took the value of a crashed insertion, drop both.) Under those
+//! rules, some values are removed only at the end of time; call them *lost*. Assigning a crashed removal invoked at u to a lost
+//! value lets that value leave at any rank from u on. Making u earlier, or assigning more removals, never rules out an order. If
+//! there is an order without any assignment, none is needed.
 //!
 //! **Constraints on a lost value v.** In a queue, v must leave before each value b that certainly entered after it. So
-//! it must leave by D(v), the first end of `b.leaves` among such b; and u ≤ D(v) suffices, because the relation in
+//! it must leave by D(v), the earliest end of `b.leaves` among such b. Conversely, u ≤ D(v) suffices, because the relation in
 //! `queue` then has no cycle of v and b. In a bag, D(v) is the end of time. In addition, if an `Empty` is placed at a
 //! rank t after the end of `v.enters`, then u ≤ t, so that v's core ends by t.
 //!
 //! Fix the ranks of all `Empty`s outside the cores of the values that are not lost. Each lost value then has a
-//! deadline: the minimum of D(v) and the first such t after the end of `v.enters`. All deadlines can be met if and only
-//! if, for every rank T, the number of lost values with a deadline by T is at most the number of removals invoked by T. The earliest
-//! removal goes to the earliest deadline.
+//! deadline: the minimum of D(v) and the rank of the first `Empty` after the end of `v.enters`. All deadlines can be met if and
+//! only if, for every rank T, the number of lost values with a deadline by T is at most the number of removals invoked by T. The
+//! earliest removal goes to the earliest deadline.
 //!
 //! **Placing the `Empty`s.** Let m(T) be the last rank of an `Empty` up to T. The lost values with a deadline by T are
-//! those with D(v) ≤ T or with `v.enters` ending before m(T), since an earlier `Empty` requires a subset of these. So
-//! the condition for T depends only on m(T), and implies the same condition for every earlier `Empty`. It therefore
-//! holds for all T if and only if each `Empty`'s rank t is *possible* by itself: for every T ≥ t, the number of lost values with
-//! D(v) ≤ T or with `v.enters` ending before t is at most the number of removals invoked by T. (Without an `Empty` up to T, only
-//! D(v) ≤ T counts.) Each `Empty` goes to the first possible rank of its span outside the cores of the values that are not lost.
-//! Ranks of events suffice: for any t, the last invocation up to t is also in the span, and between the two no core ends, no
-//! removal is invoked and no value enters. ∎
+//! those with D(v) ≤ T or with `v.enters` ending before m(T), since every value that must leave before an earlier `Empty` is
+//! among these. So the condition for T depends only on m(T), and implies the same condition for every earlier `Empty`. It
+//! therefore holds for all T if and only if each `Empty`'s rank t is *possible* by itself: for every T ≥ t, the number of lost
+//! values with D(v) ≤ T or with `v.enters` ending before t is at most the number of removals invoked by T. (Without an `Empty` up
+//! to T, only D(v) ≤ T counts.) Each `Empty` goes to the first possible rank of its span outside the cores of the values that are
+//! not lost. Only the ranks of events need to be tried: for any instant t in the span, the last invocation up to t is also in the
+//! span, and between the two no core ends, no removal is invoked and no value enters. ∎
 //!
-//! **Removals in flight** at the end of a prefix have known results, so the value of such a removal may either leave through it or be lost.
-//! Without `Empty`s, a value is lost only if its own removal misses D(v). With `Empty`s, the general search decides.
+//! **Removals in flight** at the end of a prefix have known results, so the value that such a removal returned may either leave
+//! through that removal or be lost. Without `Empty`s, the value is lost only if that removal was invoked after D(v). With
+//! `Empty`s, the general search decides.
 
 use super::Answer;
 use super::containers::{Container, Element};

@@ -41,7 +41,7 @@ impl<'v> Values<'v> {
         number
     }
 
-    /// Returns the ID of a written value, or a fresh ID if it was written before.
+    /// Records a write of `value` and returns the value's ID. If the value was written before, returns a fresh ID instead.
     fn written(&mut self, value: &'v Value) -> u32 {
         let number = self.number(value);
         let facts = &mut self.facts[number as usize];

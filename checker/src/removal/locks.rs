@@ -14,8 +14,8 @@
 //!   holder, that is the same client.
 //! - Another acquisition finds at least as many permits free. If the lock tracks its holder, only a's client could
 //!   acquire there, and it still can.
-//! - A *denial* may have been caused by a alone, so every denial that overlaps the span from a's invocation to r's
-//!   completion is dropped too.
+//! - A *denial*, which is an `acquire` that failed because too few permits were free, may have been caused by a alone, so every
+//!   denial that overlaps the span from a's invocation to r's completion is dropped too.
 //! - An observation that the lock was free, or not held by the caller, stays true when fewer permits are held.
 //!
 //! If r is incomplete, it may be missing from the linearization; then a is outstanding until the end, and the same
@@ -24,9 +24,10 @@
 //! **An acquisition without a release** is outstanding until the end. It is dropped with every denial that does not
 //! complete before its invocation.
 //!
-//! **Several pairs** can be dropped in turn, because the rest keeps its assignment.
+//! **Several pairs** can be dropped in turn, because the remaining releases keep the acquisitions assigned to them.
 //!
-//! If some release has no such acquisition, these rules do not apply: that release might return the permits assigned to another one.
+//! If some release cannot be assigned an acquisition, these rules do not apply: it might return the permits of an acquisition
+//! that is assigned to another release.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -83,8 +84,8 @@ pub(super) fn of_lock<C>(
 /// processed by invocation, so every later release has all the choices of an earlier one, and this greedy assignment
 /// succeeds if any does.
 fn acquisitions<C>(intervals: &[Interval<C>], roles: &[Role<'_>], is_held: bool) -> Option<Vec<(u32, u32)>> {
-    // (time, is an acquisition, position). At a tie the release comes first, because it must not match that
-    // acquisition.
+    // (time, is an acquisition, position). At equal times a release sorts before an acquisition, because it may only be paired
+    // with one that completed strictly earlier.
     let mut ends: Vec<(u64, bool, u32)> = Vec::new();
     for (position, role) in (0..).zip(roles) {
         let interval = &intervals[position as usize];

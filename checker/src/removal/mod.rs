@@ -19,8 +19,8 @@ use crate::model::Model;
 
 /// The operations that can be dropped from a history, and their dependencies, by position.
 ///
-/// Guarantee: let U be a set of removable operations that contains b whenever it contains a, for every bond (a, b). If
-/// the history is linearizable, it is still linearizable without U.
+/// A *bond* (a, b) says that dropping a requires dropping b. Guarantee: let U be a set of removable operations that contains b
+/// whenever it contains a, for every bond (a, b). If the history is linearizable, it is still linearizable without U.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removal {
     /// Whether each operation can be dropped at all.
@@ -29,7 +29,8 @@ pub struct Removal {
     pub bonds: Vec<(u32, u32)>,
 }
 
-/// Maximum number of bonds per operation. Beyond that, only pure calls are removable.
+/// Maximum average number of bonds per operation. Rules that need more are not used; the fallback is that only pure calls are
+/// removable or, for a set, that all operations on a value are dropped together.
 const BONDS_PER_OPERATION: usize = 64;
 /// Maximum total number of bonds, to bound memory.
 const BONDS_LIMIT: usize = 1 << 21;
@@ -72,10 +73,10 @@ fn limit(operations: usize) -> usize {
 /// Rules for queues, stacks, bags and priority queues, and for sets with too many bonds for [`sets`].
 ///
 /// All operations on a value v are dropped together: its insertions, removals and membership tests, and the whole-set
-/// reads that contain it. Every state of a linearization then loses its copies of v and nothing else. A first, last or
-/// least element other than v remains so, an empty container stays empty, and observations of other values are
-/// unaffected. `Empty`, `Contains` and `Members` are pure, and can be dropped alone. A crashed removal with an unknown
-/// result must stay; if it took v, it now does not take effect.
+/// reads that contain it. Every state of a linearization then loses its copies of v and nothing else. An element other than v
+/// that was first, last or least still is, an empty container stays empty, and observations of other values are unaffected.
+/// `Empty`, `Contains` and `Members` are pure, and can be dropped alone. A crashed removal with an unknown result must stay; if
+/// it took v, it now does not take effect.
 fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
     // The first and last change of each value. The changes of a value are bonded in a cycle, so that dropping one drops them all.
     let mut rings: FxHashMap<&Value, (u32, u32)> = FxHashMap::default();
@@ -121,13 +122,14 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
 /// observes v or is a failed comparison. An operation can directly follow w unless it completed before w was invoked,
 /// or a completed write lies entirely between the two.
 ///
-/// For readability, an observation of v also keeps its likely source: the last write of v invoked before it completed.
-/// Otherwise a stale read would look like a read of an unwritten value.
+/// To keep counterexamples readable, an observation of v is also bonded to its likely source, so that the source stays as long as
+/// the observation does. The likely source is the last write of v that was invoked before the observation completed. Otherwise a
+/// stale read would look like a read of an unwritten value.
 ///
 /// **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining operation,
 /// and w the last write before it in the original. If w remains, o finds the same value, because the value written does
-/// not depend on the previous state. If there is no w, o still finds the initial value. If w is in U, then o directly
-/// follows it and so observes nothing: it is a plain write, which is always legal.
+/// not depend on the previous state. If there is no w, o still finds the initial value. If w is in U, then o would be in U too if
+/// it observed the register, because it directly follows w. So o is a plain write, which is always legal.
 fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -> Option<Removal> {
     let writes = Writes::of(intervals, roles);
     let mut observers: FxHashMap<&Value, Observers> = FxHashMap::default();
@@ -205,7 +207,8 @@ fn written<'c>(role: &Role<'c>) -> Option<&'c Value> {
 
 /// The completed writes.
 struct Writes {
-    /// Sorted by invocation: the invocation time, and the earliest completion from this write on.
+    /// One entry for each write, sorted by invocation: its invocation time, and the earliest completion among it and all later
+    /// entries.
     completed_from: Vec<(u64, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Removal rules for sets: single additions and removals of a value.
+//! Removal rules for sets. They allow a single addition or removal to be dropped, while other changes of the same value stay.
 //!
 //! An observation can be dropped alone. A change is dropped together with its dependents:
 //!
@@ -6,8 +6,8 @@
 //!   between;
 //! - a removal, with every addition of the value that can precede it with no other removal in between.
 //!
-//! An operation b can follow a with no such change in between, unless b completed before a was invoked or such a change lies
-//! entirely between them.
+//! In both rules, an operation b can follow an operation a unless b completed before a was invoked, or a change that the rule
+//! excludes lies entirely between them in real time.
 //!
 //! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining observation,
 //! and consider the last change of its value before it.
@@ -18,8 +18,9 @@
 //!   in U. The last of them is a removal. The first removal among them follows a with no other removal in between, so a is in
 //!   U: a contradiction.
 //!
-//! For readability, an observation that found or tested a value also keeps the last addition of it invoked before the
-//! observation completed. Extra bonds never affect soundness.
+//! To keep counterexamples readable, an observation that found or tested a value is also bonded to the last addition of that
+//! value invoked before the observation completed. That addition then stays as long as the observation does. Extra bonds never
+//! affect soundness.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;

@@ -49,8 +49,8 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, question: &Question)
     Ok(())
 }
 
-/// Returns an error message if `operation` has no key although the operation `keyed` has one. It would be checked on an object of
-/// its own, which no keyed operation touches.
+/// Returns an error message if `operation` has no key although the operation `keyed` has one. Without this error, `operation`
+/// would be checked against a separate object, which no keyed operation touches.
 fn missing_key(
     operation: &Operation<'_>,
     keyed: Option<&Operation<'_>>,

@@ -1,9 +1,9 @@
 //! Checks a history against a [`CheckSpec`]. This is the only place that chooses checkers, for runs and for files alike.
 //!
-//! A guess never decides a verdict. Where the specification and the file leave something open, the history is checked under each
+//! A guess never decides a verdict. Where the options and the history file leave something open, the history is checked under each
 //! plausible interpretation, called a *reading*, and the verdict is unknown if the readings disagree.
 //!
-//! - `question` resolves the model, the level and the initial value, and refuses options that would do nothing.
+//! - `question` resolves the model, the consistency level and the initial value, and refuses options that would do nothing.
 //! - `input` refuses operations with parts that the model would ignore.
 //! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a reading to a history.
 //! - `own` runs the user's own checkers in place of a built-in model.
@@ -31,11 +31,11 @@ pub use own::check_with;
 use question::Question;
 pub use question::{consistency_names, fields_of, is_path, model_names, models_with_field};
 
-/// The model is detected from this many transactions, unless later ones do not fit it. Examining all of them would take a third
-/// of the time of the check.
+/// The number of transactions from which the model is detected. If the check then returns an error, detection is repeated on all
+/// transactions. Always examining all of them would take a third of the time of the check.
 const SAMPLED_TRANSACTIONS: usize = 10_000;
 
-/// Returns a specification with the model that the operations imply. Everything else is left open.
+/// Returns a `CheckSpec` with the model that the operations imply. All its other options are unset.
 ///
 /// # Errors
 /// Fails if no model fits, or several do.
@@ -47,7 +47,7 @@ pub fn detect(history: &History) -> Result<CheckSpec, CheckError> {
 /// Checks `history`, which must have been read with `spec.read`.
 ///
 /// # Errors
-/// Fails if the operations do not fit the model, or a part of the specification or of an operation would be ignored.
+/// Fails if the operations do not fit the model, or if the check would ignore an option in `spec` or a part of an operation.
 pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Result<Verdict, CheckError> {
     if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
         return check_without_clients(history, spec, context);
@@ -132,7 +132,7 @@ pub fn isolation(history: &History, spec: &CheckSpec) -> Result<Isolation, Check
     Ok(question.isolation(&question.initial(history, spec.initial.as_deref())?))
 }
 
-/// Returns whether the harness or the simulator recorded `history`. Such a history leaves nothing open.
+/// Returns whether the harness or the simulator recorded `history`. Such a history is unambiguous, so it has only one reading.
 fn is_run(history: &History, spec: &CheckSpec) -> bool {
     spec.run.is_some() || history.events().iter().any(Event::marks_run)
 }

@@ -9,11 +9,11 @@ use super::{CheckSpec, Compare, NilRead, complete, has_operations, is_run, readi
 use crate::checker::{CheckError, Checker, Context};
 use crate::verdict::{CheckVerdict, Verdict};
 
-/// Like [`check`](super::check), with `own` as the checkers of the operations. `spec.model` only names them. If `own` is empty,
-/// this is the same as `check`.
+/// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model` is only the name under which
+/// they are reported. If `own` is empty or `spec.model` is unset, this is the same as `check`.
 ///
 /// # Errors
-/// Fails if a checker fails, or if `spec` has options that only built-in models use.
+/// Fails if a checker returns an error, or if `spec` has options that only built-in models use.
 pub fn check_with(
     history: &History,
     spec: &CheckSpec,
@@ -38,7 +38,7 @@ pub fn check_with(
     }
     let (property, is_run, own) = (Property::Workload, is_run(history, spec), own.to_vec());
     let question = Question { model, is_detected: false, property, are_transactions: false, is_run, own };
-    // Only the order of events is left open.
+    // Fix every option that could give several readings, except the order of events.
     let literal = CheckSpec {
         initial: Some(nil),
         nil_read: Some(NilRead::Absent),

@@ -1,4 +1,4 @@
-//! [`Question`]: the model and the property to check, resolved from a specification.
+//! [`Question`]: the model and the property to check, resolved from a `CheckSpec`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub fn fields_of(model: &str) -> &'static [&'static str] {
     }
 }
 
-/// Returns the built-in models that read the field which a file calls `name`.
+/// Returns the built-in models that read the field `name`, which is spelled as in a history file.
 pub fn models_with_field(name: &str) -> impl Iterator<Item = &'static str> {
     model_names().filter(move |model| fields_of(model).iter().any(|field| models::is_field(name, field)))
 }
@@ -81,7 +81,7 @@ pub(super) struct Question {
 }
 
 impl Question {
-    /// Resolves `spec`. If the model is detected, only the first `sampled` transactions count.
+    /// Resolves `spec`. If the model must be detected, detection looks only at the first `sampled` transactions.
     pub fn of(history: &History, spec: &CheckSpec, sampled: usize) -> Result<Question, CheckError> {
         let operations = history.operations();
         let are_transactions =
@@ -184,7 +184,7 @@ impl Question {
         }
     }
 
-    /// Returns the checkers of the operations.
+    /// Returns the checkers that judge the clients' operations.
     pub fn checkers<'a>(&self, initial: &Initial) -> Result<CheckConfig<'a>, CheckError> {
         let (model, config) = (&self.model, CheckConfig::default());
         match self.property {
@@ -209,7 +209,8 @@ impl Question {
         Ok(if model == FencedRegister::NAME && self.is_run { config.with(LocksExclude) } else { config })
     }
 
-    /// Returns the isolation checker: the requested one, or else strict serializability of registers.
+    /// Returns the isolation checker for this question. If the property is not an isolation level, the checker tests strict
+    /// serializability of `rw-register` transactions.
     pub fn isolation(&self, initial: &Initial) -> Isolation {
         let initial = initial.clone();
         match self.property {
@@ -219,7 +220,8 @@ impl Question {
     }
 }
 
-/// Returns `entries` with their keys replaced by the equivalent ones in `keys`; `None` if there is no such key.
+/// Returns `entries` with their keys replaced by the equivalent ones in `keys`; `None` if no key of `entries` has an equivalent.
+/// Entries without an equivalent are kept unchanged.
 fn matching<'h>(
     entries: &[(Value, Value)],
     keys: impl Iterator<Item = &'h Value>,
@@ -248,7 +250,7 @@ pub(super) fn keys_in_argument<'h>(operation: &Operation<'h>) -> Vec<&'h Value> 
     }
 }
 
-/// Resolves the level for `model`, and refuses one that it cannot check.
+/// Resolves the consistency level for `model`. Fails if that level cannot be checked for the model.
 fn property(model: &str, level: Option<&str>, spec: &CheckSpec) -> Result<Property, CheckError> {
     let assumption = spec.assume.as_deref().map(assumption).transpose()?;
     let data = DataModel::named(model);
@@ -319,7 +321,8 @@ fn detect(
     if operations.is_empty() {
         return Ok("register");
     }
-    // Transactions on registers may write a value twice, which only `kv` allows.
+    // Detect only `list-append` here. Transactions on registers may write a value twice, which `kv` allows but `rw-register` does
+    // not.
     let lists =
         are_transactions.then(|| DataModel::meant_by(history, &[DataModel::ListAppend], sampled)).flatten();
     if let Some(model) = lists.map(DataModel::name).or_else(|| Specification::shown_by(operations)) {

@@ -1,4 +1,5 @@
-//! Checks a history under every plausible reading of what its specification leaves open.
+//! Checks a history under every plausible *reading*: an interpretation of the points that neither the options nor the file
+//! settle.
 //!
 //! | open | readings | plausible if |
 //! | --- | --- | --- |
@@ -9,7 +10,7 @@
 //!
 //! A different event order, or treating two spellings of a key as one key, can create a violation, so those readings are always
 //! checked. The other readings can only remove violations. They are tried one after the other, and only while the history is
-//! invalid, so a valid history is checked once.
+//! invalid, so they cost nothing for a valid history.
 
 use std::borrow::Cow;
 
@@ -28,7 +29,7 @@ struct Readings<'a> {
     history: &'a History,
     question: &'a Question,
     context: &'a Context<'a>,
-    /// The verdicts so far, from the strictest reading to the most lenient. Each has its specification.
+    /// The verdicts so far, from the strictest reading to the most lenient. Each holds the `CheckSpec` of its reading.
     verdicts: Vec<Verdict>,
 }
 
@@ -102,8 +103,9 @@ impl Readings<'_> {
         Ok(())
     }
 
-    /// Adds a more lenient reading, unless the model cannot interpret it, and calls `pin` on the specifications of the stricter ones.
-    /// Returns whether it was added.
+    /// Checks the history under a more lenient reading and adds the verdict, unless the check returns an error. Returns whether
+    /// the verdict was added. If it was, calls `pin` on the `CheckSpec` of each earlier verdict, to make its stricter choice
+    /// explicit.
     fn relax(&mut self, spec: &CheckSpec, initial: &Initial, pin: fn(&mut CheckSpec)) -> bool {
         let Ok(verdict) = self.check(spec, initial) else { return false };
         self.verdicts.iter_mut().for_each(|verdict| pin(&mut verdict.spec));
@@ -142,7 +144,7 @@ impl Readings<'_> {
         Ok(Verdict { spec: spec.clone(), ..crate::check(&history, &config)? })
     }
 
-    /// Returns whether a state other than the empty one may explain the violation in the last verdict.
+    /// Returns whether a non-empty initial state may explain the violation in the last verdict.
     fn is_initial_in_doubt(&self, spec: &CheckSpec) -> Result<bool, CheckError> {
         let checks = || self.verdicts.last().into_iter().flat_map(|verdict| &verdict.checks);
         let garbage = Anomaly::GarbageRead.to_string();
@@ -173,7 +175,8 @@ fn is_empty(initial: &Initial) -> bool {
     matches!(initial, Initial::Value(value) if is_empty(value))
 }
 
-/// Returns the last verdict if all agree: its evidence is a violation under every reading before it. Otherwise the verdict is unknown.
+/// If all verdicts agree, returns the last one, because its evidence also shows a violation under the earlier, stricter readings.
+/// If they disagree, returns an unknown verdict that lists the readings.
 fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
     let readings: Vec<Reading> = verdicts.iter().map(reading).collect();
     let last = verdicts.pop().unwrap_or_else(|| Verdict::of(Vec::new()));

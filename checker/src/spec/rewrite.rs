@@ -41,7 +41,7 @@ pub(super) fn has_nil_reads(history: &History) -> bool {
     })
 }
 
-/// Returns the history in which reads of nil have no result.
+/// Returns a copy of the history in which reads of nil have no result, so that they match any state.
 pub(super) fn without_nil_reads(history: &History) -> History {
     rewritten(history, |event| {
         if reads_nil(event) {
@@ -119,7 +119,7 @@ fn appends_numbers_to_text(history: &History) -> bool {
         })
 }
 
-/// Replaces the scalars in `value` by their canonical forms. Digits stay text unless `has_numbers`.
+/// Replaces the scalars in `value` by their canonical forms. A string of digits becomes a number only if `has_numbers` is true.
 pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
     let all = |elements: &[Value]| elements.iter().map(|element| loosen(element, has_numbers)).collect();
     match value {

@@ -130,10 +130,9 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
             .max()
             .filter(|count| *count > 0)
     };
-    gaps.extend(
-        count("partitions-not-checked")
-            .map(|keys| format!("further keys, after the first violation: {keys} (--all)")),
-    );
+    gaps.extend(count("partitions-not-checked").map(|keys| {
+        format!("{keys} more of the keys, because checking stops at the first violation (labrys check --all)")
+    }));
     gaps.extend(
         count("never-read")
             .map(|elements| format!("elements that no later read could have returned: {elements}")),
@@ -172,7 +171,8 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     gaps
 }
 
-/// Names the extra fields of Jepsen's formats, which are metadata by definition.
+/// Lists the extra fields of operations that no checker read. Jepsen's formats define extra fields as metadata, so they are not
+/// an input error there.
 fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
     let clients = history.events().iter().filter(|event| event.process.is_client());
     let names: BTreeSet<&str> = clients.flat_map(|event| event.extra()).map(|(name, _)| &**name).collect();
@@ -209,7 +209,7 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
     let why = if is_black_box {
         "the nodes are checked as black boxes"
     } else {
-        "the nodes did not report that state"
+        "these checks need the terms and digests that only a built-in client can read"
     };
     (!missing.is_empty() && history.named(Process::OBSERVER).next().is_some())
         .then(|| format!("{}, because {why}", missing.join(", ")))

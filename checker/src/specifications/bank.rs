@@ -120,8 +120,9 @@ fn has_transfer_before(operations: &[Operation<'_>], read: &Operation<'_>) -> bo
     })
 }
 
-/// Checks that each final balance is the initial balance, given in the read's argument, plus all acknowledged transfers and possibly
-/// some of those whose outcome is unknown.
+/// Checks each balance in a final read. It must lie in the range that results from the initial balance, all transfers
+/// acknowledged before the read, and any of the other transfers that did not fail. The read's argument gives the initial
+/// balances.
 fn check_final_read(
     operations: &[Operation<'_>],
     read: &Operation<'_>,

@@ -6,8 +6,8 @@
 //! | `write v` | `ok` | inserts `v`; values are unique |
 //! | `read` | `ok [v …]` | all inserted values |
 //!
-//! A read may observe only initial values, and writes that did not fail and were invoked before it completed. O(n log n), where
-//! n counts the writes and all values that were read.
+//! Every value in a read must be an initial value, or come from a write that did not fail and was invoked before the read
+//! completed. O(n log n), where n counts the writes and all values that were read.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};

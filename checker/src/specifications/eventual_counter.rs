@@ -5,7 +5,7 @@
 //!
 //! | anomaly | description |
 //! | --- | --- |
-//! | `unexpected` | a read exceeds what the updates invoked by then can add up to, in either direction |
+//! | `unexpected` | a read is above the greatest, or below the least, total that the updates invoked by then can produce |
 //! | `lost` | a final read differs from the sum of the acknowledged updates by more than the indeterminate ones explain |
 //! | `diverged` | the counter only grows, and a final read is below an earlier read that is not final |
 //!
@@ -64,7 +64,7 @@ pub(super) fn check(
             None => {}
         }
     }
-    // The possible totals after each prefix of the updates.
+    // The range of possible totals after each prefix of the updates.
     let mut possible = vec![Range(counter.init(), counter.init())];
     for (position, (_, amount)) in updates.iter().enumerate() {
         possible.push(possible[position].widened(*amount));

@@ -32,7 +32,8 @@ struct Kind {
 }
 
 impl Findings {
-    /// Returns whether `read` is a final read of a run, which must observe every acknowledged write at any consistency level.
+    /// Returns whether `read` is one of the final reads of a run. A final read must observe every acknowledged write, whatever
+    /// the consistency level.
     pub fn is_final(&self, read: &Operation<'_>) -> bool {
         self.recovered_at.is_some_and(|recovered_at| recovered_at < read.invoke_index())
     }
@@ -65,7 +66,7 @@ impl Findings {
         self.unknown_reason.get_or_insert(location + &why);
     }
 
-    /// Increments the statistic `name`.
+    /// Adds `more` to the statistic `name`.
     pub fn count(&mut self, name: &str, more: usize) {
         let count = self.statistics.entry(name.to_owned()).or_insert_with(|| 0.into());
         *count = (count.as_u64().unwrap_or(0) + more as u64).into();

@@ -55,8 +55,8 @@ pub(super) fn check_uniqueness(
     Ok(())
 }
 
-/// Reports duplicate IDs, and IDs that do not exceed one that was returned before their operation was
-/// invoked.
+/// Reports duplicate IDs, and IDs that are out of order. An ID must be greater than every ID that was returned before its
+/// operation was invoked.
 pub(super) fn check_order(
     operations: &[Operation<'_>],
     _: &Initial,

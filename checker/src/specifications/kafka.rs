@@ -6,7 +6,7 @@
 //! | `txn`, `send`, `poll` with steps | `ok` | the steps took effect, as a transaction |
 //! | step `[:send k v]` | `[:send k [o v]]` | `v` is in log `k` at offset `o`; values are unique |
 //! | step `[:poll]` | `[:poll {k [[o v] …]}]` | the next records of each log, with their offsets |
-//! | `produce v` | `ok o` | `v` is at offset `o` of the operation's key, which is a log of its own |
+//! | `produce v` | `ok o` | `v` is at offset `o` of the log that the operation's key names |
 //! | `fetch o` | `ok [[o v] …]` | consecutive records of that log, from offset `o` on |
 //! | `assign [k …]`, `subscribe [k …]` | `ok`, `info` | the process switches logs and may resume at any offset |
 //!
@@ -26,12 +26,12 @@
 //! | `reordered-send` | a producer's record got a smaller offset than its previous one |
 //!
 //! After a `subscribe`, the system may rebalance logs between consumers at any time, so records need to be
-//! consecutive only within one poll. If neither an acknowledged record nor any later one was polled, the
-//! record may be lost, and the verdict is unknown.
+//! consecutive only within one poll. If an acknowledged record was never polled, and neither was any later record of its log, it
+//! may or may not be lost, and the verdict is unknown.
 //!
-//! The logs are initially empty or unknown. If they are unknown, an `unexpected` record may be an initial
-//! one, unless it follows a record that was sent. If the user specified neither, such a record makes the
-//! verdict unknown. O(n log n) for n records.
+//! The initial contents of the logs are either empty or unknown. If they are unknown, a polled record that was never sent may
+//! have been there from the start, so it is `unexpected` only if it follows a record that was sent. If the user did not say which
+//! of the two applies, a record that may be an initial one makes the verdict unknown. O(n log n) for n records.
 
 use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
@@ -49,10 +49,10 @@ struct Record<'h> {
     value: &'h Value,
     /// The operation that sent it. Among several attempts, `ok` is preferred to `info`, and `info` to `fail`.
     sent_by: Option<usize>,
-    /// The number of attempts that did not fail, and the invocation of the first.
+    /// The number of attempts that did not fail, and the invocation time of the first of them.
     attempts: usize,
     first_sent_at: Option<u64>,
-    /// The first operation to complete that polled it.
+    /// Among the operations that polled it, the one that completed first.
     polled_by: Option<usize>,
     /// Its rank among the known records of its log.
     rank: Option<usize>,
@@ -311,8 +311,8 @@ impl<'h> Logs<'h> {
         }
     }
 
-    /// Checks that a record was sent before `poll`, the first to return it, completed. Otherwise `initial`
-    /// must allow it.
+    /// Checks that a send of `record` was invoked before `poll` completed, and did not fail. `poll` is the first operation that
+    /// returned the record. If no send had been invoked, that is a violation unless the initial contents are unknown.
     fn check_sender(
         &self,
         record: &Record<'_>,

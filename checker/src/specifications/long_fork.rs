@@ -7,9 +7,9 @@
 //! | `txn [[:w k v]]` | any | sets `k` |
 //! | `txn [[:r k nil] [:r l nil] …]` | `ok [[:r k v] [:r l nil] …]` | `k` was set and `l` was not |
 //!
-//! The function may also be `read` or `write`. Reads may cover different keys: x without y, y without z, and
-//! z without x form a cycle too. The `rw-register` model reports the same anomaly as `G-nonadjacent-item` if
-//! the history contains the writes. O(n) on a valid history, where n counts the keys of all reads.
+//! The function may also be `read` or `write`. Reads may cover different keys, so a fork can involve more than two reads: for
+//! example, one sees x but not y, one y but not z, and one z but not x. The `rw-register` model reports the same anomaly as
+//! `G-nonadjacent-item` if the history contains the writes. O(n) on a valid history, where n counts the keys of all reads.
 
 use labrys_history::{Completion, Operation, Step, Value};
 use rustc_hash::FxHashMap;
@@ -41,8 +41,8 @@ pub(super) fn check(
     let mut keys: Vec<&Value> = Vec::new();
     let mut numbers: FxHashMap<&Value, usize> = FxHashMap::default();
     let mut values: FxHashMap<&Value, &Value> = FxHashMap::default();
-    // Edges from a write to a read that observes it, and from a read to a write that it misses. Writes are
-    // numbered after the operations.
+    // Edges from a write to a read that observes it, and from a read to a write that it misses. In this graph, the nodes of the
+    // operations come first, followed by one node for the write of each key.
     let (mut observed, mut missed) = (Vec::new(), Vec::new());
     for (read, operation) in operations.iter().enumerate() {
         let Completion::Ok { value, .. } = operation.completion() else { continue };

@@ -1,9 +1,8 @@
 //! Checkers for Jepsen's workloads whose property is not linearizability: it is weaker, or it spans several
 //! objects.
 //!
-//! Each has Jepsen's name, or gives that name in its description. Each counts anomalies in one pass, without
-//! a search. An indeterminate operation may or may not have happened, and an anomaly is reported only if
-//! neither case explains it.
+//! Each checker is named as in Jepsen, or gives Jepsen's name in its description. Each counts anomalies in one pass, without a
+//! search. An indeterminate operation may or may not have happened, and an anomaly is reported only if neither case explains it.
 //!
 //! To add a checker, add a file and an entry in [`SPECIFICATIONS`].
 
@@ -33,8 +32,8 @@ pub struct SpecificationRow {
     pub name: &'static str,
     /// One line for `--help`.
     pub description: &'static str,
-    /// The sorted set of functions that identifies this checker. If empty, the functions alone do not select
-    /// it.
+    /// If a history's operations have exactly these functions (`:f`, sorted), this checker is selected automatically. Empty if the
+    /// functions are not enough to identify the checker.
     functions: &'static [&'static str],
     /// Checks the operations on one independent key, given its initial value.
     check: fn(&[Operation<'_>], &Initial, &mut Findings) -> Result<(), CheckError>,
@@ -110,7 +109,8 @@ pub static SPECIFICATIONS: &[SpecificationRow] = &[
     },
 ];
 
-/// Returns whether an operation has the field `final` (Maelstrom's `final?`): the system had time to converge before it.
+/// Returns whether an operation has the field `final` (Maelstrom's `final?`), which says that the system had time to converge
+/// before the operation was invoked.
 fn is_marked_final(operation: &Operation<'_>) -> bool {
     operation
         .fields()
@@ -140,8 +140,8 @@ impl Specification {
         SPECIFICATIONS.iter().find(is_meant).map(|row| row.name)
     }
 
-    /// Returns the name of the checker that the shape of the arguments identifies, e.g. `kafka` for `[[:send
-    /// 0 5]]`. Single-object models would mistake such arguments for values.
+    /// Returns the name of the checker that the shape of the arguments identifies, e.g. `kafka` for `[[:send 0 5]]`. Without this
+    /// test, a model of a single object, such as a queue, would treat these arguments as ordinary values.
     #[must_use]
     pub fn shown_by(operations: &[Operation<'_>]) -> Option<&'static str> {
         let is_row = |pair: &[Value]| matches!(pair, [Value::Nil, _] | [_, Value::Nil]);
@@ -157,7 +157,8 @@ impl Specification {
                 _ => None,
             }
         });
-        // A priority queue can hold such pairs too.
+        // A priority queue also has `insert`, and its elements may be pairs. So choose `write-skew` only if there is no other
+        // function.
         let has_only_insertions = || operations.iter().all(|operation| operation.f() == "insert");
         let shown = shown.filter(|name| *name != "write-skew" || has_only_insertions());
         shown.or_else(|| causal_reverse::is_shown_by(operations).then_some(causal_reverse::NAME))

@@ -10,18 +10,18 @@
 //! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked later
 //! should contain it. The element is
 //!
-//! - *lost*, a violation, if the final reads miss it;
-//! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Such a read is made on each replica
-//!   after it had time to converge;
+//! - *lost*, a violation, if a read invoked after it became known misses it, and no later read contains it;
+//! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Each replica serves one final read after
+//!   the system has had time to converge;
 //! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
 //! - *never read* if no read was invoked after it became known.
 //!
-//! Initial elements are known from the start. It is also a violation if a read contains an element twice, or
-//! one whose `add` had not been invoked. O(total size of all reads).
+//! Initial elements are known from the start. It is also a violation if a read contains an element twice, or contains an element
+//! whose `add` had not been invoked when the read completed. O(total size of all reads).
 //!
-//! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be
-//! duplicated and separated by padding (nil), and only an acknowledged record is known. See Ghemawat, Gobioff and Leung, "The
-//! Google file system", SOSP 2003, section 3.3.
+//! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be duplicated and
+//! separated by padding (nil), and a record becomes known only if its `append` is acknowledged. See Ghemawat, Gobioff and Leung,
+//! "The Google file system", SOSP 2003, section 3.3.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -47,13 +47,14 @@ const FILE: Collection = Collection { name: "record-append", add: "append", may_
 
 struct Element<'o, 'h> {
     value: &'h Value,
-    /// The invocation of its first `add`.
+    /// The position in the history at which its first `add` was invoked.
     began: u64,
     /// The operation that added it; `None` for an initial element.
     added: Option<&'o Operation<'h>>,
     /// When it became known: the position in the history, and the time in nanoseconds.
     known: Option<(u64, u64)>,
-    /// The last read, by invocation, that contains it, and the last that misses it after it became known.
+    /// The last read that contains the element, and the last read that misses it although it was known. Reads are ordered by
+    /// invocation.
     present: Option<&'o Operation<'h>>,
     absent: Option<&'o Operation<'h>>,
 }
@@ -167,8 +168,8 @@ fn scan_reads(
     }
 }
 
-/// Finds the last reads with and without each element, scanning backwards. An element is tracked until a read
-/// misses it.
+/// Finds the last reads with and without each element, scanning backwards. The scan stops tracking an element at the first read
+/// that misses it, or that was invoked before the element became known.
 fn find_last_reads<'o, 'h>(
     reads: &mut [Read<'o, 'h>],
     numbers: &FxHashMap<&Value, usize>,
@@ -200,7 +201,8 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mu
     for Element { value, added, known, present, absent, .. } in states {
         let Some((known_at, known_ns)) = known else { continue };
         let began = |read: &Option<&Operation<'_>>| read.map(|read| read.invoked_at());
-        // An indeterminate addition may surface during the final reads.
+        // An indeterminate `add` may take effect between two final reads. So an element is required only if it was known before the
+        // first of them.
         let is_due = converged_at.is_none_or(|converged_at| *known_at <= converged_at);
         match absent {
             Some(missed_by)

@@ -4,8 +4,9 @@
 //! deliver at least once. An indeterminate `dequeue` may have removed any value, so values are reported as
 //! lost only if more are missing than there are such dequeues.
 //!
-//! Values count as lost only after a complete drain: a dequeue that was invoked after the last enqueue found the queue empty, and so
-//! did all dequeues with the field `final`. Otherwise missing values make the verdict unknown.
+//! Values count as lost only if the queue was drained. That requires a dequeue that finds the queue empty, invoked after the last
+//! successful enqueue completed. Every dequeue with the field `final` must also find it empty. If values are missing but the queue
+//! was not drained, the verdict is unknown.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;

@@ -26,7 +26,7 @@ pub(super) struct Accesses {
     pub in_real_time: Vec<(u32, u32)>,
     /// For each operation, its session and whether its outcome is known.
     session: Vec<(u32, bool)>,
-    /// The last operation of each session if its outcome is unknown.
+    /// For each session, its last operation if that operation's outcome is unknown.
     unfinished: Vec<Option<u32>>,
     /// The number of keys.
     pub keys: usize,
@@ -51,9 +51,10 @@ impl Accesses {
         }
     }
 
-    /// Adds the next operation in order of invocation, with its external reads and the keys that it wrote.
+    /// Adds the next operation in order of invocation, with its external reads (those that did not return its own writes) and the
+    /// keys that it wrote.
     pub fn push(&mut self, session: u32, is_known: bool, reads: &[Read], writes: &[u32]) {
-        let operation = self.number();
+        let operation = self.operation_count();
         let of_session = &mut self.sessions[session as usize];
         self.previous.push(of_session.last().copied().unwrap_or(NONE));
         if is_known {
@@ -116,13 +117,13 @@ impl Accesses {
     }
 
     /// Returns the number of operations.
-    pub fn number(&self) -> u32 {
+    pub fn operation_count(&self) -> u32 {
         self.ends.len() as u32
     }
 
-    /// Returns an ID shared by operations whose writes are ordered by their session. An indeterminate operation may
-    /// take effect after its successors, so it gets an ID of its own. So does every operation on lists, whose order
-    /// comes from the reads.
+    /// Returns the ID of the operation's chain. A chain is a group of operations whose writes take effect in session order;
+    /// normally it is the whole session. An indeterminate operation forms a chain by itself, because it may take effect after its
+    /// successors. In a list history, every operation forms its own chain, because the reads reveal the order of appends.
     pub fn chain(&self, operation: u32) -> u32 {
         match self.session[operation as usize] {
             (session, true) if self.lists.is_empty() => session,
@@ -149,7 +150,7 @@ impl Accesses {
     /// Splits each operation i into 2i, which reads, and 2i + 1, which writes.
     pub fn split(&self) -> Accesses {
         let mut split = Accesses::new(self.sessions.len(), self.keys);
-        for operation in 0..self.number() {
+        for operation in 0..self.operation_count() {
             let (session, is_known) = self.session[operation as usize];
             let reads: &[Read] = if is_known { self.reads(operation) } else { &[] };
             split.push(session, is_known, reads, &[]);
@@ -164,8 +165,8 @@ impl Accesses {
         split
     }
 
-    /// Returns the first half of this operation after it is [split](Self::split), or the second half if it is indeterminate,
-    /// because its reads are then unknown.
+    /// Returns the ID at which this operation starts after the [split](Self::split). That is its reading half, unless the operation
+    /// is indeterminate: then its reads are unknown, and it starts with its writing half.
     pub fn first_of(&self, operation: u32) -> u32 {
         2 * operation + u32::from(!self.is_known(operation))
     }
@@ -185,7 +186,7 @@ impl Accesses {
     }
 
     /// Returns whether any operation read from another one.
-    pub fn are_related(&self) -> bool {
+    pub fn any_read_saw_a_write(&self) -> bool {
         self.reads.iter().any(|read| read.writer != INITIAL)
     }
 }

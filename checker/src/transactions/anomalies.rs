@@ -7,7 +7,7 @@ use std::fmt;
 
 use super::consistency::{ADYA, ADYA_2000, BAILIS, CERONE, DAUDJEE, ELLE, Levels, Source};
 
-/// An anomaly, most severe first.
+/// A kind of anomaly. The variants are listed from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Anomaly {
     /// A read returned a value that no transaction wrote.
@@ -34,12 +34,13 @@ pub enum Anomaly {
     Cycle(Shape, Order),
 }
 
-/// The class of a cycle by its dependencies, most severe first.
+/// The class of a cycle, determined by its dependencies. The variants are listed from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Shape {
     /// Write cycle: only write-write edges.
     G0,
-    /// Cyclic information flow: also write-read edges, or write-write edges from indeterminate transactions.
+    /// Cyclic information flow: no anti-dependency, and at least one write-read edge or write-write edge from an indeterminate
+    /// transaction.
     G1c,
     /// Exactly one anti-dependency.
     GSingle,

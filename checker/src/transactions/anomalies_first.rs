@@ -1,7 +1,8 @@
 //! Checks strict serializability of register transactions, with anomaly detection as a fast path.
 //!
 //! [`Isolation`] requires unique writes, but it is much faster than a linearizability search over whole transactions
-//! ([`crate::Linearizable`]), and its anomalies are easier to read. The search handles the remaining cases.
+//! ([`crate::Linearizable`]), and its anomalies are easier to read. The search runs if writes are not unique, if the initial state
+//! is unknown, or if the isolation check is inconclusive.
 
 use labrys_history::History;
 
@@ -26,7 +27,8 @@ impl AnomaliesFirst {
         AnomaliesFirst { isolation: is_known.then_some(isolation), search }
     }
 
-    /// Returns a verdict that the search could not change, using at most half of the time limit.
+    /// Runs the isolation check with half of the time limit. Returns its verdict if that is conclusive, and `None` if the search is
+    /// still needed, either to decide or to produce a requested linearization.
     fn decide(&self, history: &History, context: &Context<'_>) -> Option<CheckVerdict> {
         let mut context = *context;
         context.budget.time = context.budget.time.map(|(clock, limit)| (clock, limit / 2));
@@ -53,7 +55,8 @@ impl Checker for AnomaliesFirst {
             Some(verdict) if is_explained(&verdict) => return Ok(verdict),
             decided => decided,
         };
-        // If the search finishes, it identifies the offending operations.
+        // The isolation check was inconclusive, or found a violation without an anomaly to show. Prefer the search's verdict if it
+        // finishes, because it identifies the offending operations.
         let searched = self.search.check(history, context)?;
         Ok(decided.filter(|_| searched.validity == Validity::Unknown).unwrap_or(searched))
     }

@@ -161,14 +161,15 @@ impl Level {
         LEVELS[self.position()].name
     }
 
-    /// Returns this level and all that it includes.
+    /// Returns this level and all the weaker levels that it includes.
     #[must_use]
     pub fn included(self) -> Levels {
         INCLUDED[self.position()]
     }
 
-    /// Returns whether `evidence` violates this level; verdicts also list anomalies that only other levels forbid. A
-    /// violated session guarantee counts at every level.
+    /// Returns whether `evidence` shows a violation of this level. Not all evidence does, because a verdict also lists anomalies
+    /// that only other levels forbid. Evidence that names no isolation level, such as a violated session guarantee, counts at every
+    /// level.
     #[must_use]
     pub fn is_violated_by(self, evidence: &Evidence) -> bool {
         let Evidence::Anomaly(anomaly) = evidence else { return true };
@@ -195,7 +196,7 @@ impl Levels {
         Levels(levels.into_iter().fold(0, |bits, level| bits | level.bit()))
     }
 
-    /// Returns the levels named in `table` and all that include one of them.
+    /// Returns the levels named in `table`, plus every level that includes one of them.
     pub(super) fn violated(table: &[(&str, Source)]) -> Levels {
         Levels::of(table.iter().map(|(name, _)| Level::expect_named(name))).with_stronger()
     }
@@ -224,7 +225,7 @@ impl Levels {
         Levels(self.0 & !other.0)
     }
 
-    /// Returns these levels and all that include one of them.
+    /// Returns these levels, plus every level that includes one of them.
     #[must_use]
     pub fn with_stronger(self) -> Levels {
         Levels::of(Level::all().filter(|level| level.included().0 & self.0 != 0))

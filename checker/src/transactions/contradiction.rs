@@ -1,7 +1,7 @@
 //! Finds and explains a cycle among the visibility [`relations`] and the write-order constraints.
 //!
-//! Detection takes O(nodes + edges). A short cycle is then found by breadth-first search from some writes of one
-//! strongly connected component.
+//! Detection takes O(nodes + edges). To find a short cycle, breadth-first searches then start from a limited number of writes in
+//! one strongly connected component.
 
 use rustc_hash::FxHashMap;
 
@@ -16,7 +16,7 @@ use crate::verdict::{InvolvedTransaction, IsolationAnomaly};
 
 /// Maximum number of writes from which to search for a short cycle.
 const STARTS: usize = 64;
-/// Maximum number of intermediate operations to name.
+/// Maximum number of operations that an explanation lists to show how a write became visible to a read.
 const NAMED_BETWEEN: usize = 4;
 
 /// A cycle of operations, each of which must precede the next.
@@ -37,7 +37,8 @@ pub(super) enum Orders {
     OnePerSession,
 }
 
-/// Returns a contradiction between `constraints`, which must be grouped by session, and the guarantees `kept`.
+/// Returns a cycle, if any, formed by `constraints` and by the visibility that the session guarantees in `kept` require.
+/// `constraints` must be grouped by session.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -92,7 +93,7 @@ fn order(
         edges.add(write_of(constraint.after), write_of(constraint.before), Dependency::WriteWrite);
     }
     // A read-modify-write follows the write that it read, under every guarantee.
-    for operation in 0..accesses.number() {
+    for operation in 0..accesses.operation_count() {
         for source in replaced(accesses, operation) {
             edges.add(write_of(operation), write_of(source.writer), Dependency::WriteRead);
         }
@@ -130,8 +131,8 @@ fn shortest(graph: &Graph, part: &[u32], constraints: &[Constraint]) -> Contradi
     Contradiction { links, constraints, is_shortest: writes().count() <= STARTS }
 }
 
-/// Returns a path from `from` to `to` with the fewest operations, as nodes with their outgoing labels. It stays within
-/// `part`, if given.
+/// Returns the path from `from` to `to` that passes through the fewest operations. Each entry is a node and the label of the edge
+/// that leaves it. If `part` is given, the path stays within those nodes.
 fn path(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u32, Dependency)>> {
     let mut came_from: FxHashMap<u32, (u32, Dependency)> = FxHashMap::default();
     // The current and the next BFS level.
@@ -200,8 +201,8 @@ pub(super) trait Describe {
 }
 
 impl Contradiction {
-    /// Names the anomaly: operations saw each other's effects, one session missed a write, or sessions disagree on the
-    /// order of writes.
+    /// Names the anomaly: `G1c-process` if operations saw each other's effects, `stale-read` if one session missed a write, and
+    /// `incompatible-order` if sessions disagree on the order of writes.
     fn name(&self, accesses: &Accesses) -> &'static str {
         let mut sessions = self.constraints.iter().map(|constraint| accesses.chain(constraint.reader));
         let Some(first) = sessions.next() else { return "G1c-process" };

@@ -1,11 +1,11 @@
 //! Reduces a history to a small one that violates an isolation level with the same anomaly.
 //!
-//! A transaction is dropped together with all observations of it: its elements are removed from lists, and register
-//! reads of its values are removed. If the whole history satisfies a level, so does the rest, with the same commit
-//! order. A violation in the rest is therefore a violation of the whole.
+//! A transaction is dropped together with all observations of it: its elements are removed from lists, and register reads of its
+//! values are removed. If the whole history satisfies a level, the remaining transactions satisfy it too, with the same commit
+//! order. A violation among the remaining transactions is therefore a violation of the whole history.
 //!
-//! Reduction starts from the transactions of the anomaly, and keeps others only if they are needed to show the version
-//! order ([`minimise`]). Every candidate is checked like the original.
+//! Reduction starts from the transactions of the anomaly, and keeps others only if they are needed to show the version order
+//! ([`minimise`]). Each subset that it tries goes through the same isolation check as the original history.
 
 use labrys_history::{Completion, Event, EventKind, History, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -19,9 +19,10 @@ use crate::verdict::{CheckVerdict, Evidence, Validity};
 
 /// A counterexample with more operations is not reported.
 const OPERATIONS_LIMIT: usize = 200;
-/// Work limit for naming the transactions of a failed search: a constant, and a multiple of the number of events.
+/// Limits the reduction that follows a failed search for a commit order. The subsets that it checks may total this many
+/// transactions: the first number, plus the second number for each event of the history.
 const WORK_LIMIT: (usize, usize) = (50_000, 20);
-/// Maximum number of transactions that the reason for a failed search names.
+/// Maximum number of transactions listed in the verdict's reason after a failed search for a commit order.
 const NAMED: usize = 12;
 
 /// A subset of a history that violates an isolation level by itself.
@@ -34,8 +35,8 @@ pub struct Counterexample {
 }
 
 impl Isolation {
-    /// Returns a small counterexample for `verdict`, this checker's verdict on `history`. Returns `None` if the level
-    /// is not violated, or no small one was found in time.
+    /// Returns a small counterexample for `verdict`, this checker's verdict on `history`. Returns `None` if the level is not
+    /// violated, or if no small counterexample was found in time.
     #[must_use]
     pub fn counterexample(
         &self,
@@ -46,8 +47,8 @@ impl Isolation {
         self.reduce(history, verdict, context, usize::MAX)
     }
 
-    /// If the evidence is a failed search for a commit order, which names no transaction, adds a small set of transactions that
-    /// already has no commit order.
+    /// Improves the evidence of a failed search for a commit order, which by itself names no transaction. Finds a small subset of
+    /// the transactions that has no valid commit order either, and lists it in `verdict`.
     pub(super) fn name_transactions(
         &self,
         history: &History,
@@ -71,7 +72,8 @@ impl Isolation {
         verdict.evidence[0] = Evidence::Broken { what, events };
     }
 
-    /// Returns a small counterexample. Stops reducing once the candidates checked total `work` transactions.
+    /// Returns a small counterexample. Stops reducing once the sizes of the subsets that it has checked add up to `work`
+    /// transactions.
     fn reduce(
         &self,
         history: &History,

@@ -1,22 +1,23 @@
 //! Finds cycles in the dependency graph, most severe first.
 //!
-//! Each strongly connected component is searched for the shapes in order of severity. A shape is skipped unless it
-//! would violate a level that no earlier cycle of that component violates, so the report shows each component's worst
-//! cycles rather than all their consequences. A cycle that needs process or real-time edges is weaker evidence, and is
-//! reported only if it violates a level that nothing else does.
+//! Each strongly connected component is searched for each shape of cycle (G0, G1c and so on) in order of severity. A shape is
+//! skipped if the cycles already found in that component violate every level that it would violate. So the report shows each
+//! component's worst cycles rather than all their consequences. A cycle that needs process or real-time edges is weaker evidence,
+//! and is reported only if it violates a level that nothing else does.
 //!
 //! # Existence
 //!
-//! A cycle of a given shape is a cycle in a product graph, whose nodes also record whether they were entered by an
-//! anti-dependency. That is decided in O(nodes + edges). For [`Shape::GNonadjacent`], such a node has no outgoing
-//! anti-dependency; this is also the criterion for snapshot isolation (Cerone and Gotsman, "Analysing snapshot
+//! A cycle of a given shape is a cycle in a product graph, whose nodes also record whether they were entered by an anti-dependency.
+//! Whether that graph has a cycle is decided in O(nodes + edges). For [`Shape::GNonadjacent`], a node entered by an anti-dependency
+//! has no outgoing anti-dependency; this is also the criterion for snapshot isolation (Cerone and Gotsman, "Analysing snapshot
 //! isolation", J. ACM 2018). [`Shape::GSingle`] has no such criterion, and is decided by a bounded search.
 //!
 //! # Shortest cycles
 //!
-//! A breadth-first search starts from each transaction with an outgoing edge characteristic of the shape, bounded by
-//! the best cycle so far. That is O(transactions · edges) at worst, so the number of edges visited is limited. If the
-//! limit is reached, every existing shape except G-single still has a cycle, marked as possibly not the shortest.
+//! A breadth-first search starts from each transaction that has an outgoing edge of the kind that defines the shape, e.g. an
+//! anti-dependency for G2. It stops at the length of the shortest cycle found so far. That is O(transactions · edges) at worst, so
+//! the number of edges visited is limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
+//! shortest. The limit always suffices to find one cycle if any exists, except for G-single.
 
 use super::anomalies::{Anomaly, Order, Shape};
 use super::consistency::{Level, Levels};
@@ -24,7 +25,7 @@ use super::graph::{Dependency, Edge, Graph, strongly_connected};
 use super::history::NONE;
 use crate::budget::{Exhausted, Meter, Pace};
 
-/// Minimum edge budget for one shape in one component.
+/// The number of edges that the search for one shape in one component may visit. Very large components get more.
 const EDGES_PER_SEARCH: usize = 1 << 26;
 
 /// A transaction on a cycle, and the kind of its edge to the next one.
@@ -100,7 +101,7 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Further {
     Never,
-    /// Only if the previous edge was not one.
+    /// Only if the previous edge was not an anti-dependency.
     Apart,
     Always,
 }
@@ -145,7 +146,7 @@ struct Search<'g> {
     further: Further,
     /// The strongly connected component of each vertex. Cycles stay within one.
     component: Vec<u32>,
-    /// For each vertex, the last round that reached it. `before` holds its BFS parent.
+    /// For each vertex, the last round that reached it; a round is one breadth-first search. `before` holds its BFS parent.
     reached: Vec<u32>,
     before: Vec<(u32, Dependency)>,
     round: u32,
@@ -156,7 +157,7 @@ impl<'g> Search<'g> {
         let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.characteristic() };
         let further = match shape {
             Shape::G0 | Shape::G1c => Further::Never,
-            // A cycle with one anti-dependency has no adjacent ones.
+            // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the same components.
             Shape::GSingle | Shape::GNonadjacent => Further::Apart,
             Shape::G2 => Further::Always,
         };
@@ -247,7 +248,7 @@ impl<'g> Search<'g> {
         }
         let mut transactions = 1;
         loop {
-            // Junctions extend the current level during the loop.
+            // Junctions do not count towards the length of a cycle, so the loop appends them to the current level.
             let mut position = 0;
             while let Some(&vertex) = level.get(position) {
                 position += 1;
@@ -319,8 +320,8 @@ fn is_nonadjacent(links: &[Link]) -> bool {
     !links.iter().zip(next).any(|(link, next)| is_rw(link) && is_rw(next))
 }
 
-/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits into two closed walks. If the original has
-/// no adjacent anti-dependencies, at least one of the two has none either.
+/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits there into two closed walks. If the original
+/// walk has no adjacent anti-dependencies, the same is true of at least one of the two, and that one is kept.
 fn without_repetition(mut links: Vec<Link>) -> Vec<Link> {
     while let Some((first, second)) = repetition(&links) {
         let inner: Vec<Link> = links.drain(first..second).collect();

@@ -1,15 +1,20 @@
 //! Decides an isolation level when no anomaly violates it. If it finishes, the answer is exact.
 //!
-//! Registers reveal their version order only in part, so a level may be violated without any anomaly. Lists reveal it,
-//! which settles serializability. But no anomaly covers a fractured read, and appends that no read shows may have no
-//! order that a level allows.
+//! Registers reveal their version order only in part, so a level may be violated without any anomaly. Lists reveal their version
+//! order, which settles serializability but not the weaker levels, for two reasons. First, no anomaly describes a fractured read,
+//! which sees only some of another transaction's writes. Second, the appends that no read shows must still be put in some order,
+//! and the level may forbid every such order.
 //!
-//! With unique writes, each level can be stated as an axiom ([`Axiom`]): there is a commit order, and each transaction
-//! must see certain others. A register read must return the last visible write, which constrains the commit order; a
-//! list read must contain all visible appends. A weak level holds if these constraints are acyclic. That takes O(n ·
-//! sessions), or O(n²) if session order is violated but not required. For stronger levels, a commit order is searched
-//! for within the budget. A few levels have no decider: they are unknown if the next stronger ones are violated and the
-//! weaker ones are not.
+//! With unique writes, each level can be stated as an axiom ([`Axiom`]): there is a commit order, and each transaction must see
+//! certain others. A register read must return the last visible write, which constrains the commit order; a list read must contain
+//! all visible appends.
+//!
+//! A level up to causal consistency holds if these constraints are acyclic. Checking that takes O(n · sessions), or O(n²) if the
+//! history violates session order and the level does not require it. For stronger levels, the decider searches for a commit order
+//! within the budget.
+//!
+//! A few levels have no decider. Such a level is valid if a stronger level holds, invalid if a weaker level is violated, and
+//! otherwise unknown.
 //!
 //! Sources: Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019; Møldrup and
 //! Pavlogiannis, "AWDIT: an optimal weak database isolation tester", PLDI 2025; for lists, Cerone, Bernardi and Gotsman
@@ -32,24 +37,24 @@ use super::{Isolation, Order, explain, real_time, sequence, within};
 use crate::budget::{Exhausted, Meter};
 use crate::verdict::{Evidence, InvolvedTransaction, IsolationAnomaly};
 
-/// The greedy search rescans all indeterminate transactions at every step. With more indeterminate transactions than this, the
-/// fast path is skipped so that it cannot use up the time needed to find a contradiction.
+/// The greedy search rescans all indeterminate transactions at every step. If there are more of them than this, the fast path
+/// (`has_real_time_order`) is skipped, so that it cannot use up the time needed to find a contradiction.
 const MAX_INDETERMINATE: usize = 1 << 9;
 
-/// A level's visibility axiom: what each transaction must see.
+/// A level's visibility axiom: what each transaction T must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Axiom {
-    /// After reading from a transaction, it sees all effects of that transaction.
+    /// Once T has read from another transaction, T's later reads see all effects of that transaction.
     MonotonicView,
-    /// It sees all effects of each transaction that it reads from.
+    /// All of T's reads see all effects of each transaction that T reads from.
     Atomic,
-    /// As `Atomic`, closed under causal dependencies.
+    /// As `Atomic`, and T also sees everything that those transactions causally depend on.
     Causal,
-    /// It reads from a snapshot taken before its commit.
+    /// T reads from a snapshot taken before its commit.
     Snapshot,
-    /// As `Snapshot`, and no other transaction writes its keys between the snapshot and the commit.
+    /// As `Snapshot`, and between T's snapshot and its commit, no other transaction writes a key that T writes.
     ExclusiveSnapshot,
-    /// It reads from the state at its commit.
+    /// T reads from the state at its commit.
     Serial,
 }
 
@@ -72,7 +77,7 @@ const DECIDED: [(&str, Axiom, Order); 14] = [
     ("strict-serializable", Axiom::Serial, Order::Realtime),
 ];
 
-/// The strongest level whose violations are all anomalies, even without a version order.
+/// Up to this level, every violation shows up as an anomaly even if the version order is unknown, so no decider is needed.
 const SHOWN_BY_ANOMALIES: &str = "strong-read-committed";
 
 /// Decides the requested level, unless the anomalies in `findings` already do. `lists` is the version order for list
@@ -92,8 +97,8 @@ pub(super) fn decide(
     if doubtful.contains(level) || Level::expect_named(SHOWN_BY_ANOMALIES).included().contains(level) {
         return Ok(());
     }
-    // Elle's lattice omits that PSI forbids cycles with fewer than two anti-dependencies (Cerone and Gotsman,
-    // "Analysing snapshot isolation", 2016).
+    // Parallel snapshot isolation forbids cycles with fewer than two anti-dependencies (Cerone and Gotsman, "Analysing snapshot
+    // isolation", 2016). Elle's lattice does not record this, so it is checked here.
     if level == Level::expect_named("parallel-snapshot-isolation")
         && let Some(anomaly) = findings.worst(Level::expect_named("consistent-view")).cloned()
     {
@@ -142,8 +147,8 @@ struct AxiomCheck<'q> {
 }
 
 impl AxiomCheck<'_> {
-    /// Returns evidence of a violation, if there is one. Stronger orders (real time, then sessions) are tried first:
-    /// they are faster to check, and a history that satisfies them also satisfies the weaker one.
+    /// Returns evidence of a violation, if there is one. Stronger orders (real time, then sessions) are tried first: they are
+    /// faster to check, and if the axiom holds under a stronger order, it also holds under `order`.
     fn violation(
         &self,
         order: Order,
@@ -160,7 +165,7 @@ impl AxiomCheck<'_> {
         }
     }
 
-    /// Returns evidence of a violation with exactly this order.
+    /// Returns evidence of a violation, if there is one, requiring `order` and nothing stronger.
     fn violation_in(
         &self,
         order: Order,
@@ -212,14 +217,14 @@ impl AxiomCheck<'_> {
         if self.lists.is_some() || assumption <= Assumption::WritesFollowReads {
             return Vec::new();
         }
-        // These anomalies were reported earlier.
+        // Discard the anomalies that this inference finds: the first pass has already reported them.
         let mut findings = Findings::default();
         let accesses = within::accesses(transactions, true, &mut findings);
         Registers::infer(transactions, &accesses, assumption, &mut findings).order_of_writes(transactions)
     }
 
-    /// Returns an anomaly that appears under the per-key order that the level implies. It is better evidence than a
-    /// failed search.
+    /// Looks for anomalies again, under the assumption about each key that the level itself implies, e.g. linearizable keys for
+    /// strict serializability. An anomaly is better evidence than a failed search for a commit order.
     fn anomaly_of_keys(
         &self,
         transactions: &mut Transactions<'_>,
@@ -245,7 +250,7 @@ impl AxiomCheck<'_> {
         meter: &Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let accesses = &accesses(transactions, None, Order::Realtime);
-        let are_unknown = (0..accesses.number()).filter(|operation| !accesses.is_known(*operation));
+        let are_unknown = (0..accesses.operation_count()).filter(|operation| !accesses.is_known(*operation));
         if are_unknown.count() > MAX_INDETERMINATE {
             return Ok(false);
         }
@@ -276,7 +281,8 @@ impl AxiomCheck<'_> {
             return sequence::exists(accesses, &constraints, &ends, false, effort, meter);
         }
         let is_exclusive = self.axiom == Axiom::ExclusiveSnapshot;
-        // The second operation of each transaction is its commit. Both transactions of a constraint write the same key.
+        // After the split, the second operation of each transaction is its commit. The two transactions of a constraint write the
+        // same key, so if `is_exclusive`, the earlier one must commit before the later one starts.
         let of_commits = |constraint: &Constraint| Constraint {
             before: 2 * constraint.before + 1,
             after: if is_exclusive { accesses.first_of(constraint.after) } else { 2 * constraint.after + 1 },
@@ -316,7 +322,8 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
                 None => transactions.writer(step.version).unwrap_or(INITIAL),
             };
             let read = Read { key: step.key, writer };
-            // Keep a repeated read if another read came in between: more may be visible now.
+            // Drop a repeated read only if it directly follows the same read. Another read in between may have made more writes
+            // visible.
             if writer != transaction && reads.last() != Some(&read) {
                 reads.push(read);
             }
@@ -329,7 +336,7 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
     }
     if order == Order::Realtime {
         let is_related = |one: &u32| !accesses.reads(*one).is_empty() || !accesses.writes(*one).is_empty();
-        accesses.in_real_time = transactions.in_real_time((0..accesses.number()).filter(is_related));
+        accesses.in_real_time = transactions.in_real_time((0..accesses.operation_count()).filter(is_related));
     }
     accesses
 }
@@ -356,11 +363,11 @@ fn ends(transactions: &Transactions<'_>, are_split: bool) -> Vec<u64> {
     transactions.operations.iter().flat_map(both).collect()
 }
 
-/// Returns the constraints of atomic visibility: a transaction that was read from is visible to all reads if
-/// `is_atomic`, and otherwise to later ones. O(reads²) per transaction, times the length of the lists.
+/// Returns the constraints of atomic visibility. If T reads from another transaction, that transaction is visible to all of T's
+/// reads if `is_atomic`, and otherwise only to T's later reads. O(reads²) per transaction, times the length of the lists.
 fn view_constraints(accesses: &Accesses, is_atomic: bool) -> Vec<Constraint> {
     let mut constraints = Vec::new();
-    for reader in 0..accesses.number() {
+    for reader in 0..accesses.operation_count() {
         let reads = accesses.reads(reader);
         for (position, &read) in reads.iter().enumerate() {
             let seen = if is_atomic { reads } else { &reads[..position] };

@@ -1,6 +1,7 @@
 //! Explains anomalies: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2; …: a contradiction`.
 //!
-//! The graph stores only the kind of each edge. Its reason is recovered from the two transactions, in O(steps²).
+//! The graph stores only the kind of each edge. The reason for an edge is recovered by comparing the micro-operations of its two
+//! transactions, in O(micro-operations²).
 
 use labrys_history::Value;
 
@@ -67,8 +68,9 @@ pub(super) fn cycle(
     }
 }
 
-/// Builds the evidence for a cycle of transactions or operations. The one invoked first is T1. Given a link, its
-/// successor and their names, `reason` returns the key involved and an explanation.
+/// Builds the evidence for a cycle of transactions or operations. The one invoked first is called T1. The callback `reason`
+/// explains one edge: it receives a link, the next transaction on the cycle and the names of both, and returns the key involved and
+/// a sentence.
 pub(super) fn contradiction(
     links: &[Link],
     describe: impl Fn(u32) -> InvolvedTransaction,

@@ -27,7 +27,7 @@ pub(super) struct Findings {
     pub is_related: bool,
     /// Number of written values whose place in the version order is unknown.
     pub unordered: usize,
-    /// The first unwritten value that was taken to be initial: `key 3 held 7`.
+    /// The first value that no transaction wrote and that was assumed to be initial, e.g. `key 3 held 7`.
     pub held_before: Option<String>,
 }
 
@@ -130,8 +130,8 @@ impl Findings {
         }
     }
 
-    /// Summarizes the anomalies that violate `level`: the weakest levels violated, the strongest not refuted, and the
-    /// most severe instance.
+    /// Summarizes the anomalies that violate `level`: the weakest levels that they violate, the most severe instance, and the
+    /// strongest levels that may still hold.
     fn reason(&self, level: Level, violated: Levels) -> String {
         let anomalies = self.cases.iter().map(|(anomaly, _)| *anomaly);
         let anomalies = anomalies.filter(|anomaly| anomaly.violated().contains(level));
@@ -139,7 +139,8 @@ impl Findings {
         let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
         let weakest = of_these.weakest().names().join(" and ");
         let mut left = level.included().without(violated).without(self.undecided).strongest().names();
-        // Elle's lattice omits this implication; see the decider for its source.
+        // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's lattice does not record this; see
+        // the decider for the source.
         if violated.contains(Level::expect_named("consistent-view")) {
             left.retain(|name| *name != "parallel-snapshot-isolation");
         }

@@ -1,8 +1,9 @@
 //! The dependency graph, in compressed sparse row form.
 //!
-//! Nodes are transactions or **junctions**. A path from a transaction through junctions of one kind stands for a single
-//! dependency on the transaction at its end. Junctions give real-time order O(n) edges at any concurrency, and likewise
-//! "each of these readers precedes each of these writers".
+//! Nodes are transactions or **junctions**, auxiliary nodes that let many dependencies share edges. A path from one transaction to
+//! another that passes only through junctions stands for a single dependency, and all its edges are of one kind. With junctions,
+//! real-time order takes O(n) edges at any concurrency. The relation "each of these readers precedes each of these writers" also
+//! takes O(n) edges instead of O(n²).
 //!
 //! Strongly connected components use an iterative version of Tarjan's algorithm ("Depth-first search and linear graph
 //! algorithms", SIAM J. Comput. 1972), in O(nodes + edges). The implementations in `petgraph` recurse, or need reverse
@@ -28,8 +29,8 @@ pub(super) enum Dependency {
     /// The first completed before the second was invoked.
     Realtime = 16,
     /// A write-write edge from an indeterminate transaction. The only evidence that it committed is that another transaction read
-    /// from it, and under read uncommitted even that proves nothing. So this edge counts like [`Dependency::WriteRead`]: either
-    /// the cycle is G1c, or the read is G1a.
+    /// from it, and under read uncommitted even that proves nothing. So this edge counts like [`Dependency::WriteRead`], and never
+    /// as part of G0: if the transaction committed, the cycle is G1c; if it did not, the read is G1a.
     UnconfirmedWriteWrite = 32,
 }
 
@@ -92,8 +93,8 @@ impl Edges {
         self.nodes - 1
     }
 
-    /// Makes each reader precede every other transaction among the writers of its group. Both arguments are (group,
-    /// transaction) pairs. O(n log n) time, O(n) edges.
+    /// Adds an anti-dependency from each reader to every writer in the same group, except itself. Both arguments are (group,
+    /// transaction) pairs, where a group is a key or a version. O(n log n) time, O(n) edges.
     pub fn add_anti_dependencies(&mut self, mut readers: Vec<(u32, u32)>, mut writers: Vec<(u32, u32)>) {
         let of =
             |pairs: &[(u32, u32)]| pairs.iter().map(|(_, transaction)| *transaction).collect::<Vec<u32>>();
@@ -113,8 +114,9 @@ impl Edges {
 
     /// Makes each reader precede every writer other than itself. `writers` must be sorted.
     ///
-    /// Each writer gets two junctions: one chain leads to all later writers, the other to all earlier ones. A reader
-    /// that is also a writer links to its two neighbours.
+    /// Each writer gets two junctions. The first leads to that writer and all later ones in `writers`, the second to that writer
+    /// and all earlier ones. A reader that is also a writer must skip itself, so it links to the first junction of the next writer
+    /// and the second junction of the previous one.
     fn add_each_before_each(&mut self, readers: &[u32], writers: &[u32]) {
         const RW: Dependency = Dependency::ReadWrite;
         if readers.len() <= 1 || writers.len() <= 2 {
@@ -175,7 +177,8 @@ impl Edges {
     /// Adds real-time order. O(n log n) time, O(n) edges.
     pub fn add_order_of_real_time(&mut self, transactions: &Transactions<'_>) {
         const ORDER: Dependency = Dependency::Realtime;
-        // The junction that follows all completed transactions, and whether an invocation follows it yet.
+        // The junction that follows all transactions completed so far, and whether it already has an edge to a transaction invoked
+        // since.
         let (mut latest, mut is_followed) = (None, false);
         for (_, has_ended, transaction) in transactions.moments(transactions.with_effect()) {
             match latest {
@@ -197,8 +200,8 @@ impl Edges {
         }
     }
 
-    /// Returns whether reads relate any two transactions. Write-write edges count only for lists, whose order comes
-    /// from reads.
+    /// Returns whether any read revealed a dependency between two transactions. Write-write edges count only for lists, because
+    /// only there does the version order come from reads.
     pub fn relate_transactions(&self, has_lists: bool) -> bool {
         let is_shown = |edge: &Edge| has_lists || edge.label != Dependency::WriteWrite;
         self.list.iter().any(|(_, edge)| edge.to < self.transactions && is_shown(edge))
@@ -281,8 +284,8 @@ impl Graph {
         parts
     }
 
-    /// Returns the subgraph induced by the sorted `nodes`, renumbered from 0. `numbers` is scratch space with one
-    /// [`NONE`] per node, and is restored. Linear in the subgraph.
+    /// Returns the subgraph induced by the sorted `nodes`, renumbered from 0. `numbers` is scratch space: it must hold [`NONE`] for
+    /// every node, and does so again on return. Linear in the subgraph.
     pub fn part(&self, nodes: &[u32], numbers: &mut [u32]) -> Graph {
         for (number, &node) in (0..).zip(nodes) {
             numbers[node as usize] = number;

@@ -38,8 +38,9 @@ const PRELOADED: usize = 64;
 pub(super) enum Outcome {
     /// It took effect, and its reads are known.
     Committed,
-    /// Indeterminate, but another transaction read from it, so it counts as having taken effect. If it did not, that
-    /// read is G1a, which only read uncommitted allows; so no violation of that level may depend on it.
+    /// Indeterminate, but another transaction read from it, so it counts as having taken effect. If it actually failed, that read
+    /// is an aborted read (G1a), which violates every level except read uncommitted. So the assumption is safe for those levels,
+    /// but must not be used to report a violation of read uncommitted.
     Observed,
     /// Indeterminate.
     Unknown,
@@ -279,7 +280,7 @@ impl<'h> Transactions<'h> {
         for transaction in 0..self.outcomes.len() as u32 {
             for position in self.positions(transaction) {
                 let Step { action, key, version, .. } = self.steps[position];
-                // Another attempt may own this version.
+                // If a failed transaction was retried with the same value, the version belongs to only one of the attempts.
                 if action == Action::Read || self.versions[version as usize].writer != transaction {
                     continue;
                 }
@@ -316,8 +317,8 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// Returns the version with this value, which a committed transaction read. An indeterminate writer becomes
-    /// [`Outcome::Observed`].
+    /// Records that a committed transaction read `value` from `key`, and returns that version. If its writer is indeterminate, the
+    /// writer becomes [`Outcome::Observed`].
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
         let version = *self.version_numbers[key as usize].entry(value.clone()).or_insert(next);
@@ -416,8 +417,8 @@ impl<'h> Transactions<'h> {
     }
 }
 
-/// Prefetches the values of `operations`, one nesting level at a time. Loads within a level are independent and
-/// overlap, whereas walking one transaction stalls on each.
+/// Prefetches the values of `operations`, one nesting level at a time. The memory loads within a level are independent, so the CPU
+/// overlaps them. Walking one transaction at a time would stall on every load.
 fn preload(operations: &[Operation<'_>]) {
     let results = operations.iter().map(|operation| match operation.completion() {
         Completion::Ok { value, .. } => value,

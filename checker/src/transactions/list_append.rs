@@ -5,7 +5,8 @@
 //! So if the lists themselves are consistent, the history is serializable if and only if the graph is acyclic. For
 //! levels that allow some cycles, see [`super::decider`].
 //!
-//! A list that shows a transaction's later append without its earlier one before it violates every level.
+//! If a committed transaction appended `a` and then `b` to a key, every list that contains `b` must contain `a` before it.
+//! Otherwise every level is violated.
 //!
 //! If the initial state is unknown, elements that no transaction appended are taken to be initial, and every read must
 //! start with all of them.
@@ -95,7 +96,8 @@ impl Lists {
         }
     }
 
-    /// Returns the appender of the last element of a read that is not `reader`'s own, or [`INITIAL`].
+    /// Returns the transaction that appended the last element of `read`, skipping the elements that `reader` appended itself.
+    /// Returns [`INITIAL`] if there is none.
     pub fn last_shown(&self, reader: u32, read: &Step<'_>) -> u32 {
         let shown = &self.order[self.range_of(read.key).start..self.after(read)];
         shown.iter().rev().copied().find(|writer| *writer != reader).unwrap_or(INITIAL)
@@ -122,8 +124,8 @@ impl Lists {
         // (key, transaction) for reads of the last known version, and for unobserved appends.
         let mut readers: Vec<(u32, u32)> = Vec::new();
         let mut unread: Vec<(u32, u32)> = Vec::new();
-        // An append follows its predecessor. If that is indeterminate, it also follows the last committed one, cached
-        // here by key and position.
+        // An append depends on the previous append to its key. If the previous append is indeterminate, a committed append also
+        // depends on the last committed append before it, which is cached here by key and position.
         let mut last_committed: FxHashMap<(u32, usize), Option<u32>> = FxHashMap::default();
         let mut add_append = |writer: u32, append: &Step<'_>, edges: &mut Edges| {
             let Some((&last, earlier)) = self.before(append).split_last() else { return };
@@ -220,7 +222,8 @@ fn is_aborted(transactions: &Transactions<'_>, version: u32) -> bool {
     transactions.outcomes.get(writer as usize) == Some(&Outcome::Aborted)
 }
 
-/// Compares each read with the longest list of its key. Returns the versions in the reads that contradict it.
+/// Compares each read with the longest list of its key. Returns the versions that appear in reads which are not a prefix of that
+/// list.
 fn check_reads<'h>(
     longest: &[Longest<'h>],
     transactions: &mut Transactions<'h>,
@@ -337,7 +340,7 @@ fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, 
     });
 }
 
-/// Finds committed appends that follow those of failed transactions. Indeterminate ones are ignored.
+/// Reports each committed append that follows an append of a failed transaction. Appends of indeterminate transactions are ignored.
 fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, findings: &mut Findings) {
     let mut failed: Option<u32> = None;
     for &version in versions {

@@ -6,9 +6,10 @@
 //! inferring isolation anomalies from experimental observations", VLDB 2020), with the definitions of Adya 1999 and
 //! Elle's names.
 //!
-//! Every reported anomaly is real. Lists reveal their version order, so for them the absence of anomalies proves
-//! (strict) serializability. Registers reveal it only in part, and weaker levels need more than cycles; `decider`
-//! settles those cases. If values are not unique, [`AnomaliesFirst`] falls back to a linearizability search.
+//! Every reported anomaly is real. Lists reveal their version order, so a list history without anomalies is (strictly)
+//! serializable. In two cases a level can be violated without any anomaly: registers reveal their version order only in part, and
+//! some violations of weaker levels are not among Elle's anomalies. `decider` settles both cases. If values are not unique,
+//! [`AnomaliesFirst`] falls back to a linearizability search.
 //!
 //! O(n log n) for serializable list histories, at any concurrency.
 //!
@@ -19,8 +20,9 @@
 //!   verdict.
 //! - `counterexample` reduces an invalid history to a small one.
 //!
-//! [`sessions`] checks session guarantees for single reads and writes. It shares `accesses`, `seen`, `contradiction`,
-//! `sequence` and `polygraph` with the decider. Those and `real_time` work only on the reads-from relation.
+//! [`sessions`] checks session guarantees for single reads and writes. It shares `accesses`, `seen`, `contradiction`, `sequence`
+//! and `polygraph` with the decider. These five modules and `real_time` do not look at values, only at which operation read from
+//! which (the reads-from relation).
 
 mod accesses;
 mod anomalies;
@@ -120,8 +122,8 @@ impl DataModel {
         among.iter().copied().find(is_meant).filter(|_| !groups.is_empty())
     }
 
-    /// Returns why the history fits no data model: the error for lists if it has appends, otherwise the one for
-    /// registers.
+    /// Returns the error that prevents parsing the history as transactions, if any. It is parsed as lists if it has appends, and
+    /// otherwise as registers.
     #[must_use]
     pub fn obstacle(history: &History) -> Option<ModelError> {
         let is_append = |step| matches!(DataModel::ListAppend.parts(step), Some((Action::Write, ..)));
@@ -177,7 +179,8 @@ impl Isolation {
     /// The name of this checker.
     pub const NAME: &'static str = "isolation";
 
-    /// Name of the statistic that shows a value which no transaction wrote, and which was taken to be initial.
+    /// The name of a statistic. It shows the first value that no transaction wrote, which the checker assumed to be an initial
+    /// value.
     pub const HELD_BEFORE: &'static str = "held-before";
 
     /// Returns a check for strict serializability, starting from an empty database.
@@ -187,7 +190,8 @@ impl Isolation {
         Isolation { data, level: Level::default(), initial, assumption: Assumption::default() }
     }
 
-    /// Returns the orders that the level requires cycles to respect.
+    /// Returns the kinds of edges that a cycle may use at this level: always data dependencies, plus process order and real-time
+    /// order if the level guarantees them.
     fn orders(&self) -> Vec<Order> {
         let includes = |name| self.level.included().contains(Level::expect_named(name));
         let mut orders = vec![Order::Data];
@@ -266,7 +270,8 @@ impl Isolation {
         // Test this before adding process and real-time edges, which relate all transactions.
         findings.is_related |= edges.relate_transactions(self.data == DataModel::ListAppend);
         let orders = self.orders();
-        // Data edges come first, so that cycles prefer them: they are more informative.
+        // These edges are added after the data dependencies, so that the search for cycles tries data dependencies first: they make
+        // better explanations.
         if orders.contains(&Order::Process) {
             edges.add_order_of_processes(transactions);
         }

@@ -1,10 +1,11 @@
 //! Derives write-order constraints from reads under real-time order, in one pass.
 //!
-//! These are the constraints that [`super::seen`] finds session by session, minus redundant ones. They carry no
-//! justification, so they are used only for the search in [`super::sequence`], whose success needs no explanation.
+//! These are the constraints that [`super::seen`] finds session by session, minus redundant ones. This pass does not record why a
+//! constraint holds, so it cannot explain a violation. Its constraints are used only for the search in [`super::sequence`], and
+//! only a successful search counts.
 //!
-//! An operation has certainly taken effect when it completes, or when another one that must have seen it completes.
-//! Everything invoked later must see it too. So each operation is compared only with the concurrent ones, and with the
+//! An operation has certainly taken effect when it completes, or when another operation that must have seen it completes. Every
+//! operation invoked after that point must see it too. So each operation is compared only with concurrent operations, and with the
 //! latest effects on the keys that it reads. O(n · c) for concurrency c.
 
 use std::mem::replace;
@@ -22,13 +23,13 @@ const STEPS_PER_OPERATION: usize = 1 << 9;
 /// [`super::history::Transactions::moments`].
 ///
 /// # Errors
-/// Returns the limit that was reached; the step limit if the concurrency is too high.
+/// Returns the limit that was reached. If the concurrency is too high, that is the step limit.
 pub(super) fn constraints(
     accesses: &Accesses,
     moments: &[(u64, bool, u32)],
     meter: &Meter<'_>,
 ) -> Result<Vec<Constraint>, Exhausted> {
-    let number = accesses.number() as usize;
+    let number = accesses.operation_count() as usize;
     let mut effects = Effects {
         accesses,
         order: Vec::with_capacity(number),
@@ -59,9 +60,10 @@ struct Effects<'a> {
     positions: Vec<u32>,
     /// For each operation, the length of `order` at its invocation.
     before: Vec<u32>,
-    /// For each key, the latest writes made or read, each with the index of an operation that shows it.
+    /// For each key, the writes that may still be its latest, as (index, writer) pairs. The index is the position in `order` of an
+    /// operation that made or read that write.
     latest: Vec<Vec<(u32, u32)>>,
-    /// Visited marks: the last operation found to have seen each one.
+    /// Visited marks: for each operation, the last operation found to have seen it.
     seen_by: Vec<u32>,
     steps: Steps<'a>,
 }
@@ -85,7 +87,7 @@ impl Effects<'_> {
         let first = self.before[operation as usize];
         self.seen_by[operation as usize] = operation;
         let (mut seen, mut position, mut end) = (vec![operation], 0, first);
-        // Its transitive sources, except those that took effect before its invocation.
+        // Collect the operations that it read from, directly or transitively, except those that took effect before it was invoked.
         while let Some(&next) = seen.get(position) {
             position += 1;
             end = end.max(self.before[next as usize]);
@@ -98,7 +100,7 @@ impl Effects<'_> {
                 }
             }
         }
-        // The operations that took effect before one of those was invoked.
+        // It must also have seen every operation that took effect before one of the collected operations was invoked.
         for &other in &self.order[first as usize..end as usize] {
             if replace(&mut self.seen_by[other as usize], operation) != operation {
                 seen.push(other);
@@ -126,7 +128,8 @@ impl Effects<'_> {
         for (key, write) in shown.chain(writes.iter().map(|key| (*key, operation))) {
             let latest = &mut self.latest[key as usize];
             self.steps.take(latest.len())?;
-            // Writes that took effect before this operation's invocation precede the one that it shows.
+            // Writes that took effect before this operation was invoked precede the write that it made or read, so they are no
+            // longer the latest.
             latest.retain(|(index, other)| *index >= first && *other != write);
             if write != INITIAL {
                 latest.push((index, write));
@@ -162,11 +165,11 @@ mod tests {
     fn earlier(accesses: &Accesses, constraints: &[Constraint]) -> Vec<u64> {
         let mut pairs = accesses.in_real_time.clone();
         pairs.extend(constraints.iter().map(|constraint| (constraint.before, constraint.after)));
-        for reader in 0..accesses.number() {
+        for reader in 0..accesses.operation_count() {
             let writers = accesses.reads(reader).iter().map(|read| read.writer);
             pairs.extend(writers.filter(|writer| *writer != INITIAL).map(|writer| (writer, reader)));
         }
-        let mut earlier = vec![0_u64; accesses.number() as usize];
+        let mut earlier = vec![0_u64; accesses.operation_count() as usize];
         for (first, second) in pairs {
             earlier[second as usize] |= 1 << first;
         }

@@ -1,9 +1,9 @@
 //! Infers version orders and dependencies for read-write register histories.
 //!
-//! A register does not reveal its earlier values. A transaction that reads one value and writes another orders the two
-//! (writes follow reads). Per-key [assumptions](Assumption) order more, and so does a commit order reported by the
-//! database ([`TRANSACTION_ORDER`]). The version order usually stays partial, so an acyclic graph does not prove
-//! validity (Kingsbury and Alvaro 2020).
+//! A register does not reveal its earlier values. If a transaction reads one value of a key and then writes another, the value read
+//! precedes the value written (writes follow reads). More versions can be ordered with [assumptions](Assumption) about each key, or
+//! with a commit order that the database reports ([`TRANSACTION_ORDER`]). The version order usually stays partial, so an acyclic
+//! graph does not prove validity (Kingsbury and Alvaro 2020).
 //!
 //! O(n log n); with linearizable keys, O(n · c) for concurrency c on a key.
 
@@ -24,7 +24,7 @@ use crate::sort::sort_by_numbers;
 /// Writes to a key are ordered by it. Elle has an option of the same name.
 const TRANSACTION_ORDER: &str = "transaction-order";
 
-/// An assumption about each key, used to infer its version order. Each includes the previous ones.
+/// An assumption about each key, used to infer its version order. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assumption {
     /// No assumption.
@@ -102,7 +102,8 @@ impl Registers {
         if assumption >= Assumption::LinearizableKeys {
             add_order_of_real_time(transactions, accesses, &mut pairs);
         }
-        // If the key had another initial value, a read of nil means that the result was not recorded.
+        // A version without a writer was the key's initial value. If nil is read after it, assume that the read's result was not
+        // recorded, rather than that the key went back to nil.
         let is_unrecorded = |earlier: u32, later: u32| {
             later == INITIAL && transactions.versions[earlier as usize].writer == NONE
         };
@@ -165,7 +166,7 @@ impl VersionOrder for Registers {
     }
 }
 
-/// Orders the writes to each key by their [`TRANSACTION_ORDER`], where it differs.
+/// Orders the writes to each key by their [`TRANSACTION_ORDER`]. Writes with equal numbers stay unordered.
 fn order_of_database(transactions: &Transactions<'_>, accesses: &[Access]) -> Vec<Pair> {
     let numbered = |access: &Access| {
         let number =
@@ -209,8 +210,8 @@ fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], 
     }
 }
 
-/// Returns the pairs of committed versions that are ordered through indeterminate ones. Their order holds even if those
-/// failed.
+/// Returns the pairs of committed versions that are ordered by a path through indeterminate versions. The committed versions keep
+/// that order even if the indeterminate transactions failed.
 fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]) -> Vec<(u32, u32)> {
     let is_committed =
         |version: u32| transactions.writer(version).map(|writer| transactions.is_committed(writer));
@@ -234,7 +235,8 @@ fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]
     across
 }
 
-/// Reports keys with a cyclic version order, and drops the pairs of their strongest assumption until it is acyclic.
+/// Reports each key whose version order is cyclic. Then drops the pairs of that key that come from the strongest assumption used on
+/// it, and repeats until the order is acyclic.
 fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, findings: &mut Findings) {
     let key_of = |version: u32| transactions.versions[version as usize].key;
     let mut is_reported = vec![false; transactions.keys.len()];
@@ -300,7 +302,8 @@ fn describe_cycle(
     (writers.collect(), what + condition)
 }
 
-/// Counts the written values without a known predecessor, except the first of each key.
+/// Counts the written values that have no known predecessor. One value per key is not counted, because some write must be the
+/// first.
 fn unordered(transactions: &Transactions<'_>, accesses: &[Access], pairs: &[(u32, u32)]) -> usize {
     let mut has_earlier = vec![false; transactions.versions.len()];
     pairs.iter().for_each(|(_, later)| has_earlier[*later as usize] = true);

@@ -1,9 +1,10 @@
 //! Computes what each session must have seen, and the resulting constraints on the order of writes.
 //!
-//! A read returns the last write to its key among those visible to it, so all other visible writes precede that one: a
-//! [`Constraint`]. If the constraints are acyclic, some order of the writes explains every read (Bouajjani et al., "On
-//! verifying causal consistency", POPL 2017; Biswas and Enea, "On the complexity of checking transactional
-//! consistency", OOPSLA 2019). A list read shows every visible append, so a missing one is a contradiction by itself.
+//! A read returns the last write to its key among those visible to it, so every other visible write to that key precedes the write
+//! that it returned. Each such pair of writes is a [`Constraint`]. If the constraints are acyclic, some order of the writes
+//! explains every read (Bouajjani et al., "On verifying causal consistency", POPL 2017; Biswas and Enea, "On the complexity of
+//! checking transactional consistency", OOPSLA 2019). A list read shows every visible append, so a missing one is a contradiction
+//! by itself.
 //!
 //! Visibility depends on the session guarantees in force ([`SessionOrders`]). O(sessions · operations).
 
@@ -64,7 +65,8 @@ impl Constraint {
 /// Graph nodes per operation.
 const PARTS: u32 = 4;
 
-/// Returns an operation's nodes: its reads, its writes, and all reads and all writes of its session up to it.
+/// Returns an operation's four nodes. They stand for its reads, its writes, all reads of its session up to and including it, and
+/// all writes of its session up to and including it.
 fn nodes(operation: u32) -> [u32; 4] {
     [0, 1, 2, 3].map(|part| PARTS * operation + part)
 }
@@ -81,17 +83,17 @@ pub(super) fn write_of(operation: u32) -> u32 {
 
 /// Returns the node of the list prefix that ends at `index`.
 fn list_of(accesses: &Accesses, index: u32) -> u32 {
-    nodes(accesses.number() + index)[2]
+    nodes(accesses.operation_count() + index)[2]
 }
 
-/// Returns the operation of a read or write node, or `None` for a session or list prefix.
+/// Returns the operation of a read or write node, or `None` if the node stands for a prefix of a session or of a list.
 pub(super) fn operation_of(node: u32) -> Option<u32> {
     (node % PARTS < 2).then_some(node / PARTS)
 }
 
 /// Returns the visibility graph. Each edge points from a node to one that it must have seen.
 pub(super) fn relations(accesses: &Accesses, kept: SessionOrders) -> Edges {
-    let mut edges = Edges::new(PARTS as usize * (accesses.number() as usize + accesses.lists.len()));
+    let mut edges = Edges::new(PARTS as usize * (accesses.operation_count() as usize + accesses.lists.len()));
     for (index, pair) in (1..).zip(accesses.lists.windows(2)).filter(|(_, pair)| pair[1] != INITIAL) {
         let list = list_of(accesses, index);
         edges.add(list, write_of(pair[1]), Dependency::WriteRead);
@@ -99,7 +101,7 @@ pub(super) fn relations(accesses: &Accesses, kept: SessionOrders) -> Edges {
             edges.add(list, list_of(accesses, index - 1), Dependency::WriteRead);
         }
     }
-    for operation in 0..accesses.number() {
+    for operation in 0..accesses.operation_count() {
         let [read, write, all_read, all_written] = nodes(operation);
         let reads = accesses.reads(operation);
         for source in reads.iter().filter(|read| read.writer != INITIAL) {
@@ -212,7 +214,7 @@ struct Progress {
     session: u32,
     /// (chain, write) for the writes that became visible since the session's last read of the key.
     seen: Vec<(u32, u32)>,
-    /// The write that its last read returned. All writes visible then precede it.
+    /// The write that the session's last read of the key returned. It follows all other writes that were visible to that read.
     latest: u32,
 }
 
@@ -259,8 +261,8 @@ impl Observer<'_> {
         progress
     }
 
-    /// Adds the constraints of one read. If `is_chain_ordered`, the writes of a chain are ordered already, so only its
-    /// last one is needed.
+    /// Adds the constraints of one read. If `is_chain_ordered`, the writes of a chain (see `Accesses::chain`) are already ordered,
+    /// so only the last write of each chain needs a constraint.
     fn compare(
         &mut self,
         session: u32,

@@ -1,16 +1,16 @@
-//! Searches for a total order of all operations that respects session order and explains every read. If real time
-//! counts, an operation that completed before another one was invoked comes first.
+//! Searches for a total order of all operations that respects session order and explains every read. If the level requires
+//! real-time order, an operation that completed before another one was invoked comes first.
 //!
-//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if it needs no
-//! backtracking, as is usual when timestamps reflect the commit order. The set of placed operations determines what may
-//! come next, whatever their order, because a value is overwritten only after all its readers (Biswas and Enea, "On the
-//! complexity of checking transactional consistency", OOPSLA 2019). The search therefore memoizes the sets that led to
-//! a dead end.
+//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if it needs no backtracking, as is
+//! usual when timestamps reflect the commit order. It builds the order by *placing* one operation after another. Which operations
+//! may come next depends only on the set of placed operations, not on their order, because a value is overwritten only after all
+//! its readers (Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019). The search therefore
+//! memoizes the sets that led to a dead end.
 //!
-//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A wrong choice may show
-//! only when all concurrent operations are placed, so a search that makes no progress prunes
-//! [deadlocked](Order::is_deadlocked) prefixes. After too many dead ends, the [`polygraph`] solver takes over. Either
-//! way, the order found is [replayed](verify) before it counts.
+//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A wrong choice may not lead to a
+//! dead end until all concurrent operations have been placed. So when the search stops making progress, it looks ahead and prunes
+//! [deadlocked](Order::is_deadlocked) prefixes. After too many dead ends, the [`polygraph`] solver takes over. Either way, the
+//! order found is [replayed](verify) before it counts.
 //!
 //! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations
 //! ([`Accesses::split`]). Under snapshot isolation, transactions that write the same key do not overlap: the first
@@ -25,7 +25,7 @@ use super::polygraph;
 use super::seen::Constraint;
 use crate::budget::{Account, Exhausted, Meter, Pace};
 
-/// This many dead ends without progress cost about as much as one deadlock test.
+/// The search starts to test for deadlocks after this many dead ends without progress, which cost about as much as one test.
 const DEAD_ENDS_BEFORE_DEADLOCK_TEST: usize = 16;
 /// The greedy search gives up after this many dead ends without progress, plus one for every 64 operations.
 const MAX_DEAD_ENDS: usize = 256;
@@ -49,7 +49,7 @@ pub(super) fn exists(
         return Ok(false);
     }
     let known = precedence(accesses, constraints);
-    let dead_ends = MAX_DEAD_ENDS + accesses.number() as usize / 64;
+    let dead_ends = MAX_DEAD_ENDS + accesses.operation_count() as usize / 64;
     let order = match search(Order::new(accesses, &known, is_exclusive), ends, dead_ends, meter) {
         Err(Exhausted::Steps | Exhausted::Memory(_)) if effort == Effort::Complete => {
             polygraph::solve(accesses, pairs(&known), ends, is_exclusive, meter)?
@@ -79,8 +79,8 @@ pub(super) enum Effort {
 /// Returns the edges that every order must respect: session order, write-read dependencies, `constraints` and real
 /// time.
 fn precedence(accesses: &Accesses, constraints: &[Constraint]) -> Graph {
-    let mut edges = Edges::new(accesses.number() as usize);
-    for operation in 0..accesses.number() {
+    let mut edges = Edges::new(accesses.operation_count() as usize);
+    for operation in 0..accesses.operation_count() {
         let previous = accesses.previous[operation as usize];
         if previous != NONE {
             edges.add(previous, operation, Dependency::Process);
@@ -108,7 +108,7 @@ fn pairs(graph: &Graph) -> impl Iterator<Item = (u32, u32)> {
 /// Returns the rule that is broken.
 fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32]) -> Result<(), &'static str> {
     let require = |condition: bool, rule| if condition { Ok(()) } else { Err(rule) };
-    let mut positions = vec![NONE; accesses.number() as usize];
+    let mut positions = vec![NONE; accesses.operation_count() as usize];
     let mut last_writers = vec![INITIAL; accesses.keys];
     for (position, &operation) in (0..).zip(order) {
         require(
@@ -129,7 +129,7 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
     }
     let is_required =
         |operation: &u32| accesses.is_known(*operation) || !accesses.writes(*operation).is_empty();
-    let mut required = (0..accesses.number()).filter(is_required);
+    let mut required = (0..accesses.operation_count()).filter(is_required);
     require(required.all(|operation| positions[operation as usize] != NONE), "no operation is missing")?;
     require(
         pairs(known).all(|(from, to)| positions[from as usize] < positions[to as usize]),
@@ -185,7 +185,7 @@ fn search(
 /// A prefix of an order.
 struct Order<'a> {
     accesses: &'a Accesses,
-    /// The sessions, and a singleton for each indeterminate write.
+    /// Sequences of operations that must be placed in order: one for each session, and one for each indeterminate write by itself.
     chains: Vec<Vec<u32>>,
     /// The chain of each operation.
     chain_of: Vec<u32>,
@@ -211,7 +211,7 @@ struct Order<'a> {
 
 impl<'a> Order<'a> {
     fn new(accesses: &'a Accesses, successors: &'a Graph, is_exclusive: bool) -> Order<'a> {
-        let number = accesses.number();
+        let number = accesses.operation_count();
         let mut chains = accesses.sessions.clone();
         let mut readers = vec![0; accesses.number_of_writes()];
         let mut waiting = vec![0; accesses.keys];
@@ -250,8 +250,8 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Returns a chain's next operation if it can be placed now. `open` keys may be overwritten even if they have
-    /// waiting readers.
+    /// Returns a chain's next operation if it can be placed now. A key that is marked in `open` may be overwritten even if its
+    /// current value has unplaced readers.
     fn ready(&self, chain: usize, open: &[bool]) -> Option<u32> {
         let operation = *self.chains[chain].get(self.heads[chain] as usize)?;
         let own = |key: u32| self.accesses.reads(operation).iter().filter(|read| read.key == key).count();
@@ -296,9 +296,10 @@ impl<'a> Order<'a> {
         ready.into_iter().rev().map(|(_, operation)| operation).collect()
     }
 
-    /// Returns whether a ready operation can be moved to this point in every solution. Placing it can only block others
-    /// if it claims keys, or if it writes a value that is read. The latter is harmless if other writers must wait
-    /// anyway, because the operation reads the current value or has claimed the key.
+    /// Returns whether a ready operation can be placed now without losing a solution: in any order that completes this prefix, it
+    /// could be moved to this point. Placing an operation can block others only if it claims keys, or if it writes a value that has
+    /// readers. Such a write is harmless if the other writers of the key must wait for this operation anyway, because it reads the
+    /// key's current value or its transaction has claimed the key.
     fn is_safe(&self, operation: u32) -> bool {
         let is_harmless = |(write, key): (usize, u32)| {
             self.readers[write] == 0
@@ -328,8 +329,9 @@ impl<'a> Order<'a> {
         Ok(())
     }
 
-    /// Returns whether operations wait for each other, so that this prefix cannot be completed. It places operations as
-    /// if their writes and claims blocked nothing, to a little beyond the `longest` prefix, and then undoes that.
+    /// Returns whether operations wait for each other, so that this prefix cannot be completed. The test places further operations
+    /// as if their writes and claims blocked nothing. If even then it cannot get a little beyond the `longest` prefix found so far,
+    /// there is a deadlock. It undoes these placements before it returns.
     fn is_deadlocked(&mut self, longest: usize, pace: &mut Pace<'_>) -> Result<bool, Exhausted> {
         let goal = self.number.min(longest + 2 * self.chains.len());
         let (placed, claimed_by) = (self.placed.len(), self.claimed_by.clone());
@@ -429,7 +431,7 @@ mod tests {
             let whole = transactions(rng);
             let split = whole.split();
             for (accesses, is_exclusive) in [(&whole, false), (&split, false), (&split, true)] {
-                let ends: Vec<u64> = (0..accesses.number()).map(|_| rng.random()).collect();
+                let ends: Vec<u64> = (0..accesses.operation_count()).map(|_| rng.random()).collect();
                 let known = precedence(accesses, &[]);
                 let expected =
                     search(Order::new(accesses, &known, is_exclusive), &ends, usize::MAX, &meter).unwrap();

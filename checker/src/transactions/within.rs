@@ -1,7 +1,8 @@
 //! Summarizes each transaction's accesses, and finds the anomalies that need no graph.
 //!
-//! `internal` is the axiom INT of Cerone, Bernardi and Gotsman 2015. G1a and G1b are from Adya, Liskov and O'Neil 2000.
-//! One pass over all micro-operations: O(n), plus, for each write, its transaction's earlier steps on that key.
+//! `internal` is the axiom INT of Cerone, Bernardi and Gotsman 2015. G1a and G1b are from Adya, Liskov and O'Neil 2000. The check
+//! makes one pass over all micro-operations, in O(n). In addition, each write rescans its transaction's earlier steps on the same
+//! key.
 
 use labrys_history::Value;
 
@@ -34,8 +35,8 @@ struct Progress {
     access: u32,
 }
 
-/// Returns all accesses in transaction order, and records their anomalies in `findings`. Unless `is_initial_known`,
-/// unwritten values are taken to be initial.
+/// Returns all accesses in transaction order, and records their anomalies in `findings`. Unless `is_initial_known`, a value that no
+/// transaction wrote is assumed to be an initial value.
 pub(super) fn accesses(
     transactions: &Transactions<'_>,
     is_initial_known: bool,
@@ -175,7 +176,8 @@ fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) ->
     true
 }
 
-/// Finds registers from which two different unwritten values were read, nil included: only one can be initial. O(n).
+/// Reports each register from which two different values were read that no transaction wrote, because only one of them can be its
+/// initial value. Nil counts as a value. O(n).
 pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mut Findings) {
     // The first such value of each key, and its reader.
     let mut initial_reads: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];

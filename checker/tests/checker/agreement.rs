@@ -63,11 +63,13 @@ fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validi
     expected
 }
 
-/// Returns an event's sort key under closed intervals.
+/// An event's sort key: (time, whether it is a completion, index). At equal times invocations come first, so an operation that
+/// starts just as another ends is concurrent with it.
 type Moment = (u64, bool, u64);
 
-/// Asserts that the evidence has the shortest prefix, a legal order of it (a longest one if it comes from a search),
-/// and all candidates with true reasons.
+/// Asserts three things about the evidence. Its prefix is the shortest non-linearizable one. Its order is a legal order of the
+/// operations before that prefix's last completion, and a longest one if a search found it. And it gives the correct reason why
+/// each remaining operation does not help.
 fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLinearizable, context: &str) {
     let (key, is_searched) = (partition.key.as_i64().unwrap(), partition.algorithm != "register");
     let (_, indices) = history_of(ops);
@@ -146,8 +148,8 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
         }
     }
 
-    // The candidates are all other operations, each refused or unhelpful. One crashed operation represents all equal
-    // ones.
+    // Every operation outside the order is listed as a candidate for the next step, and is either illegal or legal but of no help.
+    // Of several identical crashed operations, only one is listed.
     for (position, op) in before_end.iter().enumerate() {
         let operation = indices[inside[position]].0;
         let candidate = evidence.candidates.iter().find(|candidate| candidate.operation == operation);

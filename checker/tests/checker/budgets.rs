@@ -116,7 +116,8 @@ fn an_invalid_partition_outweighs_an_undecided_one() {
     let verdict = check(&History::from_validated(events), &config).unwrap();
     assert_eq!(verdict.validity, Validity::Invalid);
     let validities: Vec<_> = verdict.checks[0].partitions.iter().map(|p| p.validity).collect();
-    // The other partition does not affect the verdict, whether it hit the limit or the end of its turn.
+    // The other partition does not affect the verdict, whether its search hit the memory limit or used up its turn (partitions take
+    // turns).
     assert_eq!(validities.last(), Some(&Validity::Invalid));
 }
 
@@ -155,7 +156,7 @@ fn concurrent(number: u64, f: &str, value: impl Fn(u64) -> Value, last: (&str, V
     History::from_validated(events)
 }
 
-/// The work between two budget checks, for the states of these histories.
+/// How far the work may exceed a limit: the work done between two budget checks, with states as large as those in these histories.
 const SLACK: u64 = 30_000;
 
 fn assert_time_limit_holds<M: Model + 'static>(make: impl Fn() -> M, history: &History, name: &str) {
@@ -187,7 +188,7 @@ fn the_time_limit_holds_where_states_are_large_and_many() {
     assert_time_limit_holds(Queue::default, &queue, "queue");
 }
 
-/// Sequential long strings and a wrong final read: the explanation costs as much as the search.
+/// The history appends long strings one after another, and ends with a wrong read. Explaining it costs as much as the search.
 #[test]
 fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
@@ -222,7 +223,7 @@ fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     assert!(cut_short.contains("LongestLinearization"), "{cut_short:?}");
 }
 
-/// A register with unique writes, so the polynomial algorithm bisects.
+/// The register's writes are unique, so the polynomial algorithm decides it, and finds the shortest invalid prefix by bisection.
 #[test]
 fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
     let write =

@@ -4,8 +4,9 @@ use labrys_checker::verdict::Validity;
 use labrys_checker::{Checker as _, Context, models};
 use labrys_history::{Details, Event, EventKind, History, Process, Value, read_value};
 
-/// Parses sequential operations, separated by `;`, each as `f key value {fields} -> result {fields}` in EDN. Trailing parts are optional.
-/// The result `?` is an unknown outcome, and a keyword is a failure with that error.
+/// Parses sequential operations, separated by `;`, each as `f key value {fields} -> result {fields}` in EDN. Trailing parts are
+/// optional. The result `?` means that the outcome is unknown. A keyword as the result means that the operation failed with that
+/// error.
 fn history(text: &str) -> History {
     let mut events = Vec::new();
     for (process, operation) in (0..).zip(text.split(';')) {

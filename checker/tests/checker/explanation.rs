@@ -1,4 +1,4 @@
-//! The text of explanations. [`crate::agreement`] tests that they are true.
+//! Tests the wording of explanations. [`crate::agreement`] tests that they are true.
 
 use labrys_checker::linearizable::{Algorithm, Completed, Decision, Interval, STEPS_LIMIT, decide};
 use labrys_checker::models::{Register, RegisterCall};
@@ -192,7 +192,8 @@ fn surviving(evidence: &NonLinearizable) -> String {
 
 #[test]
 fn the_surviving_configurations_are_shown_with_the_reasons_of_the_model() {
-    // The first write may precede or follow the second; configurations without it are dominated.
+    // The first write may precede or follow the second. Configurations in which it is not yet linearized are dominated by those
+    // shown, and are omitted.
     let evidence = evidence_on("0 inv w1; 1 inv w2; 2 inv c2>7; 1 ok; 3 inv r; 3 ok 5; 0 ok; 2 ok");
     assert_eq!(
         surviving(&evidence),
@@ -240,7 +241,7 @@ fn a_valid_partition_includes_its_linearization_on_request() {
 fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
     let history = mini::history("0 inv w1; 0 ok; 1 inv r; 1 ok 5");
     for panics_on_description in [false, true] {
-        // The model panics when it is asked for a description or a role.
+        // The model panics when it is asked for a call's role and, if `panics_on_description`, for a call's description.
         let watch = move |call: ModelCall| {
             assert!(
                 call != ModelCall::Role && !(panics_on_description && call == ModelCall::Call),

@@ -118,7 +118,7 @@ fn an_acknowledged_keep_alive_extends_the_lease_from_its_invocation_on() {
     // An indeterminate keep-alive guarantees nothing.
     assert_eq!(checked(&kept(End::Info)), Valid);
     assert_eq!(checked(&kept(End::Fail)), Valid);
-    // The previous renewal still covers observations made before the last one was invoked.
+    // The read precedes the keep-alive, but the original grant still guarantees the lease at that time.
     let early = [op("keep-alive", 900, 910, OK), op("read", 800, 890, NIL)];
     assert_eq!(checked(&with(&early)), Invalid);
 }

@@ -1,7 +1,7 @@
 //! Checks the external corpus, `../shared/histories/MANIFEST.tsv`, which is not part of this repository.
 //!
-//! Its verdicts come from other checkers. If one differs, assume that Labrys is wrong until the history has been
-//! checked by hand.
+//! Its verdicts come from other checkers. If Labrys disagrees with one of them, assume that Labrys is wrong until the history has
+//! been checked by hand.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -96,7 +96,8 @@ fn external_corpus_has_its_linearizability_verdicts() {
     assert!(wrong.is_empty(), "{} of {} rows: {}", wrong.len(), rows.len(), wrong.join("\n"));
 }
 
-/// Steps an object by parsing the call's description in the evidence, independently of the models. States are strings.
+/// Returns the state after a call, if the call is legal. It parses the call's description in the evidence, and shares no code with
+/// the models. States are strings.
 fn step(state: String, call: &str) -> Option<String> {
     let unchanged_if = |is_legal: bool| is_legal.then(|| state.clone());
     let words: Vec<&str> = call.split(' ').collect();

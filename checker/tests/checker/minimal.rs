@@ -69,7 +69,8 @@ fn operations_removed_by_the_rules_of_a_register_never_make_a_valid_history_inva
     assert!(removals > HISTORIES && writes > HISTORIES / 4, "{removals} removals, {writes} of more than one");
 }
 
-/// Returns the prefix up to the event `end`, in which operations that complete later are optional.
+/// Returns the operations invoked up to `evidence.prefix_end`, each with the index of its invocation. Those that complete later are
+/// treated as crashed.
 fn prefix(ops: &[Op], evidence: &NonLinearizable) -> Vec<(u64, Op)> {
     let (_, indices) = history_of(ops);
     let last = (0..ops.len()).find(|&p| indices[p].1 == Some(evidence.prefix_end)).expect("a completion");
@@ -87,7 +88,7 @@ fn prefix(ops: &[Op], evidence: &NonLinearizable) -> Vec<(u64, Op)> {
 
 fn assert_minimal(ops: &[Op], evidence: &NonLinearizable, minimal: &MinimalHistory, context: &str) {
     assert!(minimal.is_minimal, "{context}");
-    // Pure operations in flight at the end are dropped.
+    // Drop the operations that cannot change the state and are still in flight at the end of the prefix.
     let mut prefix = prefix(ops, evidence);
     prefix.retain(|(_, op)| op.completed.is_some() || brute_force::is_write(op.call));
     let all: Vec<Op> = prefix.iter().map(|(_, op)| *op).collect();

@@ -100,7 +100,7 @@ fn memory_of_checked_operations_is_released() {
     assert!((4..40).contains(&most), "{most}");
 }
 
-/// Two concurrent removals of absent elements must not be treated as blind writes.
+/// Removals from a set must not be treated as blind writes, which replace the whole state, when two of them are concurrent.
 #[test]
 fn concurrent_removals_keep_the_other_elements_of_the_state() {
     let history = mini::history(

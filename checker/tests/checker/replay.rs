@@ -1,4 +1,5 @@
-//! A wrong hint of a model must not cause a false `valid`: every linearization is replayed with `step` alone.
+//! A model's optimization hints, such as `is_pure`, must not cause a false `valid` even if they are wrong: every linearization is
+//! replayed with `step` alone.
 
 use labrys_checker::linearizable::{Algorithm, Decision, Interval, decide};
 use labrys_checker::models::{Register, RegisterCall};
@@ -10,9 +11,9 @@ use crate::support::mini;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum FalseHint {
-    /// Writes do not change the state.
+    /// Claims that writes do not change the state.
     WritesArePure,
-    /// The register starts at 7.
+    /// Claims that the register starts at 7.
     InitialValue,
 }
 

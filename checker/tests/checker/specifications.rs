@@ -293,7 +293,7 @@ fn the_checker_is_detected_from_the_arguments() {
     insertion.key = Some(Value::Int(9));
     let history = History::from_validated(vec![insertion]);
     assert_eq!(Specification::shown_by(&history.operations()), Some("write-skew"));
-    // A priority queue can hold such pairs too.
+    // With `remove-min`, the history is that of a priority queue whose elements happen to be pairs.
     let mut events = history.into_events();
     events.push(Event::new(1, 1, Process::Client(1), EventKind::Invoke, "remove-min", Value::Nil));
     assert_eq!(Specification::shown_by(&History::from_validated(events).operations()), None);

@@ -1,5 +1,5 @@
-//! Coarse or stepped clocks, named clients, concatenated logs and other formats must not change a verdict. Brute force
-//! gives the expected one.
+//! Coarse or stepped clocks, named clients, concatenated logs and other formats must not change a verdict. The expected verdict is
+//! computed by brute force.
 
 use std::fmt::Write as _;
 
@@ -156,7 +156,8 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
             _ => client.to_string(),
         };
         let text = edn(&events, name);
-        // With concatenated logs and a stepped clock, the user must choose the order.
+        // A stepped clock can look like concatenated logs, and then the user must choose the order. Here the order of the lines is
+        // the true one.
         let order_by = Some(OrderBy::Record);
         let options = ReadOptions { order_by, ..ReadOptions::default() };
         let in_record_order = read_bytes(text.as_bytes(), "h.edn", &options).unwrap().history;

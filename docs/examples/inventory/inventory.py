@@ -1,5 +1,5 @@
 """No item is sold twice, and no confirmed order is forgotten."""
-import itertools
+import itertools, labrys
 
 STOCK = 20
 ready = {"f": "orders", "key": "none"}              # unrecorded; tells whether a node is ready
@@ -23,6 +23,8 @@ def check(history):
     for op in history:
         if op.f == "order" and op.ok:
             confirmed.setdefault(op.key, []).append(op)
+    if not confirmed:                               # a checker that sees nothing must not pass
+        yield labrys.Unknown("no order was confirmed")
     for key, ops in confirmed.items():
         if len(ops) > STOCK:
             yield f"Oversold: item {key} had a stock of {STOCK}, but {len(ops)} orders were confirmed", ops

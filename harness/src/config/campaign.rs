@@ -12,11 +12,11 @@ use super::{SimulationOptions, TestConfig, TestOptions};
 const LINE_CHARS: usize = 120;
 
 impl TestConfig {
-    /// Returns a campaign file that starts with `comment` and reproduces exactly this run under any command.
+    /// Returns a campaign file that starts with `comment` and gives exactly this configuration, whichever `labrys` command reads it.
     ///
-    /// An option is omitted only if the rest of the file resolves to the same configuration. This relies on every
-    /// command resolving files against [`TestConfig::defaults`]. The only other defaults are randomized ones, which
-    /// apply to runs without a file, and those of systems that the simulator does not run.
+    /// An option is omitted only if the rest of the file resolves to the same configuration. This relies on every command resolving files
+    /// against [`TestConfig::defaults`]. There are two other sources of defaults, and neither interferes: randomized options are off by
+    /// default for a campaign file, and only systems that the simulator does not run have defaults of their own.
     pub fn to_campaign(&self, comment: &str) -> String {
         let mut options = self.essential_options();
         options.remove("faults");

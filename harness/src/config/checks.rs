@@ -123,7 +123,7 @@ impl TestConfig {
         })
     }
 
-    /// The `ssh` and `attached` testbeds require an inventory, and the others reject one.
+    /// Checks `--hosts`, the list of machines. The `ssh` and `attached` testbeds require it, and the others reject it.
     fn check_hosts(&self) -> Result<(), ConfigError> {
         let count = self.hosts.machines.len();
         check(count == 0 || self.has_machines(), "--hosts", || {

@@ -10,8 +10,8 @@ use super::{ClockBy, ConfigError, NETNS, TestConfig, check};
 const PLAIN_POWER_CUT: &str = "power-cut-plain";
 
 impl TestConfig {
-    /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file system supports none of its kinds. Under
-    /// libfaketime, `resource` is narrowed to CPU limits.
+    /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file system supports no kind in that family.
+    /// Under libfaketime, `resource` is narrowed to CPU limits.
     pub(super) fn kind_for_all(&self, family: &'static str) -> Option<&'static str> {
         match (self.disk, family) {
             (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),

@@ -1,4 +1,6 @@
-//! Parses and validates the fault options: planned kinds and their intervals, required families, and explicit faults.
+//! Parses and validates the fault options: `--nemesis`, `--require-effect` and `--faults`. Faults are either planned from the seed, using
+//! the kinds in `--nemesis`, or listed explicitly with `--faults`. Each kind, such as `partition-halves`, belongs to a family, such as
+//! `partition`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +24,7 @@ const AGENT_LIMITATION: &str =
 /// Maximum sync delay. A process cannot be killed while it waits for a sync.
 const MAX_SYNC_DELAY_MS: u64 = 3_000;
 
-/// Returns the families that `all` selects where the testbed supports them: those that a correct system must tolerate.
+/// Returns the fault families that a correct system must tolerate. `--nemesis all` selects those of them that the testbed supports.
 pub(crate) fn tolerated_families() -> impl Iterator<Item = &'static str> {
     Family::ALL.into_iter().filter(|family| *family != Family::Restart).map(Family::name)
 }
@@ -37,7 +39,7 @@ pub enum ClockBy {
     Libfaketime,
 }
 
-/// Reads the `--faults` file. Rejects an empty list, which would silently select planned faults.
+/// Reads the `--faults` file. Rejects an empty list, because the run would then silently plan its own faults instead of having none.
 pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
     let faults = FaultList::read(Path::new(path)).map_err(|error| error.to_string())?;
     if faults.0.is_empty() {
@@ -76,7 +78,7 @@ pub enum InboundCut {
 }
 
 impl InboundCut {
-    /// A leader counts as stable after this many failover times.
+    /// A leader counts as stable once it has stayed the leader for this many times the failover time.
     pub const STABLE_FAILOVER_TIMES: u32 = 10;
 
     /// The fault kind that [`InboundCut::Removed`] needs.
@@ -123,7 +125,7 @@ impl TestConfig {
                 "all" => tolerated_families().filter_map(|family| self.kind_for_all(family)).collect(),
                 name => vec![name],
             };
-            // `all` skips unsupported kinds, except on an attached cluster that forbids faults, where it is an error.
+            // `all` skips unsupported kinds. But on an attached cluster that forbids all faults, `all` is an error.
             let skips_unsupported = name == "all" && (self.testbed != ATTACHED || self.hosts.faults);
             for name in names {
                 let kind: FaultKind = name.parse().map_err(|error| invalid("--nemesis", error))?;
@@ -158,7 +160,7 @@ impl TestConfig {
         })
     }
 
-    /// Returns the reason if the cluster is attached and does not support `family`.
+    /// If Labrys is attached to a running cluster and cannot inject faults of `family` there, returns the reason.
     fn why_unsupported_when_attached(&self, family: Family) -> Option<&'static str> {
         if self.testbed != ATTACHED {
             return None;
@@ -249,7 +251,8 @@ impl TestConfig {
         })
     }
 
-    /// The testbed must support the explicit faults, and their nodes must exist.
+    /// Checks that `--inbound-cut` is possible, that the testbed supports the explicit faults, and that their nodes and values are in
+    /// range.
     pub(super) fn check_faults(&self) -> Result<(), ConfigError> {
         check(self.inbound_cut == InboundCut::None || self.nodes > 2, "--inbound-cut", || {
             "the other nodes must be a majority. Use --nodes 3 or more".to_owned()
@@ -267,8 +270,8 @@ impl TestConfig {
         self.faults.first_out_of_range().map_or(Ok(()), |problem| Err(invalid("--faults", problem)))
     }
 
-    /// The simulator must support the explicit faults. No testbed delays a sync for longer than
-    /// [`MAX_SYNC_DELAY_MS`].
+    /// In a simulated run, checks that the simulator supports the explicit faults. On every testbed, also checks that no fault delays a
+    /// sync for longer than [`MAX_SYNC_DELAY_MS`].
     fn check_simulated_faults(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
             check(!self.is_simulated() || !family.needs_real_nodes(), "--faults", || {
@@ -314,7 +317,8 @@ impl TestConfig {
         })
     }
 
-    /// The run lasts until its last fault is undone, so that must not be long after the time limit.
+    /// Checks that the last explicit fault ends within `--recovery-timeout` after the time limit. A run lasts until its last fault is
+    /// undone, so a later fault would keep it going far beyond the limit.
     fn check_end_of_faults(&self) -> Result<(), ConfigError> {
         let latest = self.time_limit.saturating_add(self.recovery_timeout);
         let ends = self.faults.0.iter().map(|timed| timed.at_ms.saturating_add(timed.duration_ms));
@@ -327,7 +331,7 @@ impl TestConfig {
         })
     }
 
-    /// Returns whether some fault may restart a node in its other version.
+    /// Returns whether some fault may restart a node with a different version of the system's program.
     pub(crate) fn has_upgrades(&self) -> Result<bool, ConfigError> {
         let is_upgrade = |fault: &Fault| {
             matches!(fault, Fault::Restart { data: labrys_nemesis::RestartData::OtherVersion, .. })
@@ -336,7 +340,7 @@ impl TestConfig {
             || self.faults.0.iter().any(|timed| is_upgrade(&timed.fault)))
     }
 
-    /// Refuses a name in a target that is neither a node, a role nor a group.
+    /// Checks that each name in a fault's target is the name of a node, a role or a group.
     pub(crate) fn check_target_names(&self, groups: &[labrys_nemesis::Group]) -> Result<(), ConfigError> {
         let group_names: std::collections::BTreeSet<&String> =
             groups.iter().flat_map(|group| [&group.role, &group.name]).collect();

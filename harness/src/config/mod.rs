@@ -64,8 +64,8 @@ pub enum Checks {
     BlackBox,
 }
 
-/// Declares each option once, and derives the optional form (flags and file), the resolved form, the defaults
-/// and the merge.
+/// Generates the following from one declaration of each option: `TestOptions`, in which every option may be unset; `TestConfig`, in which
+/// every option has a value; and the methods that merge options and apply defaults.
 ///
 /// An option starts with the clap attributes of its flag in brackets, or with `@skip` if only campaign files can set it.
 macro_rules! options {
@@ -187,8 +187,8 @@ options! {
     [value_name = "LEVEL"] consistency: String = |_| Level::default().to_string();
     /// Faults to inject, e.g. partition,kill:leader; or none, or all
     ///
-    /// `all` is every family that the system and the testbed support, except restart. `kill=3s` sets the interval of one kind. The kinds are
-    /// listed below
+    /// `all` is every family of faults (partition, kill, …) that the system and the testbed support, except restart. `kill=3s` overrides
+    /// --nemesis-interval for kills. The end of `labrys test --help` lists the kinds
     [value_name = "KIND[=DURATION]", value_delimiter = ',']
     nemesis: Vec<String> = |_| ["partition", "pause", "kill"].map(String::from).to_vec();
     /// Mean duration of a fault, and mean pause before the next one of its kind; at least 20ms. With 0s, each is random between 0.1 and 10
@@ -263,7 +263,7 @@ options! {
     /// The run is invalid if outages of 500ms or more take more than this percentage of its duration; 100 means unlimited
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     max_outage_percent: u8 = |_| 100;
-    /// The run is invalid if the first success after a fault takes longer than this; 0s means unlimited
+    /// The run is invalid if no operation succeeds within this time after a fault ends; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
     /// The run is invalid if less than this percentage of operations succeeds. A failed cas, acquire or release is not counted
@@ -433,7 +433,8 @@ pub fn invalid(option: &'static str, problem: String) -> ConfigError {
     ConfigError::Invalid { option, problem }
 }
 
-/// Returns the message for an unknown `kind` of name: it suggests a close match, or else lists the `known` names.
+/// Returns the error message for an unknown `name`. `kind` says what it should have named, such as `workload`. The message suggests a
+/// close match, or else lists the `known` names.
 pub fn unknown_name(kind: &str, name: &str, known: &[&str]) -> String {
     match (closest(name, known), known) {
         (Some(close), _) if strsim::jaro_winkler(name, close) > 0.85 => {

@@ -12,7 +12,7 @@ impl TestOptions {
     /// # Errors
     /// A placeholder names a variable that is not set.
     pub fn with_secrets_revealed(self) -> Result<TestOptions, ConfigError> {
-        // `resolve` reports options that TOML cannot represent.
+        // If TOML cannot represent the options, leave them unchanged: `resolve` will report the error.
         let Ok(original) = toml::Value::try_from(&self) else { return Ok(self) };
         let mut revealed = original.clone();
         for text in strings(&mut revealed) {
@@ -33,7 +33,7 @@ pub(super) fn to_concealed_toml(config: &impl Serialize) -> Result<String, toml:
         secrets::register_url_passwords(text);
         *text = secrets::conceal(text);
     }
-    // A `toml::Value` does not keep the order of the fields.
+    // Serialize `config` itself if it has no secrets, because a `toml::Value` does not keep the order of the fields.
     if concealed == original { toml::to_string(config) } else { toml::to_string(&concealed) }
 }
 

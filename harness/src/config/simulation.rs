@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct SimulationOptions {
     /// Whether to randomize the store's sizes and intervals, so that its rare code paths run.
     pub randomize_store: bool,
-    /// Whether the store keeps only the tail of its log, so that a briefly absent node needs a snapshot.
+    /// Whether the store keeps only the tail of its log, so that a node needs a snapshot to catch up after even a short absence.
     pub short_log: bool,
     /// Whether, at the end, a random majority of the nodes must make progress without the others.
     pub core: bool,

@@ -11,7 +11,7 @@ fn recorded(config: &TestConfig) -> TestConfig {
     options(&config.to_toml()).resolve(Seed(0)).expect("valid")
 }
 
-/// Resolves these options, and checks that the recorded configuration resolves to the same.
+/// Resolves these options, and checks that the result survives a round trip through TOML.
 fn config(text: &str) -> TestConfig {
     let config = options(text).resolve(Seed(1)).unwrap_or_else(|error| panic!("{text}: {error}"));
     assert_eq!(recorded(&config), config, "{text}");

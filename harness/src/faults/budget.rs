@@ -1,4 +1,5 @@
-//! [`OutageBudget`]: tracks how much of `outage-budget` a real run has used.
+//! [`OutageBudget`]: tracks how much of `outage-budget` a run on real nodes has used. That option limits the share of the run in which
+//! the cluster may be unavailable.
 //!
 //! The planner assumes that an election takes `--failover-time`. Real systems are often slower: they start slowly, hold
 //! several elections, or wait for TCP retransmissions. So a run also counts the seconds in which no operation
@@ -8,11 +9,11 @@ use crate::config::{NO_WORKLOAD, TestConfig};
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
-/// From its start, a run may spend the budget that it would accumulate in this many seconds. Otherwise the first fault would end
-/// before a slow system reacts.
+/// The budget grows with the elapsed time, but has a head start: it is computed as if at least this many seconds had elapsed. Otherwise
+/// the first fault would end before a slow system reacts.
 const MIN_ADVANCE_S: u64 = 20;
 
-/// The same advance in multiples of the failover time, for slower systems. The larger of the two applies.
+/// For slower systems, the head start of `MIN_ADVANCE_S` grows to this many times the failover time, if that is longer.
 const ADVANCE_FAILOVERS: u32 = 10;
 
 /// Below this many operations per second, a second without a success may occur by chance.
@@ -30,8 +31,8 @@ pub(crate) struct OutageBudget {
 }
 
 impl OutageBudget {
-    /// Returns `None` if there is no limit, if faults are explicit or required to take effect, or if the rate is too
-    /// low to detect an outage.
+    /// Returns the budget of a run, or `None` if none applies: the option sets no limit; no fault may be skipped, because of `--faults`
+    /// or `--require-effect`; or there are too few operations to detect an outage.
     pub(crate) fn of(config: &TestConfig) -> Option<OutageBudget> {
         let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE)
             && config.workload != NO_WORKLOAD;

@@ -55,8 +55,8 @@ struct State {
 }
 
 impl State {
-    /// Sends a request. A nemesis that times out is killed, because its late response could be mistaken for the next
-    /// one.
+    /// Sends a request. A nemesis that times out is killed, because its late response could be mistaken for the response to the next
+    /// request.
     fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
         let Some(nemesis) = &mut self.nemesis else { return Err(ClientError::NemesisExited) };
         let sent_at = Instant::now();
@@ -65,7 +65,7 @@ impl State {
             && error.kind() == ErrorKind::WouldBlock
             && let Some(nemesis) = self.nemesis.take()
         {
-            // If this fails too, the kernel kills it with the test's namespaces.
+            // If killing the nemesis fails, the kernel kills it when the test's namespaces are destroyed.
             let _ = nemesis.finish(Duration::ZERO);
             let detail = format!("no response for {:.1} s", sent_at.elapsed().as_secs_f64());
             return Err(ClientError::Connection(std::io::Error::new(ErrorKind::TimedOut, detail)));
@@ -78,7 +78,7 @@ impl State {
         self.request_one(Request::Apply { fault_id, resolved: resolved.clone() })
     }
 
-    /// If only membership faults could not be undone, returns a message with the reason.
+    /// If some faults could not be undone and all of them are membership faults, returns a message with the reason.
     fn missing_members(&self, response: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
         let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = response else { return None };
         let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
@@ -112,8 +112,8 @@ pub struct FaultDriver {
 }
 
 impl FaultDriver {
-    /// Creates a driver that records injected faults in `schedule_file`. `view` is the static part of the cluster view
-    /// for resolving targets.
+    /// Creates a driver that records injected faults in `schedule_file`. `view` and `leaders` are used to resolve targets to nodes:
+    /// `view` holds the facts that do not change during the run, and `leaders` returns the current leaders.
     pub(crate) fn new(
         nemesis: Box<dyn FaultLink>,
         schedule: &Schedule,
@@ -144,7 +144,7 @@ impl FaultDriver {
         })
     }
 
-    /// Lets `points` choose the I/O points of faults that name none.
+    /// Lets `points` choose the I/O point for each `io-point` fault that does not specify one.
     pub(crate) fn with_io_points(self, points: IoPoints) -> FaultDriver {
         FaultDriver { io_points: Some(Arc::new(points)), ..self }
     }
@@ -179,14 +179,16 @@ impl FaultDriver {
         let value = describe(planned.id, action, &resolved, outcome.as_ref().ok());
         match outcome {
             Ok(_) => {}
-            // An incomplete schedule would misrepresent the run, so a write error is fatal, as it is for the history.
+            // The run gets no verdict if a fault cannot be applied, or if `schedule.jsonl` cannot be written: an incomplete schedule
+            // would misrepresent the run.
             Err(error) if action == Action::Apply || error.is::<FileError>() => {
                 state.failure.get_or_insert(error);
             }
-            // Re-adding a member needs a working cluster, which other faults may prevent for a while.
+            // Re-adding a member needs a working cluster, and other faults may keep the cluster down for a while. So this failure is not
+            // worth a warning.
             Err(_) if resolved.family() == Family::Membership => {}
-            // The undo is retried, at the latest at the end. A node that crashes on every restart is the system's bug,
-            // and the history shows it.
+            // Any other failed undo is only a warning, because it is retried, at the latest when the run ends. The cause may be a node
+            // that crashes on every restart. That is a bug in the system, and the history shows it.
             Err(error) => {
                 state.undo_errors.entry(planned.id).or_insert_with(|| error.to_string());
             }
@@ -257,8 +259,8 @@ impl FaultDriver {
         Ok(())
     }
 
-    /// Applies a fault outside the schedule, until [`FaultDriver::heal`]. It is recorded only in the journal, so
-    /// replays do not repeat it.
+    /// Applies a fault that is not in the schedule. It stays active until [`FaultDriver::heal`]. It is recorded only in the nemesis's
+    /// journal, so replays do not repeat it.
     pub fn apply_unscheduled(&self, fault: &Fault) -> Result<FaultReport> {
         let mut state = lock(&self.state);
         let resolved = state.resolver.resolve(&Scheduled::at(0, 0, fault.clone()), View::clone(&self.view));
@@ -271,8 +273,8 @@ impl FaultDriver {
     /// Undoes all faults that are still active because the run was stopped or an undo failed, and records the results
     /// in the history and `schedule.jsonl`.
     ///
-    /// The inner error says why the cluster did not re-add removed members `within` the timeout. That is the system's
-    /// failure, not the harness's.
+    /// Returns `Ok(Err(reason))` if the cluster did not re-add its removed members before the timeout `within` expired. That is the
+    /// system's failure, not the harness's.
     ///
     /// # Errors
     /// Fails if any other fault cannot be undone.

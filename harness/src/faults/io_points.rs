@@ -1,6 +1,7 @@
-//! Chooses the I/O point of each fault, so that the runs of a campaign visit all points in turn.
+//! Chooses the I/O point of each `io-point` fault, so that the runs of a campaign visit all points in turn. An I/O point is a file
+//! operation that a node performs, such as `rename state` or `sync log`. The fault fires when the node next reaches that point.
 //!
-//! What has been tried is appended to a file in the campaign's output directory, which concurrent runs can share.
+//! Each attempt is appended to a file in the campaign's output directory, which concurrent runs can share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -13,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::config::TestConfig;
 
 const FILE: &str = ".io-points.jsonl";
-/// Operations in the order of their first visit. Operations on directory entries come first: they are rare, so timed faults miss them.
+/// File operations, in the order in which their points are tried. Operations on directory entries come first: they are rare, so a fault
+/// at a random time seldom hits one.
 const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];
 
 /// A line of the file. It records that a point was discovered, or that a fault was armed at it.
@@ -43,8 +45,9 @@ impl IoPoints {
 
     /// If `fault` names no point, assigns the point where its action has been tried least often. Does nothing if no point is known yet.
     ///
-    /// A point at which a fault has waited in vain may belong to the start-up of a node, or to its catching up. So the next fault
-    /// there restarts the node, after a quarter of `duration_ms`. So does a corruption, because a program may read a file only at start-up.
+    /// If an earlier fault at the point never fired, the node may reach that point only while it starts or catches up. So the next fault
+    /// there also restarts the node, after a quarter of `duration_ms`. A fault that corrupts data always restarts the node, because a
+    /// program may read a file only at start-up.
     pub fn choose(&self, fault: &mut Fault<Nodes>, duration_ms: u64) {
         let Fault::IoPoint { target, action, point: chosen @ None, restart_after_ms } = fault else { return };
         let mut tries: BTreeMap<String, Vec<bool>> = BTreeMap::new();
@@ -67,13 +70,14 @@ impl IoPoints {
             .flatten()
             .filter(|fired| !**fired)
             .count();
-        // Each miss switches between steady state and a restart, so the one in which the point fires is kept.
+        // Each fault that did not fire toggles whether the next one restarts the node. A setting under which faults do fire is therefore
+        // kept.
         if misses % 2 == 1 || *action == PointAction::Corrupt {
             restart_after_ms.get_or_insert(duration_ms / 4);
         }
     }
 
-    /// Remembers a fault that has ended.
+    /// Records whether a fault that has ended fired at its point.
     pub fn record(&self, fault: &InjectedFault) {
         if let Fault::IoPoint { action, point: Some(point), .. } = &fault.resolved {
             self.append(point, *action, Some(fault.took_effect));
@@ -96,8 +100,8 @@ fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
     lines.into_iter().filter(move |line| line.system == system)
 }
 
-/// Describes how many I/O points of the system have had each fault, in all runs in the output directory: `kill at 3 of 7`. Empty if
-/// there were no such faults.
+/// Returns one line per action, such as `kill at 3 of 7`: the number of the system's known I/O points at which that action has fired,
+/// over all runs in the output directory. Empty if there were no `io-point` faults.
 pub fn io_point_coverage(config: &TestConfig) -> Vec<String> {
     let mut fired: BTreeMap<PointAction, BTreeMap<String, bool>> = BTreeMap::new();
     for line in read(&config.out.join(FILE), &config.system) {

@@ -14,7 +14,8 @@ use labrys_testbed::process::wait_for;
 
 use super::NemesisSetup;
 
-/// Response timeout. The nemesis's own timeouts are much shorter, and the interpreter's is slightly longer.
+/// Time for the nemesis to respond to a request. The timeouts inside the nemesis are much shorter, and the interpreter's timeout for a
+/// nemesis operation is slightly longer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Time for the nemesis to exit after its input is closed.
@@ -51,7 +52,7 @@ impl FaultLink for NemesisProcess {
         self.client.call(&request)
     }
 
-    /// Closes its input and waits for it to undo its faults and exit. Kills it after `within`.
+    /// Closes the input of the nemesis, and waits for the nemesis to undo its faults and exit. Kills it after `within`.
     fn finish(self: Box<Self>, within: Duration) -> std::io::Result<()> {
         let NemesisProcess { mut child, client } = *self;
         drop(client);

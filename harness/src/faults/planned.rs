@@ -25,10 +25,10 @@ pub fn unplanned_faults(config: &TestConfig) -> Result<Vec<String>, ConfigError>
     Ok(missing.into_iter().map(|(kind, why)| format!("no {kind} will happen in this run: {why}")).collect())
 }
 
-/// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists only what the run
-/// contains. Keeps them if none would remain, or if faults are required to take effect.
+/// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists only what the run contains. Removes
+/// nothing if no kind would remain, or if `--require-effect` is set.
 pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, ConfigError> {
-    // Removing a kind gives the others more turns, which may crowd out another one.
+    // Repeat until nothing changes: removing a kind gives the others more faults, which may leave no room for yet another kind.
     loop {
         let missing = kinds_without_faults(config.seed.fork("nemesis"), &plan_config(&config)?);
         let mut kinds = config.nemesis.clone();

@@ -180,10 +180,10 @@ impl Interpreter {
         self.raised_timeout.get_or_init(|| timeout);
     }
 
-    /// Executes operations until `generator` is exhausted or `stop` is requested, then waits for those in flight, which
-    /// their timeouts bound. After an error, operations may still be in flight.
+    /// Executes operations until `generator` is exhausted or `stop` is requested, then waits until the operations in flight complete or
+    /// time out. If this returns an error, operations may still be in flight.
     ///
-    /// This is faster in a spawned task than in `block_on`, which adds a thread.
+    /// This is faster in a spawned task than in `block_on`, where every completion has to wake the calling thread.
     pub async fn run(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
         let end = self.schedule(generator, stop).await?;
         while !self.threads.is_idle() {

@@ -46,7 +46,7 @@ pub(super) async fn work(
     }
 }
 
-/// Executes an operation and returns its final event. An error is fatal, because a driver that hung or panicked is in
+/// Executes an operation and returns its final event. A timeout or a panic ends the run, because the driver is then in
 /// an unknown state.
 async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
     let record = |value: Value, error: Option<Value>| {

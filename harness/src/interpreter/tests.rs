@@ -162,7 +162,7 @@ fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
     labrys_workloads::build("register", &options).expect("valid options")
 }
 
-/// Clients of an in-memory map. Every twentieth operation is refused, and another loses its response.
+/// Clients of an in-memory map. Of every twenty operations, one is refused and one loses its response.
 fn unreliable() -> Scripted {
     let (map, number) = (InMemory::new(Breakage::None), AtomicU64::new(0));
     Scripted::new(move |op, _| {
@@ -297,7 +297,7 @@ async fn a_fail_retires_no_process() {
     assert_eq!(script.opened(), [(0, 0)]);
 }
 
-/// Fails the first three opens, each in a different way. Starting from [`NEVER`], it always fails.
+/// Fails the first three opens, each in a different way. If its counter starts at [`NEVER`], every open fails.
 struct FlakyFactory(AtomicU64);
 
 const NEVER: u64 = 1 << 60;

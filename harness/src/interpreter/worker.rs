@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::catch::{catch, drop_quietly};
 use super::{Components, InterpreterConfig};
 
-/// How long after its timeout a client that has not returned is abandoned.
+/// Extra time for a client to return after the operation timeout. The worker then abandons the client.
 const GRACE_PERIOD: Duration = Duration::from_millis(250);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -110,7 +110,8 @@ impl Worker {
         self.number % self.context.config.nodes.len().max(1)
     }
 
-    /// Returns the name of the node that the last operation was sent to, or `None` if the client names an unknown one.
+    /// Returns the name of the node that the last operation was sent to, or `None` if the client reports a node that is not in the
+    /// cluster.
     fn last_node(&self) -> Option<Text> {
         let nodes = &self.context.config.nodes;
         let node = match self.opened.as_ref().and_then(|opened| opened.client.last_node()) {

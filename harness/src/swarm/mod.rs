@@ -50,15 +50,15 @@ pub const DRAWN: &[&str] = &[
     "option",
 ];
 
-/// Most options are stratified over aligned blocks of this many consecutive seeds.
+/// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block, the values of most options occur in
+/// proportion to their probabilities (stratified sampling).
 pub const SEEDS_PER_BLOCK: u64 = 10;
 
-/// Fault kinds that can compact old revisions. A watch that has yet to deliver them then fails, and the verdict is
-/// unknown.
+/// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions then fails, and the verdict is unknown.
 const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
 
-/// Fault kinds that need a second family. The first two drop only data packets, which needs a kernel module that comes
-/// with support for network faults.
+/// Fault kinds that are possible only if a family besides their own is supported. The first two drop only data packets. That needs a
+/// kernel module, which is probed together with those for network faults.
 const EXTRA_FAMILIES: [(&str, Family); 3] = [
     ("partition-inbound-data", Family::Network),
     ("membership-partitioned", Family::Network),
@@ -103,8 +103,8 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
     drawn.map(|(name, _, value)| format!("--{name} {value}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most
-/// one phrase for each, and none for an option that the user set.
+/// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most two phrases, one
+/// for workloads and one for faults. A phrase is omitted if the user chose the workload or the faults.
 pub fn not_covered(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
     let workloads = description.workloads.iter().filter(|name| {
         given.workload.is_none() && weight_of(name) > 0 && runs.iter().all(|run| run.workload != **name)
@@ -211,8 +211,9 @@ impl<'a> Swarm<'a> {
         self.seed.fork(name).rng()
     }
 
-    /// Returns a random number below `count`, stratified over the seeds of a block in a random order for each `name`:
-    /// Latin hypercube sampling (McKay, Beckman and Conover, Technometrics 21(2), 1979).
+    /// Returns a random number below `count`. The range is divided into one equal part per seed of a block, and each seed samples from a
+    /// different part. The parts are assigned in a different random order for each `name`. This is Latin hypercube sampling (McKay,
+    /// Beckman and Conover, Technometrics 21(2), 1979).
     ///
     /// Ten runs therefore contain each value in proportion to its probability. With independent samples, a value with
     /// probability 1/3 would occur at most once in 10% of blocks.
@@ -296,8 +297,8 @@ impl<'a> Swarm<'a> {
         self.given.failover_time.unwrap_or_else(described)
     }
 
-    /// Returns a time limit that allows several failovers. It also applies to explicit faults, which may be the
-    /// schedule of a default run.
+    /// Returns a time limit that allows several failovers. A run with explicit faults gets the same limit, because it may be replaying
+    /// the schedule of a randomized run. Returns `None` for a run without faults.
     fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
         let has_list = self.given.faults.as_ref().is_some_and(|faults| !faults.families().is_empty());
         let plans_no_faults =
@@ -406,27 +407,28 @@ impl<'a> Swarm<'a> {
         chosen
     }
 
-    /// Returns the features that the user chose, by their names in a description's `unless`.
+    /// Returns the features of the run that the user chose: fault kinds, the liveness check and the testbed. They have the names that
+    /// `unless` uses in a description.
     fn features(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> =
             self.given.nemesis.iter().flatten().map(|entry| kind_name(entry)).collect();
         if names.contains("all") {
             names.extend(tolerated_families().map(|name| -> &str { name }));
         }
-        // Under libfaketime, the clock jumps slightly whenever its rate changes.
+        // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts as choosing `clock-jump`.
         names.extend((self.given.clock_by == Some(ClockBy::Libfaketime)).then_some("clock-jump"));
         names.extend(self.given.inbound_cut.map(liveness_check));
         names.insert(self.testbed());
         names
     }
 
-    /// Picks a value for each system option that has a `draw` list. Also returns the features that these values, or the
-    /// user's, exclude.
+    /// Picks a value for each system option that has a `draw` list. Also returns the features that must not be combined with the picked
+    /// values or with those that the user set.
     fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
         let (given, run) = (self.given.option.clone().unwrap_or_default(), self.features());
         let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
         let is_allowed = |choice: &&Choice| {
-            // The contents of an explicit fault list are not inspected here.
+            // An explicit fault list is not inspected here, so if there is one, any value with an `unless` is ruled out.
             let is_known = self.given.faults.is_none() || choice.unless.is_empty();
             is_known
                 && !choice.unless.iter().any(|name| run.contains(name.as_str()))

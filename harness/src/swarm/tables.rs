@@ -8,14 +8,14 @@ use labrys_nemesis::Family;
 
 use crate::config::InboundCut;
 
-/// Cluster sizes. With seven nodes, faults are so slow on a small machine that half of a plan is skipped.
+/// Cluster sizes. Seven is left out: on a small machine, faults then take so long to apply that half of the planned ones are skipped.
 pub const NODES: &[(u32, usize)] = &[(1, 3), (1, 5)];
 
 /// Numbers of concurrently used keys. They are small, to create contention.
 pub const KEYS: &[(u32, usize)] = &[(1, 1), (4, 2), (3, 5)];
 
-/// Client threads per key and node. Half of a key's threads only read, so with two, every node serves reads of every
-/// key and a stale node is noticed.
+/// Client threads per key and node. Half of a key's threads only read. With two threads per node, every node therefore serves reads of
+/// every key, and a stale node is noticed.
 pub const THREADS_PER_KEY_AND_NODE: &[(u32, usize)] = &[(4, 2), (1, 4)];
 
 /// Numbers of operations on a key before a new key replaces it.
@@ -24,7 +24,8 @@ pub const OPS_PER_KEY: &[(u32, u64)] = &[(1, 50), (2, 200), (1, 500)];
 /// Operations per key for the `lease` workload: enough to observe a lease until it expires.
 pub const OPS_PER_LEASE: u64 = 2_000;
 
-/// Whether every write has a unique value. With few values, indeterminate writes soon explain any read.
+/// Whether every write has a unique value. With only a few distinct values, there is soon an indeterminate write of each, and the checker
+/// must then accept almost any read.
 pub const UNIQUE_VALUES: &[(u32, bool)] = &[(3, true), (1, false)];
 
 /// Total operations per second on real nodes. Many bugs need two operations within a millisecond of each other.
@@ -46,7 +47,7 @@ pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 /// The duration of a run with faults, in multiples of the failover time. With a factor of ten, most Redis runs had no failover.
 pub const TIME_LIMIT: u32 = 30;
 
-/// Minimum and maximum duration of such a run.
+/// Minimum and maximum duration of a run with faults.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
     (crate::config::DEFAULT_TIME_LIMIT, Duration::from_secs(180));
 
@@ -56,13 +57,13 @@ pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
 
-/// Liveness checks. Fewer system options pass the leader check, so it is eligible less often and weighted higher. The `removed` check is
-/// mostly for system options that rule out the other two.
+/// Liveness checks. Many settings of the system options rule out the `leader` check, so it has a higher weight to compensate. The
+/// `removed` check is mostly for system options that rule out the other two.
 pub const INBOUND_CUTS: &[(u32, InboundCut)] =
     &[(12, InboundCut::Leader), (4, InboundCut::Follower), (1, InboundCut::Removed)];
 
-/// Fault kinds for most `lease` runs. They leave a leader with a stale view of the leases while clients renew them
-/// elsewhere. With more kinds, the simulator found early expiry less often.
+/// Fault kinds for most `lease` runs. They leave a leader with a stale view of the leases while clients renew them elsewhere. With more
+/// kinds, the simulator less often found leases that expired early.
 pub const KINDS_FOR_LEASES: &[&str] = &["pause:leader", "partition:leader"];
 
 /// Whether a `lease` run uses only [`KINDS_FOR_LEASES`].
@@ -73,12 +74,13 @@ pub const UNIVERSAL_FAMILIES: &[Family] = &[Family::Partition, Family::Pause, Fa
 
 /// The fault kinds of randomized runs. Each row has a family, the probability in percent that a run includes the row, and weighted kinds.
 ///
-/// The most productive sequences have their own rows, so that most runs include them; sequences never overlap, so they rarely mask each
-/// other. Application commands delay the nemesis and CPU limits find little, so both are rare.
+/// Some kinds, such as `pause-partitioned`, are sequences of several faults. The sequences that find the most bugs have their own rows,
+/// so that most runs include them. Sequences never overlap in time, so they rarely mask each other. Application commands are rare because
+/// they delay the nemesis, and CPU limits because they find few bugs.
 ///
-/// A correct system tolerates all these kinds, except as stated by `unless` in its description. Clock jumps of hours
-/// are excluded, because a system may forget a client and execute its request again. So are bit flips, which may
-/// destroy a snapshot that only the leader has, stranding the node that needs it.
+/// A correct system tolerates all these kinds, except as stated by `unless` in its description. Clock jumps of hours are excluded,
+/// because a system may forget a client and execute its request again. Bit flips are excluded because they may destroy a snapshot that
+/// only the leader has, so that a lagging node can never catch up.
 pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     (
         Family::Partition,
@@ -144,8 +146,8 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     (Family::Resource, 20, &[(1, "resource-processor")]),
 ];
 
-/// Simulator: whether the store keeps only the tail of its log. Independently chosen sizes are rarely all small, so
-/// without this a node would hardly ever receive a snapshot while it has conflicting entries.
+/// Simulator: whether the store keeps only the tail of its log. The store's size limits are randomized independently and are rarely all
+/// small, so without this option a node would hardly ever receive a snapshot while it has conflicting entries.
 pub const SHORT_LOG: &[(u32, bool)] = &[(2, false), (1, true)];
 
 /// Simulator: minimum and maximum duration of a log write including its sync, in microseconds.

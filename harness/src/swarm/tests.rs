@@ -124,7 +124,8 @@ fn every_kind_in_the_table_belongs_to_its_family() {
     for (family, _, kinds) in tables::KINDS {
         for (_, name) in *kinds {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
-            // A crash at an I/O point needs the disk, but asks no more of a system than a power cut does.
+            // A crash at an I/O point is in the `disk` family. The table lists it under power cuts, because a system that tolerates those
+            // must tolerate it too.
             let family = if name.starts_with("disk-point-") { &Family::Disk } else { family };
             assert_eq!(kind.family(), Some(*family), "{name}");
         }

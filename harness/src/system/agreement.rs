@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{NodeStatus, Readiness};
 
-/// The cluster is ready for clients when every node responds, the leader has committed an entry, and a majority
-/// recognizes it in its term. Requiring every node catches one that never started.
+/// The cluster is ready for clients when every node responds, the leader has committed an entry, and a majority recognizes that leader in
+/// its term. Requiring every node catches one that never started.
 pub(super) fn is_ready(replies: &[Result<NodeStatus, String>]) -> Readiness {
     let statuses = all(replies)?;
     let leader = newest_leader(&statuses)?;
@@ -59,7 +59,7 @@ fn all(replies: &[Result<NodeStatus, String>]) -> Result<Vec<&NodeStatus>, Strin
     }
 }
 
-/// Returns the leader with the highest term. A deposed leader may not have noticed yet.
+/// Returns the leader with the highest term. There may be several, because a deposed leader may not have noticed its replacement yet.
 fn newest_leader<'a>(statuses: &[&'a NodeStatus]) -> Result<&'a NodeStatus, String> {
     let leaders = statuses.iter().copied().filter(|status| status.leads());
     leaders.max_by_key(|status| status.term).ok_or_else(|| "no node is the leader".to_owned())

@@ -20,7 +20,7 @@ use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 pub struct Description {
     /// A one-line summary.
     pub summary: String,
-    /// The command that installs its programs, shown in error messages.
+    /// The command that installs the system's programs, shown in error messages.
     pub install: Option<String>,
     /// The command that starts a node. Signals go to this process, so it must not be a wrapper shell.
     #[serde(default)]
@@ -69,7 +69,8 @@ pub struct Description {
     /// Whether each node is prepared and started only after the previous one is up.
     #[serde(default)]
     pub one_by_one: bool,
-    /// Command on each node that succeeds when the node is ready for clients. Without it, a client must be able to read.
+    /// Command on each node that succeeds when the node is ready for clients. Without it, a node is ready once a client can read through
+    /// it.
     pub ready: Option<Vec<String>>,
     /// Command that succeeds only on the leader. Without it, faults can target the leader only if the protocol reports
     /// one.
@@ -97,8 +98,9 @@ pub struct Description {
     /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault timing scales with
     /// it.
     pub failover_time: Option<String>,
-    /// Isolation levels that the client implements. A transactional run picks one at random unless `--consistency` is given, and refuses
-    /// any other, except session and real-time variants of these. May also list guarantees for the `sessions` workload to pick from.
+    /// Isolation levels that the client implements. A transactional run picks one at random unless `--consistency` is given. That option
+    /// accepts only these levels and their session and real-time variants. The list may also contain session guarantees, from which the
+    /// `sessions` workload picks.
     #[serde(default)]
     pub consistency: Vec<String>,
     /// Fault families that default runs may use, besides those that every system must tolerate.
@@ -112,9 +114,9 @@ pub struct Description {
     pub version: Option<Vec<String>>,
     /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
-    /// The program of the other version, for upgrades. For `NAME@VERSION`, the default is the installed program.
+    /// The program that an upgrade fault switches a node to. With `--system NAME@VERSION`, the default is the normally installed program.
     pub upgrade_to: Option<String>,
-    /// Failures in the nodes' logs.
+    /// Patterns that say which lines in the nodes' logs are failures.
     #[serde(default)]
     pub logs: LogPatterns,
     /// States that a good test reaches, by name. Campaigns count them, and faults can wait for them.
@@ -346,7 +348,7 @@ impl Description {
         Err(format!("`{name}` cannot be `{value}`. Use {}", option.values.join(", ")))
     }
 
-    /// Returns the listed workloads, and those that need only the same client operations.
+    /// Returns the workloads in `workloads`, plus the built-in ones that use the same client operations as one of those.
     pub fn supported_workloads(&self) -> Vec<&str> {
         let has = |name: &str| self.workloads.iter().any(|known| known == name);
         let others = WORKLOADS.iter().filter(|row| has(row.clients) && !has(row.name)).map(|row| row.name);
@@ -388,7 +390,7 @@ impl Description {
         self.check_roles()
     }
 
-    /// Checks a description without roles.
+    /// Checks the description of one kind of node: a system without roles, or a single role merged with the common fields.
     pub(super) fn check_node(&self) -> Result<(), String> {
         if self.program().is_empty() {
             return Err("`start` has no program".to_owned());

@@ -66,7 +66,7 @@ pub struct System {
     pub directory: PathBuf,
     /// The embedded files of a built-in system; see [`System::unpacked`].
     pub files: Vec<(&'static str, &'static [u8])>,
-    /// Overrides the installed node program.
+    /// The path of a node program to use instead of the installed one.
     pub program: Option<PathBuf>,
     /// The built-in protocol, or `None` if the clients are programs.
     pub protocol: Option<Arc<dyn Protocol>>,

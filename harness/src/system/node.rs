@@ -52,7 +52,7 @@ pub(super) fn version_links(
         return Vec::new();
     };
     let first = program(system, member, directory, settings);
-    // Some programs dispatch on their name.
+    // Keep the file name, because some programs choose their behavior by the name under which they are started.
     let link = directory.join("versions").join(first.file_name().unwrap_or_default());
     vec![(link.clone(), first), (link.with_extension(OTHER_VERSION), other)]
 }

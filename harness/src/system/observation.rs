@@ -54,7 +54,8 @@ pub enum Observation {
         node: String,
         what: String,
     },
-    // Like `Invariant`, for a line that was written `age_ms` earlier. Only the complete log and the exits show whether a line counts.
+    // Like `Invariant`, for a log line that was written `age_ms` before this observation. It is reported only at the end of the run,
+    // because whether a line counts as a failure depends on the complete log and on how the node exited.
     LoggedFailure {
         node: String,
         what: String,
@@ -111,7 +112,8 @@ pub fn observed(f: &str, value: Value) -> Draft {
     Draft::new(Process::observer(), EventKind::Info, f, value)
 }
 
-/// Builds the `recovery` event: success `after_ms` after the last fault was undone, or the reason in `failed`.
+/// Builds the `recovery` event. If `failed` is `None`, the cluster recovered `after_ms` after the last fault was undone. Otherwise
+/// `failed` says why it did not recover.
 pub fn recovery(after_ms: u64, failed: Option<String>) -> Draft {
     let has_recovered = failed.is_none();
     let what = failed.unwrap_or_else(|| format!("recovered after {after_ms} ms"));

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-/// Smaller changes may be response latency.
+/// The smallest change of the offset that is reported at once. A smaller one may be due to response latency.
 const MIN_CHANGE_US: i64 = 5_000;
 
 /// Number of readings after which the offset is reported again, even if it has not changed.

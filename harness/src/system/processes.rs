@@ -45,7 +45,8 @@ pub struct Processes {
 /// Log lines shown in an error message.
 const SHOWN_LINES: usize = 20;
 
-/// Log lines recorded in the history. A register dump and a stack trace may follow the cause of a crash.
+/// Log lines recorded in the history. Many are needed, because a register dump and a stack trace may follow the line that gives the cause
+/// of a crash.
 const RECORDED_LINES: usize = 100;
 
 /// Returns the last lines of a log, replacing invalid UTF-8.
@@ -55,8 +56,8 @@ pub(super) fn last_lines(log: &[u8]) -> Vec<String> {
     lines[lines.len().saturating_sub(RECORDED_LINES)..].iter().map(|line| (*line).to_owned()).collect()
 }
 
-/// Returns why this signal points to the environment rather than a crash. The OOM killer sends SIGKILL, and resource
-/// limits send SIGXFSZ and SIGXCPU.
+/// If death by this signal indicates a problem with the environment rather than a crash, returns the likely cause. The OOM killer sends
+/// SIGKILL, and resource limits send SIGXFSZ and SIGXCPU.
 fn external_signal_cause(number: i32) -> Option<&'static str> {
     use nix::sys::signal::Signal;
     Some(match Signal::try_from(number).ok()? {
@@ -188,12 +189,13 @@ impl Processes {
         !exit.expected && self.matches_disk_exit(exit)
     }
 
-    /// If the description lists no exit codes for disk errors, death by a signal qualifies too.
+    /// Returns whether the description allows this exit after a disk error. If it lists no exit codes for disk errors, any exit is
+    /// allowed, including death by a signal.
     fn matches_disk_exit(&self, exit: &DaemonExit) -> bool {
         exit.exit_code.map_or(self.exits.disk.is_none(), |code| self.exits.allows_disk_exit(code))
     }
 
-    /// Returns the I/O points that the node has reached; none if its disk's list cannot be read.
+    /// Returns the I/O points that the node has reached; none if the file in which its disk lists them cannot be read.
     pub fn io_points(&self, node: usize) -> Vec<String> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let list =
@@ -201,7 +203,8 @@ impl Processes {
         String::from_utf8_lossy(&list.unwrap_or_default()).lines().map(str::to_owned).collect()
     }
 
-    /// Returns the processes that a disk fault killed if `is_killed`, and otherwise those that received injected errors or corrupt data.
+    /// If `is_killed` is true, returns the processes that a disk fault killed. Otherwise returns those that received injected errors or
+    /// corrupt data.
     fn processes_hit_by_disk(&self, node: usize, is_killed: bool) -> Result<BTreeSet<i32>> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let Some(command_file) = &spec.disk_file else { return Ok(BTreeSet::new()) };
@@ -219,8 +222,8 @@ impl Processes {
         Ok(lines_of(host.as_ref(), &memory_limits_file(&spec.directory))?)
     }
 
-    /// Restarts daemons that exited because of a disk fault, a memory limit or a failpoint. A daemon may exit only
-    /// after the fault was undone.
+    /// Restarts daemons that exited because of a disk fault, a memory limit or a failpoint. The nemesis cannot always do this itself,
+    /// because a daemon sometimes exits after the fault has already been undone.
     pub fn restart_after_faults(&self) -> Result<()> {
         for node in 0..self.nodes.len() {
             let Some(daemon) = self.nodes[node].host.daemon()? else { continue };
@@ -248,7 +251,8 @@ impl Processes {
         Ok(oracles::assertions(host.name(), &String::from_utf8_lossy(&output)))
     }
 
-    /// Returns whether a daemon of the node ever failed by itself, even if a fault excuses that.
+    /// Returns whether a daemon of the node ever exited with a nonzero code or died of a signal other than SIGKILL and SIGTERM, even if a
+    /// fault made that exit expected.
     pub fn has_crashed(&self, node: usize) -> Result<bool> {
         use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
         let is_crash = |exit: &DaemonExit| {

@@ -59,8 +59,8 @@ pub(super) fn find(system: &System, name: &str, named: Option<PathBuf>) -> Resul
             directories.chain(std::env::split_paths(&path)).map(|directory| directory.join(name)).collect()
         }
     };
-    // The path must be absolute, because daemons have their own working directories. Symlinks are not resolved, because
-    // some programs dispatch on their name.
+    // The path must be absolute, because daemons have their own working directories. Symlinks are not resolved, because some programs
+    // choose their behavior by the name under which they are started.
     let found = candidates
         .iter()
         .find(|candidate| candidate.is_file())

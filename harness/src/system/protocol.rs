@@ -44,7 +44,7 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Extracts leaderships and invariant violations from a node's log.
+    /// Extracts from a node's log the terms in which it was the leader, and the invariant violations that it reports.
     fn findings(&self, _node: &str, _log: &[u8]) -> Vec<Observation> {
         Vec::new()
     }

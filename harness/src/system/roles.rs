@@ -17,13 +17,13 @@ pub struct Role {
     /// The number of nodes in each group.
     #[serde(default = "one")]
     pub count: usize,
-    /// The number of groups. Several are named `ROLE-1`, `ROLE-2` and so on.
+    /// The number of groups. If there are several, they are named `ROLE-1`, `ROLE-2` and so on.
     #[serde(default = "one")]
     pub groups: usize,
     /// Roles start in ascending order, each once the nodes of all earlier ones are up.
     #[serde(default)]
     pub order: i64,
-    /// Whether clients connect to these nodes. If no role says so, they connect to all.
+    /// Whether clients connect to these nodes. If no role sets this, clients connect to all nodes.
     #[serde(default)]
     pub clients: bool,
     /// See [`Description::start`].
@@ -144,7 +144,7 @@ impl Description {
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
             if !is_word || is_reserved(name) || name.ends_with(|c: char| c.is_ascii_digit()) {
                 return Err(format!(
-                    "`roles.{name}`: use a name of letters, digits and `-` that ends in a letter and is not a target such as `leader`"
+                    "`roles.{name}`: use letters, digits and `-`. Start with a letter, do not end in a digit, and avoid targets of faults such as `leader`"
                 ));
             }
             if role.count == 0 || role.groups == 0 || self.node_count() > Some(MAX_NODES) {
@@ -213,7 +213,7 @@ mod tests {
             ("start = ['shard']", "", "`roles.shard`: `start` has no program"),
             ("port = 1", "", "`roles.shard`: `port` is missing"),
             ("['shard']", "['shard', '{grup}']", "`roles.shard`: `start`: unknown variable `{grup}`"),
-            ("roles.shard", "roles.leader", "`roles.leader`: use a name"),
+            ("roles.shard", "roles.leader", "`roles.leader`: use letters"),
             ("count = 2", "count = 0", "at least 1"),
             ("groups = 2", "[lists.all]\neach = 'x'\nrole = 'shards'", "unknown role `shards`"),
             ("groups = 2", "[defaults]\nnodes = 7", "the roles have 3 nodes"),

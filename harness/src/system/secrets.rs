@@ -9,7 +9,7 @@ impl Description {
     /// Registers the secrets that this description (`secrets`) or the test (`--secret`) marks, so that no output contains them.
     ///
     /// # Errors
-    /// `--secret` names nothing that has a value, or a value is too short to be redacted.
+    /// Fails if a name in `--secret` is not an option or environment variable that is set, or if a value is too short to be redacted.
     pub fn register_secrets(&self, options: &TestOptions) -> Result<(), ConfigError> {
         let given = options.option.as_deref().unwrap_or_default();
         let register = |name: &str| {

@@ -24,7 +24,7 @@ pub enum NodeClock {
 pub struct AttachedCluster {
     /// The client port of each node. `None` means the description's port.
     pub ports: Vec<Option<u16>>,
-    /// The seed of the key offset. It differs in every run, because the data of earlier runs is still there.
+    /// The seed of the offset that is added to every key. It differs in every run, because the data of earlier runs is still there.
     pub seed: Seed,
 }
 
@@ -49,17 +49,19 @@ pub struct ClusterSettings {
     pub failpoints: bool,
     /// Whether the nodes' data is on fault-injecting disks ([`labrys_testbed::disks`]).
     pub disk_faults: bool,
-    /// The source address for status requests, which faults on client links do not affect.
+    /// The source address for status requests. Faults on client links do not affect traffic from this address.
     pub observer_address: Option<IpAddr>,
     /// The file for the standard error of client programs.
     pub clients_log: PathBuf,
     /// Whether the description's files were uploaded to each node's directory.
     pub has_uploaded_files: bool,
-    /// Set if the cluster is attached.
+    /// Set if Labrys attaches to a cluster that is already running.
     pub running: Option<AttachedCluster>,
-    /// An unrecorded operation that a ready node replies to. Without one, accepting a connection is enough.
+    /// An operation that tests whether a node is ready. It is not recorded in the history. If this is `None`, a node is ready once it
+    /// accepts connections.
     pub probe: Option<Op>,
-    /// Whether the workload is a file. If so, a completion without a value returns nil instead of echoing the argument.
+    /// Whether the workload is a file. If so, an `ok` reply without a value is recorded as nil. Otherwise it is recorded with the
+    /// operation's argument.
     pub has_own_workload: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The states that a description names, such as "snapshot sent": how to recognize them, and following them during a run.
+//! The states that a description names, such as "snapshot sent": how they are recognized, and how they are tracked during a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,7 +23,7 @@ const MAX_STATEMENTS: usize = 5_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NamedState {
-    /// A regular expression. Each line of a node's log that matches it reaches the state once.
+    /// A regular expression. Each matching line in a node's log counts as reaching the state once.
     pub log: Option<String>,
     /// A shell pattern. A node is in the state while a file matches it.
     pub file: Option<String>,
@@ -61,11 +61,11 @@ impl NamedState {
 pub struct StateSignal {
     /// How often the state has been reached.
     pub count: u64,
-    /// Whether a node is in it now. `None` for a state in the log, whose end is not known.
+    /// Whether a node is in it now. `None` for a state that is recognized by a log line, because the log does not show when it ends.
     pub holds: Option<bool>,
 }
 
-/// Follows one node's log, and runs the commands of its states.
+/// Tracks the states of one node, by tailing its log and running the states' commands. Unrelated to a Raft follower.
 pub(super) struct Follower {
     patterns: Vec<(String, Regex)>,
     commands: Vec<(String, CommandLine)>,
@@ -79,8 +79,8 @@ impl Follower {
         Follower { patterns, commands, position: None, signals: BTreeMap::new() }
     }
 
-    /// Looks at the node once, and blocks meanwhile. Returns the states, and the number of lines in the log. A log that cannot be
-    /// read is tried again at the next poll.
+    /// Reads the new log lines and runs each state's command once. Blocks. Returns the states, and the number of lines in the log. A log
+    /// that cannot be read is tried again at the next poll.
     pub fn poll(&mut self, host: &dyn Host, log_file: &Path) -> (BTreeMap<String, StateSignal>, u64) {
         let (offset, lines) = self.position.unwrap_or_default();
         let added = host.read_file_from(log_file, offset).unwrap_or_default();
@@ -107,7 +107,7 @@ impl Follower {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Followed {
     pub signals: BTreeMap<String, StateSignal>,
-    /// The number of lines in the log, each time that it was seen to have grown.
+    /// The log's line count and the time, for each poll that found new lines.
     growth: Vec<(u64, Instant)>,
 }
 

@@ -5,18 +5,18 @@
 //! | `{node}`, `{number}` | the node's name, `n1`, and number, from 1 |
 //! | `{address}`, `{port}` | its IP address, and its client port |
 //! | `{role}`, `{group}` | the names of its role and its group; empty without roles |
-//! | `{group-number}`, `{member}` | the number of its group in the role, and its own in the group, from 1 |
-//! | `{first}` | the IP address of the first node of its group, which without roles is the cluster |
-//! | `{nodes}`, `{majority}` | the size of its group, and of a quorum of it |
+//! | `{group-number}`, `{member}` | its group's number within the role, and its own number within the group; both from 1 |
+//! | `{first}` | the IP address of the first node of its group; without roles, the whole cluster is one group |
+//! | `{nodes}`, `{majority}` | the number of nodes in its group, and the size of a majority of that group |
 //! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
 //! | `{program}` | the path of its program |
 //! | `{system}` | the directory of the description |
-//! | `{seed}` | a per-node seed, derived from the run's |
+//! | `{seed}` | a per-node seed, derived from the run's seed |
 //! | `{consistency}` | the isolation level that transactions must satisfy, or the guarantee of sessions |
 //! | `{clock-file}` | the file that changes its clock |
 //!
-//! The description adds its `options`, `lists` and `words`. Unknown placeholders are left unchanged, because fault
-//! commands and client requests have further variables. Those of requests are:
+//! The description defines more variables in its tables `options`, `lists` and `words`. Unknown placeholders are left unchanged,
+//! because fault commands and client requests have further variables. The variables of a client request are:
 //!
 //! | variable | value |
 //! | --- | --- |
@@ -102,7 +102,7 @@ impl Variables {
         self.texts.iter().fold(text.to_owned(), replace)
     }
 
-    /// Expands the variables in a command line. An argument that consists of a `words` variable expands to several.
+    /// Expands the variables in a command line. An argument that is nothing but a variable from `words` expands to several arguments.
     pub fn fill_line(&self, line: &[String]) -> Vec<String> {
         let several =
             |word: &String| word.strip_prefix('{')?.strip_suffix('}').and_then(|name| self.words.get(name));
@@ -133,8 +133,8 @@ impl Variables {
         own.cloned().chain(NODE_VARIABLES.map(str::to_owned)).collect()
     }
 
-    /// Returns the first unknown variable in `text`. Ignores braces around anything but a name, and the shell's
-    /// `${name}`.
+    /// Returns the first unknown variable in `text`. Only a plain name in braces counts as a variable, so JSON, awk programs and the
+    /// shell's `${name}` are ignored.
     pub fn unknown_in(text: &str, known: &BTreeSet<String>) -> Option<String> {
         let parts: Vec<&str> = text.split('{').collect();
         let opened = parts.windows(2).filter(|pair| !pair[0].ends_with('$')).map(|pair| pair[1]);

@@ -10,12 +10,13 @@ use super::{Cluster, Readiness};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why the nodes are unhealthy. This may be the system's fault, so the run can still have a verdict.
+/// The nodes did not become healthy in time. The cause may be a bug in the system under test, so the run can still have a verdict.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct Unhealthy(pub(super) String);
 
-/// Prepares and starts all nodes, unless the cluster is attached, and waits until it is ready.
+/// Prepares and starts all nodes, and waits until the cluster is ready. An attached cluster is already running, so for it this only
+/// waits.
 pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()> {
     if cluster.is_attached {
         return wait_until_ready(cluster, within).await;
@@ -45,8 +46,8 @@ pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()>
     wait(cluster, "ready", within, || cluster.readiness()).await
 }
 
-/// Waits until the cluster has recovered. A timeout may be the system's fault, which the checkers decide from the
-/// observations.
+/// Waits until the cluster has recovered. After a timeout, the checkers decide from the observations whether the system under test is
+/// to blame.
 pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "recovered", within, || cluster.recovery()).await
 }

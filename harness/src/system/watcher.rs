@@ -1,7 +1,7 @@
 //! [`Watcher`]: one task per node that polls its status and records new observations.
 //!
-//! Replicas can only be compared at the same index, so digests are requested at a common index that advances with the
-//! slowest responsive node.
+//! The states of two replicas can only be compared at the same log index. All nodes are therefore asked for a digest of their state at
+//! one common index, which follows the applied index of the slowest responsive node.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,12 +26,12 @@ const TIMEOUT: Duration = Duration::from_millis(400);
 /// Minimum time between two digest comparisons.
 const DIGEST_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Comparisons do not wait for a node that has applied nothing for this long while others have. It may have been
-/// removed from the cluster.
+/// If a node is behind the others and has applied no entry for this long, digest comparisons no longer wait for it, because it may have
+/// been removed from the cluster.
 const STALL_TIMEOUT: Duration = Duration::from_millis(2000);
 
-/// How long a status stays usable for targeting the leader, even after a missed poll. Triggers are stricter: they
-/// ignore a node that missed its last poll.
+/// How long a node's last status is trusted when a fault targets the leader, even if the node has missed a poll since. Triggers, which
+/// start a fault when the cluster reaches some state, are stricter: they ignore a node that missed its last poll.
 const MAX_STATUS_AGE: Duration = Duration::from_millis(1000);
 
 pub(super) fn digest(node: &str, applied: u64, digest: String) -> Observation {
@@ -120,7 +120,8 @@ impl Watcher {
         Watcher { shared, tasks }
     }
 
-    /// Starts to follow the log and the named states of a node. This has its own task, because a state's command may be slow.
+    /// Starts to poll a node's log file and the named states that its description defines. This runs in its own task, because the
+    /// command that detects a state may be slow.
     pub(super) fn follow(&mut self, processes: &Arc<Processes>, node: usize, mut follower: Follower) {
         let (processes, shared) = (Arc::clone(processes), Arc::clone(&self.shared));
         self.tasks.spawn(async move {
@@ -134,13 +135,13 @@ impl Watcher {
                 let Ok((result, returned)) = tokio::task::spawn_blocking(poll).await else { return };
                 follower = returned;
                 lock(&shared.followed)[node].update(result, began);
-                // Slow polls, such as those of a remote machine, take at most a fifth of the time.
+                // Sleep longer after a slow poll, such as one of a remote machine, so that polling takes at most a fifth of the time.
                 tokio::time::sleep(INTERVAL.max(began.elapsed() * 4)).await;
             }
         });
     }
 
-    /// Returns what each node's follower has seen.
+    /// Returns what has been seen so far in each node's log and named states.
     pub(super) fn followed(&self) -> Vec<Followed> {
         lock(&self.shared.followed).clone()
     }
@@ -173,8 +174,8 @@ impl Watcher {
     }
 }
 
-/// Computes trigger signals from the nodes that responded to their last poll. A follower whose log ends before the
-/// leader's begins must be receiving a snapshot.
+/// Computes trigger signals from the nodes that responded to their last poll. If a follower's log ends before the leader's log begins,
+/// the follower can only catch up through a snapshot, so one is assumed to be in flight.
 fn signals_among(views: &[Option<View>], names: &[String], now: Instant) -> ClusterSignals {
     let is_fresh =
         |view: &View| view.is_responsive && now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
@@ -197,7 +198,7 @@ fn primaries_among(views: &[Option<View>], names: &[String], now: Instant) -> Ve
     leading.into_iter().map(|(_, name)| name.clone()).collect()
 }
 
-/// Returns the lowest applied index among responsive nodes, ignoring those that have stalled while others advanced.
+/// Returns the lowest applied index among the nodes that have a recent status, ignoring those that have stalled while others advanced.
 fn slowest_among(views: &[Option<View>], now: Instant) -> Option<u64> {
     let age = |moment: Instant| now.saturating_duration_since(moment);
     let fresh = || views.iter().flatten().filter(|view| age(view.at) <= MAX_STATUS_AGE);
@@ -235,7 +236,7 @@ impl Watch {
             }
             let processes = Arc::clone(&self.processes);
             let node = self.node;
-            // The SDKs truncate their output when a process restarts, so the output must be read on every poll.
+            // Read the assertions on every poll: the SDKs that report them truncate their output file when a process restarts.
             let poll = move || Ok((exits_with_log(&processes, node)?, processes.assertions(node)?));
             let found = tokio::task::spawn_blocking(poll).await;
             match found {
@@ -270,8 +271,9 @@ impl Watch {
         let now = leads.then_some(status.term);
         let led = now.into_iter().chain(status.led_terms).filter(|term| *term > 0);
         seen.extend(led.map(|term| Observation::Leader { node: self.name.clone(), term }));
-        // Report only changes of the leader: a `leads` command also fails while a node is merely paused, and in a split
-        // brain two nodes lead for a long time.
+        // In a system without terms, report a node only when it begins to lead and is not the one that was reported last. Otherwise a
+        // leader would be reported again after a pause, during which its `leads` command fails, and the two leaders of a split brain
+        // would be reported over and over.
         let begins_to_lead = leads && term == 0 && !last.is_some_and(|last| last.leads);
         if begins_to_lead && lock(&self.shared.primary).replace(self.node) != Some(self.node) {
             seen.push(Observation::Primary { node: self.name.clone() });
@@ -287,7 +289,7 @@ impl Watch {
         self.move_common_index();
     }
 
-    /// Advances the common index to that of the slowest responsive node.
+    /// Advances the common index for digests to the applied index of the slowest responsive node.
     fn move_common_index(&self) {
         let mut moved = lock(&self.shared.compare_at_moved);
         if moved.elapsed() < DIGEST_INTERVAL {
@@ -300,7 +302,8 @@ impl Watch {
     }
 }
 
-/// Returns the exits of a node's daemons. Unexpected ones include the tail of the log, which is read only then.
+/// Returns the exits of a node's daemons. An unexpected exit comes with the tail of the node's log. The log is read only if there is
+/// such an exit.
 pub(super) fn exits_with_log(
     processes: &Processes,
     node: usize,

@@ -1,6 +1,7 @@
-//! The workload and the model of a run: built in, programs, or absent.
+//! The workload and the model of a run. Each may be built in, provided by a program, or absent.
 //!
-//! Loading a program runs it. Only commands that start real nodes may do that, because they trust their configuration (SECURITY.md).
+//! Loading a program runs it. Only the commands that start real nodes may therefore load programs: those commands already trust their
+//! configuration to run code (SECURITY.md).
 
 use anyhow::{Result, bail};
 use labrys_history::Value;
@@ -11,7 +12,7 @@ use labrys_workloads::{Op, Workload, WorkloadEntry, WorkloadOptions};
 use crate::config::NO_WORKLOAD;
 use crate::interpreter::Stop;
 
-/// The key of built-in probes. No workload reaches it.
+/// The key that built-in readiness probes use. It is so large that no workload ever uses it.
 const PROBE_KEY: i64 = 1 << 30;
 
 /// Where the operations of a run come from.
@@ -19,7 +20,7 @@ const PROBE_KEY: i64 = 1 << 30;
 pub enum Source {
     /// A row of the table of workloads.
     BuiltIn(&'static WorkloadEntry),
-    /// A file.
+    /// A program that the user supplies as a file.
     Program(Program),
     /// The run has no clients.
     None,
@@ -31,7 +32,7 @@ pub struct Generators {
     pub setup: Option<BoxGenerator>,
     /// The main phase and the final one.
     pub workload: Workload,
-    /// The process that generates the operations, if the workload is a file.
+    /// The process that generates the operations, if the workload is a program.
     pub session: Option<Session>,
 }
 
@@ -56,7 +57,8 @@ impl Source {
         }
     }
 
-    /// Builds the generators. A program requests `stop` when it fails; [`ensure_healthy`] then says why.
+    /// Builds the generators. If the workload is a program and fails later, it stops the run through `stop`, and [`ensure_healthy`]
+    /// returns the cause.
     pub fn start(&self, options: &WorkloadOptions, stop: &Stop) -> Result<Generators> {
         let plain = |workload| Generators { setup: None, workload, session: None };
         Ok(match self {

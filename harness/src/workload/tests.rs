@@ -1,4 +1,5 @@
-//! The workloads for weaker promises, against simulated systems that keep or break them.
+//! Tests the workloads for weak guarantees, such as eventual consistency, against simulated systems that keep or break those
+//! guarantees.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -18,7 +19,8 @@ use crate::verdict::check_run;
 
 const NODES: usize = 3;
 
-/// Runs a workload for about 400 operations, and returns the worst check's validity and reason. `system` gets the node.
+/// Runs a workload for about 400 operations, and returns the worst check's validity and reason. `system` performs each operation, given
+/// the index of the node that receives it.
 fn run(options: &str, mut system: impl FnMut(usize, &Op) -> Outcome + 'static) -> (Validity, String) {
     let text = format!(
         "{options}\nnemesis = ['none']\ntime-limit = '400ms'\nnodes = {NODES}\nconcurrency = 7\nkey-count = 2"
@@ -42,7 +44,8 @@ fn assert_verdict((validity, reason): (Validity, String), expected: Validity, ex
     assert!(validity == expected && reason.contains(expected_text), "{validity:?}: {reason}");
 }
 
-/// Replicas that apply each other's updates 500 operations late. The last one never gets those for which `is_lost` holds.
+/// Replicas that apply each other's updates 500 operations late. The last replica never receives an update if `is_lost` holds for the
+/// number of its operation.
 fn lagging_replicas(is_lost: fn(u64) -> bool) -> impl FnMut(usize, &Op) -> Outcome {
     let replicas = [(); NODES].map(|()| InMemory::new(Breakage::None));
     let (mut in_transit, mut now) = (VecDeque::<(u64, usize, Op)>::new(), 0);

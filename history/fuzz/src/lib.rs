@@ -1,12 +1,13 @@
-//! Properties that the readers must satisfy for any input. Both the fuzz target and an ordinary test over the committed
-//! corpus call these functions, so CI needs no nightly compiler.
+//! Properties that the readers must satisfy for any input. The fuzz target calls these functions, and an ordinary test calls them on the
+//! committed corpus, so CI can check the corpus without a nightly compiler.
 
 use labrys_history::{
     Event, EventKind, Format, History, OrderBy, Process, ReadError, ReadOptions, Value, WriteError,
     read_bytes, read_value, write_history,
 };
 
-/// Checks an input from the corpus directory `directory`: a format's name, `detect`, or `edn-value`.
+/// Checks an input from the corpus. `directory` is the name of its subdirectory, which selects the check: a format's name, `detect` (detect
+/// the format), or `edn-value` (parse a single value).
 ///
 /// # Panics
 ///
@@ -19,8 +20,8 @@ pub fn run(directory: &str, text: &[u8]) {
     }
 }
 
-/// Reads `text`. An accepted history must satisfy the invariants and round-trip through every format. An error must
-/// have a position in the file.
+/// Reads `text`. An accepted history must satisfy the invariants and round-trip through every format. If the text is refused, the error's
+/// position must lie within the text.
 ///
 /// # Panics
 ///
@@ -95,7 +96,8 @@ pub fn with_run_ended(history: &History) -> Option<History> {
     (index < u64::MAX).then(|| History::from_validated(events))
 }
 
-/// Returns the events that `format` preserves: Porcupine has only clients, and EDN uses keywords for micro-operations.
+/// Returns the events that `format` preserves: Porcupine keeps only the clients' events, and EDN turns the names of micro-operations into
+/// keywords.
 #[must_use]
 pub fn preserved_by(format: Format, history: &History) -> History {
     let mut events = history.events().to_vec();

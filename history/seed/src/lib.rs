@@ -1,7 +1,7 @@
 //! The seed of a run and its named random streams.
 //!
 //! Every random choice in Labrys derives from one printed `u64`. Each component forks its own stream by name,
-//! so that an extra draw in one does not change the others. The generator is ChaCha8, whose output is
+//! so that an extra draw in one component does not change the choices of the others. The generator is ChaCha8, whose output is
 //! specified and therefore stable across machines and versions; `StdRng` and `SmallRng` guarantee neither.
 //!
 //! This crate has no source of entropy. The command line chooses the seed.

@@ -31,7 +31,7 @@ pub(super) const fn is_blank(byte: u8) -> bool {
 }
 
 /// Parses a leading integer of at most 18 digits without a leading zero, and returns it with its length in bytes. This
-/// is the fast path of [`atom`].
+/// is a fast path: if it returns `None`, the caller falls back to [`atom`].
 pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
     let (mut number, mut length) = (0, 0);
     for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {
@@ -103,7 +103,7 @@ pub(super) fn is_symbol(name: &str) -> bool {
     is_plain(name) && matches!(atom(name), Ok(Value::Symbol(_)))
 }
 
-/// Returns whether `name` round-trips as a tag. Labrys's own tags do not.
+/// Returns whether `name` round-trips as a tag. Names that start with `labrys/` do not, because they are reserved for Labrys's own tags.
 pub(super) fn is_tag(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphabetic())
         && is_plain(name)

@@ -1,7 +1,7 @@
 //! EDN, the notation of Jepsen, Knossos and Elle: <https://github.com/edn-format/edn>.
 //!
 //! The parser is handwritten, because no library offers error positions, tagged literals and enough speed for millions
-//! of operations. It also accepts these extensions of Clojure's printer: ratios, decimals (`1.5M`) and radix integers,
+//! of operations. Besides standard EDN, it accepts these forms that Clojure prints: ratios, decimals (`1.5M`) and radix integers,
 //! all kept as symbols; namespaced maps (`#:a{:b 1}`); `##Inf`, `##-Inf` and `##NaN`. It rejects regular expressions,
 //! metadata, quotes and unreadable objects (`#<…>`).
 //!

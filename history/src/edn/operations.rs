@@ -12,7 +12,7 @@ use crate::parts::{Part, probable_starts, read_items};
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
-/// The depth limit for `:value`, which may be a `[key value]` pair of maximally nested values.
+/// The depth limit for `:value`. It allows one extra level, because a `[key value]` pair may wrap values that are already at the limit.
 const VALUE_DEPTH: usize = MAX_DEPTH + 1;
 
 /// Returns the operations of `text` from `offset`, with their byte offsets, up to the first error. A long text is read
@@ -26,7 +26,7 @@ pub(crate) fn read_operations(
     let starts = match first.find_next() {
         Ok(Some(start)) => {
             let operation = &text.as_bytes()[start..];
-            // The marker is the start of the first operation, up to the end of its first key.
+            // Guess that the other operations begin with the same text as the first one, up to the end of its first key.
             let length = memchr(b' ', operation).unwrap_or(operation.len());
             probable_starts(text.as_bytes(), start, part_bytes, &operation[..length])
         }
@@ -96,7 +96,7 @@ impl<'a> Operations<'a> {
         }
     }
 
-    /// Parses an operation map, and ignores the tag of its record type.
+    /// Parses an operation map. A tag before the map, such as `#jepsen.history.Op`, is ignored.
     fn operation(&mut self) -> Result<ForeignEvent, Diagnostic> {
         self.parser.take_reached_depth_limit();
         self.parser.tag();
@@ -188,7 +188,7 @@ impl<'a> Operations<'a> {
         Time::of(&value).ok_or_else(|| error(start, format!("expected {}", times::EXPECTED)))
     }
 
-    /// Parses an integer. Nil and negative numbers, Jepsen's "unknown", become `None`.
+    /// Parses an integer. Returns `None` for nil and for negative numbers, which Jepsen uses to mean "unknown".
     fn integer(&mut self, expected: &str) -> Result<Option<u64>, Diagnostic> {
         let (start, value) = self.parser.value_and_start()?;
         match &value {
@@ -213,8 +213,8 @@ impl<'a> Operations<'a> {
     }
 }
 
-/// Returns an error at an earlier offset. Call it only on failure: formatting a message for every field would dominate
-/// parsing.
+/// Returns an error at `offset`, which the parser has already passed. Call it only on failure: formatting a message for every field would
+/// dominate the parsing time.
 fn error(offset: usize, message: impl Into<String>) -> Diagnostic {
     Diagnostic { offset, message: message.into() }
 }
@@ -239,12 +239,12 @@ mod tests {
 
     #[test]
     fn parallel_and_sequential_parsing_give_the_same_operations_and_errors() {
-        // Some guessed starts of operations are wrong.
+        // Nested maps, discards, comments and strings here look like the start of an operation, so some guessed starts are wrong.
         let operations = "{:index 0 :type :invoke}\n{:index 1 :value [{:index 2 :type :ok}]}\n{:index 3 :f :read}\n#_\n{:index 4}\n\
                           ; {:index 5}\n{:index 6 :error \"\n{:index 7}\"}\n{:index 8}";
         for (open, close) in [("", ""), ("[", "]"), ("; a list\n(", ")"), ("#_ 1 [", "] #_ 2"), ("[", "")] {
             let text = format!("{open}{operations}{close}");
-            // Deleting one byte makes most of these malformed.
+            // Also try the text with each single byte deleted. Most of these variants are malformed.
             let damaged = (0..text.len()).map(|position| [&text[..position], &text[position + 1..]].concat());
             for text in damaged.chain([text.clone()]) {
                 let whole = read(&text, text.len());

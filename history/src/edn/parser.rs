@@ -10,7 +10,7 @@ use crate::{Items, MAX_DEPTH, Text, Value};
 
 type Parsed<T> = Result<T, Diagnostic>;
 
-/// The size of the micro-operation cache: a few hundred transactions, which fit in the CPU cache.
+/// The maximum number of entries in `recent_steps`: enough for a few hundred transactions, and small enough to fit in the CPU cache.
 const STEP_CACHE_SIZE: usize = 1 << 11;
 
 /// A recursive-descent parser.
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
         Ok(Items::of(self.elements.drain(first..)))
     }
 
-    /// Parses a map. Unqualified keyword keys are put into `namespace`.
+    /// Parses a map. If `namespace` is given, keyword keys that have no namespace are qualified with it.
     fn map(&mut self, depth: usize, namespace: Option<&str>) -> Parsed<Value> {
         let inside = self.inside(depth)?;
         self.take();

@@ -60,8 +60,8 @@ pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt:
     out.write_str("}")
 }
 
-/// Returns the value of a transaction with its micro-operations named by keywords, or `None` if nothing changes. Elle
-/// rejects `["r" 1 nil]`.
+/// Returns the value of a transaction with its micro-operations named by keywords, or `None` if no name needs to change. Elle
+/// needs keywords: it rejects `["r" 1 nil]`.
 #[must_use]
 pub fn with_keywords(event: &Event) -> Option<Value> {
     let (Value::Vector(steps), "txn") = (&event.value, &*event.f) else { return None };
@@ -84,7 +84,7 @@ fn can_write_inline(name: &str) -> bool {
 fn write_extra<W: Write + ?Sized>(out: &mut W, extra: &[(Text, Value)]) -> fmt::Result {
     let is_unique =
         |position: usize, name: &str| extra[..position].iter().all(|(before, _)| **before != *name);
-    // Clojure rejects maps with duplicate keys.
+    // Clojure rejects maps with duplicate keys, so fields are written inline only if their names are unique.
     if extra
         .iter()
         .enumerate()

@@ -91,12 +91,12 @@ fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
 /// Parses a cell as JSON or EDN. Anything else is a string.
 fn value(cell: &str) -> Value {
     let value = match cell {
-        // The null of SQL, Clojure, Python, Go and PostgreSQL's COPY.
+        // The spellings of null in SQL, Clojure, Python, Go and PostgreSQL's COPY.
         "null" | "NULL" | "nil" | "None" | "<nil>" | r"\N" => Some(Value::Nil),
         "true" | "True" | "TRUE" => Some(Value::Bool(true)),
         "false" | "False" | "FALSE" => Some(Value::Bool(false)),
         _ if cell.starts_with(['[', '{', ':']) => parse_value(cell).or_else(|| read_value(cell).ok()),
-        // Hexadecimal IDs such as 12e4 are not numbers.
+        // Exponents are not accepted, so that a hexadecimal ID such as 12e4 stays a string.
         _ if cell.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) => parse_value(cell),
         _ => None,
     };

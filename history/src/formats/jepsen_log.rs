@@ -4,7 +4,7 @@
 //! - In `jepsen.log` they follow the logger's name, `jepsen.util` or `jepsen.print`. Other loggers' lines are metadata.
 //!
 //! All columns are EDN, except that errors and the nemesis's values may be plain text. If the value of a client's `:fail` or `:info` is a
-//! keyword, such as `:timed-out`, it is the error. There are no times and no indices.
+//! keyword, such as `:timed-out`, that keyword is read as the operation's error. There are no times and no indices.
 
 use memchr::{memchr, memmem};
 
@@ -45,11 +45,11 @@ fn is_log(text: &[u8]) -> bool {
     is_operation || LOGGERS.iter().any(|logger| memmem::find(text, logger.as_bytes()).is_some())
 }
 
-/// Returns whether a line has a type followed by a function, so that skipping it might drop an event.
+/// Returns whether a line contains an event type followed by a keyword, as in `:ok :read`. Skipping such a line might drop an event.
 fn resembles_operation(line: &str) -> bool {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let is_type = |word: &str| word.strip_prefix(':').and_then(EventKind::named).is_some();
-    // Jepsen's analysis prints maps with `:type :ok`.
+    // Jepsen's analysis prints maps that contain `:type :ok :f …`. Those lines are not events, so exclude them.
     words
         .windows(3)
         .any(|words| !words[0].ends_with(":type") && is_type(words[1]) && words[2].starts_with(':'))
@@ -90,7 +90,7 @@ impl<'a> Log<'a> {
 
     /// Parses the operation from `start` to the end of its line, `end`.
     fn operation(&mut self, start: usize, end: usize) -> Result<ForeignEvent, Diagnostic> {
-        // Truncate only the end, so that the parser's offsets are file offsets.
+        // Keep the text before the line in the slice, so that the parser's offsets are offsets in the file.
         let line = &self.text[..end];
         let mut parser = Parser::new(line, start);
         let expected = "a process: an integer from 0, or a keyword";
@@ -107,7 +107,7 @@ impl<'a> Log<'a> {
         };
         let before_value = parser.offset();
         let (value, error) = match part(&mut parser, "a value") {
-            // Unquoted text extends to the next tab.
+            // If more text follows the value in its tab-separated column, the column is plain text, which extends to the next tab.
             Ok((start, _))
                 if line[..start].ends_with('\t')
                     && !line[parser.offset()..].split('\t').next().unwrap_or_default().trim().is_empty() =>
@@ -150,7 +150,8 @@ fn wrong(offset: usize, expected: &str, found: &Value) -> Diagnostic {
     Diagnostic { offset, message: format!("expected {expected}, found `{found}`") }
 }
 
-/// Returns the column of a line's operation: its start, or after the logger's name and an optional dash or colon.
+/// Returns the byte offset in `line` at which its operation starts, if it has one. That is either 0, or the position after the logger's
+/// name and an optional dash or colon.
 fn operation_start(line: &str) -> Option<usize> {
     let Some((_, rest)) = LOGGERS.iter().find_map(|logger| line.split_once(logger)) else {
         return is_bare_operation(line).then_some(0);

@@ -49,7 +49,7 @@ pub(crate) struct FormatSpec {
     description: &'static str,
     /// A sample first line, for messages.
     example: &'static str,
-    /// Detects the format. `None` for JSON and EDN, which [`crate::detect`] distinguishes.
+    /// Tests whether a text is in this format. `None` for EDN and the JSON-based formats, which [`crate::detect`] tells apart.
     detect: Option<fn(&[u8]) -> bool>,
     /// Parses the reader's text into events.
     read: fn(&mut Reader<'_>) -> Result<(), Diagnostic>,

@@ -1,4 +1,4 @@
-//! The text formats of isolation checkers that order transactions only within sessions: AWDIT's, and that of Plume and PolySI.
+//! Two text formats of isolation checkers: that of AWDIT, and that of Plume and PolySI. Both order transactions only within sessions.
 //!
 //! Transactions of different sessions are concurrent. In both formats, a read of 0 means the initial value, unless some transaction
 //! writes 0 to that key.

@@ -3,8 +3,8 @@
 //! `docs/formats.md` has the notation. If an extra field has a reserved name or starts with `$`, all extra fields are
 //! written as `"$extra":[[name,value],…]`.
 //!
-//! The serde implementations are handwritten, because a derived `flatten` would buffer every line as a tree. They need
-//! a self-describing format. O(length of the text); recursion is bounded by [`MAX_DEPTH`].
+//! The serde implementations are handwritten, because a derived `flatten` would buffer every line as a tree. These implementations work
+//! only with a self-describing serde format, such as JSON. O(length of the text); recursion is bounded by [`MAX_DEPTH`].
 
 mod event;
 mod integers;

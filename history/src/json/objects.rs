@@ -10,7 +10,7 @@ use crate::diagnostic::{Diagnostic, unexpected};
 use crate::parts::{PART_BYTES, Part, probable_starts, read_items};
 
 /// Parses the objects from `offset` with `read`, and returns them with their offsets, up to the first error. `object`
-/// names an object in messages. Each parallel part has its own `S`.
+/// describes the expected object in error messages. `S` is state for `read`; each part that is parsed in parallel gets its own.
 pub(crate) fn read_all<'a, S: Default, T: Send>(
     text: &'a str,
     offset: usize,
@@ -34,7 +34,7 @@ pub(crate) fn read_all<'a, S: Default, T: Send>(
     })
 }
 
-/// Returns the start of the first object, up to the end of its first key.
+/// Returns the text with which the first object begins, from its `{` to the end of its first key.
 fn beginning(text: &[u8]) -> Option<&[u8]> {
     let object = &text[memchr::memchr(b'{', text)?..];
     let end = memchr::memchr_iter(b'"', object).nth(1)?;

@@ -1,8 +1,8 @@
 //! JSON objects as lists of fields, and elle-cli's conventions for keywords.
 //!
-//! JSON has no keywords, so elle-cli creates them, and so does this reader:
+//! JSON has no keywords, so elle-cli turns certain strings into keywords. This reader does the same:
 //! - The field names of an object are keywords: `{"from":3}` is `{:from 3}`.
-//! - So is the first element of each micro-operation: `[["append","x",1]]` is `[[:append "x" 1]]`.
+//! - The first element of each micro-operation is a keyword: `[["append","x",1]]` is `[[:append "x" 1]]`.
 
 use std::fmt;
 
@@ -14,7 +14,8 @@ use crate::edn::is_keyword;
 use crate::names::Names;
 use crate::{Items, Text, Value};
 
-/// Reads the fields of an object, in order. Their values may be nested `.1` levels deeper than [`crate::MAX_DEPTH`].
+/// Reads the fields of an object, in order. The `usize` is the number of nesting levels that the fields' values may have beyond
+/// [`crate::MAX_DEPTH`].
 pub(crate) struct FieldsSeed<'n>(pub(crate) &'n Names, pub(crate) usize);
 
 impl<'de> DeserializeSeed<'de> for FieldsSeed<'_> {
@@ -47,7 +48,7 @@ pub(crate) fn parse_value(text: &str) -> Option<Value> {
     read_all(std::str::from_utf8(&text).ok()?, ValueSeed::TOP).ok()
 }
 
-/// Creates the keywords that elle-cli would.
+/// Turns the strings in `value` into keywords wherever elle-cli would.
 pub(crate) fn for_elle(value: Value) -> Value {
     with_micro_operations(with_keywords(value))
 }

@@ -98,7 +98,8 @@ impl<'n> ValueSeed<'n> {
         self.names.map_or_else(|| text.into(), |names| names.intern(text))
     }
 
-    /// Deserializes the value of the type `form`, or returns `None` if `form` is an ordinary field name.
+    /// Deserializes the rest of an object whose first field, `form`, names a type, as in `{"$set":[…]}`. Returns `None` if `form` is an
+    /// ordinary field name.
     fn form<'de, A: MapAccess<'de>>(self, form: &str, map: &mut A) -> Result<Option<Value>, A::Error> {
         let wrong = |expected: &str| -> A::Error { de::Error::custom(format!("expected {expected}")) };
         let value = match form {
@@ -216,7 +217,7 @@ impl<'de, S: DeserializeSeed<'de> + Copy> Visitor<'de> for Elements<S> {
         formatter.write_str("an array of elements")
     }
 
-    /// Most arrays are short, and need no allocation but the final one.
+    /// Collects the elements on the stack first. Most arrays are short, so they need only the allocation of the resulting `Items`.
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Items<S::Value>, A::Error> {
         let mut elements: SmallVec<[S::Value; 4]> = SmallVec::new();
         while let Some(element) = sequence.next_element_seed(self.0)? {

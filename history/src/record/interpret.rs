@@ -14,7 +14,8 @@ use crate::{EventKind, Outcome, ReadOptions, Text, Value, code, is_read};
 type Timestamp = (Time, bool);
 
 impl Interpreter {
-    /// Returns the content of `record`; `None` if reading it needs another option, which is then proposed.
+    /// Returns the event or operation in `record`. If the user must add an option before it can be read, proposes that option and returns
+    /// `None`.
     pub(super) fn content(
         &mut self,
         mut record: Record,
@@ -86,8 +87,8 @@ impl Interpreter {
         Ok(Some(content))
     }
 
-    /// Proposes options for a null that the other records suggest is meaningful: a missing status when other records say `ok`, or a null
-    /// `expected` in a write when other records omit that field.
+    /// Proposes options if a missing or null field may carry a meaning, judging by the other records. There are two cases: a record has no
+    /// status although others of its function say `ok`, or a write has a null `expected` although other records omit that field.
     fn find_ambiguous_nulls(&mut self, record: &mut Record, f: &str, options: &ReadOptions) {
         let status = record.get(Role::Status);
         let is_ok = status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok));
@@ -134,8 +135,9 @@ impl Interpreter {
 
     /// Returns the outcome and the error; `None` if the user must first map a type, status or error.
     ///
-    /// A definite `fail` or `info` in the type or status stands, and the error can only refine it. Otherwise every sign of failure counts,
-    /// and the most specific one must be a standard code or be mapped.
+    /// If the type or status says `fail` or `info`, that is the outcome, and the error can only refine it. Otherwise an error, an unknown
+    /// status or `"ok": false` means that the operation did not succeed. The first of these that is present must then be a standard code,
+    /// or be mapped by the user.
     fn outcome(
         &mut self,
         record: &mut Record,
@@ -222,8 +224,8 @@ impl Interpreter {
             (None, Some(duration)) => (Role::Duration, duration),
             (None, None) => return Ok(Some((start, None))),
         };
-        // A start and an end without units share a unit, unless they are Unix times of different magnitudes. The unit of a duration
-        // often differs from that of the start.
+        // A start and an end without units share a unit, unless they are Unix times of different magnitudes. No such assumption is made for
+        // a duration, whose unit often differs from that of the start.
         let share_unit = role == Role::End
             && !start_has_unit
             && !has_unit

@@ -12,7 +12,7 @@ use crate::{Details, Event, EventKind, Process, Value};
 /// An operation with its start and end.
 pub(crate) struct Interval {
     pub(crate) argument: Value,
-    /// Everything else, in the form of the completion.
+    /// The operation's other fields, as the event that completes it.
     pub(crate) completion: ForeignEvent,
     pub(crate) start: Time,
     /// `None` if the operation never ended.
@@ -28,7 +28,8 @@ pub(crate) enum Overlap {
     Split,
 }
 
-/// Returns the events of `operations`, operation by operation, in order of start. O(n log n).
+/// Returns the events of `operations`, sorted by the start of their operation. Each completion directly follows its invocation, so the
+/// caller must still sort the events by time. O(n log n).
 pub(crate) fn to_events(
     operations: Vec<(usize, Interval)>,
     overlap: Overlap,

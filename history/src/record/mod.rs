@@ -26,11 +26,11 @@ pub(crate) enum Content {
     Operation(Interval),
 }
 
-/// A fact about the mapping, reported when an interpreter first meets it.
+/// A note about the options that a file needs or uses. An interpreter attaches each note only to the first record that it applies to.
 pub(crate) enum Note {
     /// The record needs this option, or one like it.
     Proposal(String),
-    /// The user's option for this field applied.
+    /// The user's option for this field or function was used.
     Used(Text),
 }
 
@@ -54,7 +54,7 @@ enum Binding {
 #[derive(Default)]
 pub(crate) struct Interpreter {
     pub(crate) names: Names,
-    /// The format's own mapping, which the user's overrides.
+    /// The format's own mapping of field names to standard ones. The user's `--field` options override it.
     pub(crate) defaults: Option<fn(&str) -> Option<&str>>,
     bindings: FxHashMap<Text, Binding>,
     functions: FxHashMap<Value, Text>,
@@ -63,13 +63,13 @@ pub(crate) struct Interpreter {
     notes: Vec<Note>,
 }
 
-/// Shapes of records that are harmless alone, but ambiguous together.
+/// The shapes of the records seen so far. Each shape is harmless alone, but some are ambiguous when they occur in the same file.
 #[derive(Default)]
 struct Seen {
     /// For each function: whether a record had the status `ok`, and whether one had no outcome at all.
     statuses: FxHashMap<String, (bool, bool)>,
     no_expected: bool,
-    /// The name of a null `expected` in a write, which may mean "only if absent".
+    /// The file's name for the field `expected`, if that field was null in a write. Such a write may mean "only if the key is absent".
     null_expected: Option<Text>,
 }
 
@@ -120,7 +120,7 @@ impl Interpreter {
         options: &ReadOptions,
     ) -> Result<(), String> {
         match (self.binding(&name, options), value) {
-            // A null field counts as missing, except that null can be written and read.
+            // A null field counts as missing, except in fields that hold data, because null is a value that can be written and read.
             (Binding::Standard(field), value) if !value.is_nil() || field.role.is_data() => {
                 record.set(name, field, for_elle(value))?
             }

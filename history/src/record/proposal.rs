@@ -50,7 +50,7 @@ pub(crate) fn ignoring(name: &str) -> String {
     argument("ignore-field", name)
 }
 
-/// Proposes how to map a type, status or error. In doubt that is `info`, which never causes a false violation.
+/// Proposes how to map a type, status or error. If its text gives no hint, proposes `info`, which never causes a false violation.
 pub(super) fn for_outcome(value: &Value, f: &str) -> String {
     let text = code(value);
     let has = |words: &str| {

@@ -13,7 +13,7 @@ use crate::recipe::Recipe;
 const MAX_THINK_NS: u64 = 10_000;
 /// Maximum time from an invocation to its effect, and from the effect to the completion.
 const MAX_ONE_WAY_NS: u64 = 500_000;
-/// Factor by which the effect of a timed-out call may be delayed.
+/// Maximum further delay of an effect that comes after its call has timed out, as a multiple of `MAX_ONE_WAY_NS`.
 const LATE_FACTOR: u64 = 10;
 
 /// A scheduled action of a client.

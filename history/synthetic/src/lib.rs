@@ -8,10 +8,9 @@
 //!
 //! Properties of every history:
 //! - Timestamps are distinct, so conventions about equal times do not matter.
-//! - Each register is written before any other operation, so conventions about the initial value do not
-//!   matter.
+//! - The history begins with a write to each register, so conventions about the initial value do not matter.
 //! - After a crashed operation (`info`), the client continues as a new process. Half of the crashed
-//!   operations never take effect, a quarter do before the timeout, and a quarter after it.
+//!   operations never take effect, a quarter take effect before the client times out, and a quarter afterwards.
 //!
 //! For generators that drive real clients, see `labrys-workloads`.
 //!

@@ -1,16 +1,16 @@
-//! Objects that differ only in their state: strings, lists, logs, counters, sets, and queues with repeated
-//! values.
+//! The simulated objects that share one implementation and differ only in their state: strings, lists, logs, counters, sets, and queues
+//! with repeated values.
 //!
 //! # The violation
 //!
 //! One read on key 0 returns a result that no linearization explains:
 //!
-//! - *String, list*: the value w that an update X produced. X completes, then another update Y is invoked and
+//! - *String, list*: the read returns the value w that an update X produced. X completes, then another update Y is invoked and
 //!   completes, and then the read is invoked. Appended values are unique, so the object equals w only while X
 //!   is the last update, but Y is between X and the read in every order.
 //! - *Log*: record a is missing, although a later record b is present. The `send` of a completed before that
 //!   of b was invoked, so a precedes b in every order.
-//! - *Counter*: less than the sum of the additions that completed before the read was invoked. The counter
+//! - *Counter*: the read returns less than the sum of the additions that completed before the read was invoked. The counter
 //!   never decreases.
 //! - *Set*: 0 is missing. All operations on 0 complete, then an `add 0` is invoked and completes, and then
 //!   the read is invoked. No other operation on 0 is invoked until the read completes, and none crashes.
@@ -67,7 +67,7 @@ enum ViolationStage {
     From(usize),
     /// Waiting for an update numbered above `after` to complete. The wrong result will be `seen`.
     Overwriting { seen: Value, after: usize },
-    /// No operation on [`TARGET_VALUE`] is invoked, except that operation `added_by` adds it to a set.
+    /// No new update of [`TARGET_VALUE`] is invoked. The one exception, for a set, is operation number `added_by`, which adds the value.
     Reserved { added_by: Option<usize> },
     /// The next read returns a wrong result, which is given here if it is already known.
     Ready(Option<Value>),
@@ -89,7 +89,7 @@ pub(crate) struct Plain {
     last_update: usize,
     /// The sum of the completed additions to [`KEY`].
     completed_sum: i64,
-    /// The number of pending operations on [`KEY`] that involve [`TARGET_VALUE`].
+    /// The number of pending operations on [`KEY`] that insert or remove [`TARGET_VALUE`].
     pending_on_target: usize,
     /// For each record, the invocation count when its `send` was invoked and when it completed.
     sent: Vec<(usize, usize)>,
@@ -184,7 +184,8 @@ impl Plain {
         }
     }
 
-    /// Returns the records from offset `from`. The violating poll omits one, if that is provably wrong.
+    /// Returns the records from offset `from`. If poll `number` is meant to be the violation, it omits a record whose absence is provably
+    /// wrong. If there is no such record, a later poll tries again.
     fn polled(&mut self, from: i64, number: usize) -> Value {
         let State::Elements(records) = &self.states[KEY] else { return Value::Nil };
         let mut records = records[(from as usize).min(records.len())..].to_vec();

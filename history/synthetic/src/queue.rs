@@ -4,12 +4,12 @@
 //!
 //! One element overtakes another. The front element a, whose enqueue has completed, is held back. The
 //! violation is the first dequeue of an element b whose enqueue was *invoked after that of a completed*.
-//! Element a must not be dequeued concurrently, so it goes to a dequeue that is invoked after that of b completes, or
-//! to none if the history ends first.
+//! The dequeue of a must not be concurrent with that of b, so a goes to a dequeue that is invoked after that of b completes.
+//! If the history ends first, a is never dequeued.
 //!
 //! Proof: in every order, a is enqueued before b, and b is dequeued before a, which contradicts FIFO.
-//! Dequeues never crash, so none can have removed a unobserved. (While a is held back, an empty result is
-//! wrong too.)
+//! Dequeues never crash, so no dequeue can have removed element a without returning it. (While a is held back, a dequeue that finds the
+//! queue empty is wrong too.)
 
 use std::collections::VecDeque;
 

@@ -62,7 +62,7 @@ pub struct Recipe {
     pub operations: usize,
     /// Number of closed-loop clients.
     pub clients: usize,
-    /// Number of independent keys. With one key, operations carry no key, except on strings. For
+    /// Number of independent keys. With one key, operations carry no key, except for the object `Texts`. For
     /// transactions, the number of keys in use at a time.
     pub keys: usize,
     /// The share of updates (for a queue, of enqueues) that crash, per thousand.
@@ -109,8 +109,8 @@ impl Recipe {
         }
     }
 
-    /// Returns the invocation count at which to start preparing the violation. That takes a few operations
-    /// per client, and more if there are many keys.
+    /// Returns the invocation count at which to start preparing the violation. This is earlier than its requested position, because the
+    /// preparation takes a few operations per client, and more if there are many keys.
     pub(crate) fn prepared_from(&self) -> Option<usize> {
         let at = self.operations * self.violation_at_percent? as usize / 100;
         let other_keys = self.keys.saturating_sub(1);
@@ -128,6 +128,7 @@ impl Recipe {
             (self.keys > 0, "a key"),
             (has_two_values, "two values"),
             (self.keys == 1 || self.object != Object::Queue, "no more than one key for a queue"),
+            (self.keys == 1 || self.object != Object::Log, "no more than one key for a log"),
             (self.object != Object::Counter(0), "something to add"),
         ] {
             if !is_met {

@@ -5,10 +5,10 @@
 //! A read on key 0 returns an overwritten value w. These steps ensure that no linearization explains it:
 //!
 //! 1. From some point on, no operation that writes w is invoked. Crashed operations never write w. (With
-//!    unique values, w is the last completed write; otherwise it is 0.)
+//!    unique values, w is the value of the last completed write; otherwise w is 0.)
 //! 2. All operations that write w complete.
 //! 3. A write of another value is then invoked and completes.
-//! 4. A read is then invoked and returns w. Step 1 holds until it completes.
+//! 4. A read is then invoked and returns w. The restriction of step 1 lasts until this read completes.
 //!
 //! Proof: in any linearization, each write of w precedes the write of step 3 or follows the read, and the
 //! write of step 3 precedes the read. So the last update before the read does not write w. This holds

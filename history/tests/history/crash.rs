@@ -1,4 +1,4 @@
-//! Kills a recording process at random moments. Its file must load, and must contain what the recorder promised.
+//! Kills a recording process at random moments. Its file must load, and must contain a gapless prefix of the recorded events.
 //!
 //! The child re-executes this test binary. It records as fast as it can, and reports its progress on standard output.
 
@@ -31,7 +31,7 @@ fn child_that_records_until_it_is_killed() {
 #[expect(clippy::disallowed_methods, reason = "a crash needs a process of its own")]
 fn events_are_flushed_in_the_background_and_the_file_loads_after_sigkill() {
     let directory = tempfile::tempdir().unwrap();
-    // Irregular counts vary the moment of the kill.
+    // The child is killed after this many progress reports. The counts are irregular, to vary the moment of the kill.
     for reports in [0, 2, 16, 58, 149, 410, 699, 1_299, 2_899] {
         let path = directory.path().join(format!("{reports}.jsonl"));
         let mut child = Command::new(std::env::current_exe().unwrap())

@@ -1,4 +1,4 @@
-//! Tests Jepsen's EDN histories: every framing, their irregularities, and error positions.
+//! Tests Jepsen's EDN histories: as a vector, a list or a stream, with missing or unusual fields, and the positions of errors.
 
 use labrys_history::{EventKind, Format, Process, ReadOptions, Value, read_bytes, read_value};
 

@@ -1,4 +1,4 @@
-//! Tests Labrys's own format and its error positions.
+//! Tests JSON Lines, Labrys's own history format.
 
 use labrys_history::{Details, Event, EventKind, Format, Process, ReadError, ReadReport, Value, read_value};
 

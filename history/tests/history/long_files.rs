@@ -4,7 +4,7 @@ use labrys_history::{Event, EventKind, Format, History, Process, ReadError, Valu
 
 use crate::support::read_as;
 
-/// Enough for several parts.
+/// Enough operations that the reader splits the file into several parts, which it parses in parallel.
 const OPERATIONS: u64 = 20_000;
 
 fn line_of_error(text: &str, format: Format) -> u64 {

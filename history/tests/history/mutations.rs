@@ -44,7 +44,7 @@ fn log_line(before: &str, operation: &Operation) -> String {
     format!("{before}{}\t:invoke\t:{}\t{}\n", operation.process(), operation.f(), operation.value())
 }
 
-/// A mutation of a text: cut, repeat, overwrite, or insert a token.
+/// A mutation of a text: truncate it, remove or repeat some bytes, overwrite one byte, or insert a token.
 #[derive(Clone, Debug)]
 enum Mutation {
     Truncate(prop::sample::Index),

@@ -1,4 +1,4 @@
-//! Tests Porcupine's JSON: writing, reading other programs' files, and error positions.
+//! Tests Porcupine's JSON: writing it, and reading the files that other programs write.
 
 use labrys_history::{
     Details, Event, EventKind, Format, History, Process, Value, WriteError, read_value, write_history,

@@ -1,4 +1,4 @@
-//! Tests the recorder within one process. `crash` tests killing it.
+//! Tests the recorder within one process. The module `crash` tests what happens when the recording process is killed.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -32,7 +32,7 @@ struct State {
     has_write_started: bool,
     /// Whether writes block.
     is_stalled: bool,
-    /// The number of bytes after which one write fails.
+    /// The capacity of the disk, in bytes. Once it is reached, the next write fails and the limit is lifted.
     room_bytes: Option<usize>,
     bytes: usize,
     lines: usize,
@@ -69,7 +69,7 @@ impl Write for Disk {
         let mut state = changed.wait_while(state, |state| state.is_stalled).unwrap();
         let room = state.room_bytes.map_or(usize::MAX, |room| room - state.bytes);
         if room == 0 {
-            // The error must stay sticky even after space is freed.
+            // Lift the limit, to test that the recorder keeps failing even when the disk has space again.
             state.room_bytes = None;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -242,8 +242,8 @@ fn a_history_that_exists_is_never_overwritten() {
 
 #[test]
 fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
-    // While the disk is stalled, only an unbounded buffer could record 200 MiB. A longer wait detects that more
-    // reliably; a correct recorder passes for any duration.
+    // While the disk is stalled, the recorder could accept 200 MiB only if its buffer were unbounded. A longer wait detects that bug more
+    // reliably; a correct recorder passes however long the wait is.
     const OBSERVATION_TIME: Duration = Duration::from_millis(500);
     let disk = Disk::default();
     disk.state().is_stalled = true;

@@ -1,10 +1,12 @@
-//! Records written by any program, as JSON and as tables. `tests/corpus/verdicts.txt` at the root has more cases, with their verdicts.
+//! Tests reading the records that arbitrary programs write, as JSON or as tables. `tests/corpus/verdicts.txt`, at the root of the
+//! repository, lists more examples with their verdicts.
 
 use labrys_history::{Outcome, ReadError, ReadOptions, read_bytes};
 
 use crate::support::{error_of, formatted_operations, read};
 
-/// Rows `FIELDS => f key argument -> completion`, for a record with a client and times.
+/// Rows `FIELDS => f key argument -> completion`. The test adds a client and times to `FIELDS`, and expects the record to be read as the
+/// operation on the right.
 const SHAPES: &str = r#"
 "op":"read","value":1 => read - nil -> 1
 "op":"GET","key":"a","status":404 => get "a" nil -> nil
@@ -158,7 +160,7 @@ fn compressed_files_are_read_to_their_end_or_refused() {
     assert!(error.ends_with("found a zip archive or a spreadsheet. Unpack it first"), "{error}");
 }
 
-/// Returns the code blocks of `docs/formats.md` that are marked with a history notation.
+/// Returns the code blocks of `docs/formats.md` whose language is `json`, `csv`, `clojure` or `text`. These are example histories.
 fn documented_examples(page: &str) -> Vec<&str> {
     let fences: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
     let examples = fences.iter().filter_map(|fence| fence.split_once('\n'));

@@ -1,4 +1,4 @@
-//! Histories round-trip through JSON Lines and EDN.
+//! Histories round-trip through every format that Labrys can write.
 
 use labrys_history::{
     Details, Event, Format, History, MAX_DEPTH, ReadOptions, Value, read_bytes, read_value, write_edn,
@@ -99,7 +99,8 @@ proptest! {
 
 #[test]
 fn keys_round_trip_through_serde_json_values() {
-    // Verdicts carry keys as `serde_json::Value`, which sorts object fields, so maps are left out.
+    // Verdicts carry keys as `serde_json::Value`, which sorts the fields of an object. Maps with several entries could be reordered, so
+    // they are not tested.
     for text in [
         "nil",
         "7",
@@ -144,7 +145,7 @@ fn a_value_beyond_the_depth_limit_is_refused_with_its_position() {
     event.value = nested(MAX_DEPTH + 1);
     for (text, format) in [(json_lines([&event]), Format::JsonLines), (edn([&event]), Format::Edn)] {
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-        // Add a line, so that the first is not a torn last line.
+        // The line is given twice, because a malformed last line would be dropped as torn instead of rejected.
         let text = [text.clone(), text].concat();
         let error = read_bytes(&text, "deep", &options).expect_err("deeper than allowed").to_string();
         assert!(error.starts_with("deep:1:"), "{error}");

@@ -24,7 +24,7 @@ fn read(path: &Path) -> ReadReport {
     read_history(path, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Counts the events of each kind independently of the readers, by the word after `mark`.
+/// Counts the events of each kind without using the readers: the first word after each occurrence of `mark` is taken as a kind.
 fn counted_by_words(text: &str, mark: &str) -> [usize; 4] {
     let uncommented = text.lines().filter(|line| !line.trim_start().starts_with(';'));
     let mut counts = [0; 4];
@@ -99,7 +99,8 @@ fn external_corpus_has_equal_histories_in_jepsen_logs_and_edn() {
     for (edn, _) in files().into_iter().filter(|(path, _)| path.parent().unwrap().ends_with("jepsen-edn")) {
         let log =
             directory().join("porcupine/jepsen-log").join(edn.file_name().unwrap()).with_extension("log");
-        // The translator renumbers crashed processes, but Jepsen had already done so.
+        // The EDN files were translated from the logs. The translator renumbers crashed processes, but Jepsen had already done so, and
+        // therefore the process numbers are equal too.
         assert_eq!(read(&log).history.operations(), read(&edn).history.operations(), "{}", log.display());
     }
 }

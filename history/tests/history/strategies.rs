@@ -87,7 +87,7 @@ fn kind() -> impl Strategy<Value = EventKind> {
     proptest::sample::select(vec![EventKind::Invoke, EventKind::Ok, EventKind::Fail, EventKind::Info])
 }
 
-/// Generates nemesis and observer events, which are unconstrained.
+/// Generates nemesis and observer events. Unlike client events, they need not pair up as invocation and completion.
 pub fn named_event() -> impl Strategy<Value = Event> {
     let extra = prop::collection::vec((shared_text(), value()), 0..3);
     (
@@ -125,7 +125,8 @@ pub fn event() -> impl Strategy<Value = Event> {
 /// One step of a generated history: the process, the time delta, the index gap, the outcome and the payload.
 type Step = (u8, u32, u8, EventKind, Event);
 
-/// Generates valid histories of up to `max_events` events. A client that ends with `info` continues under a new number.
+/// Generates valid histories of up to `max_events` events. After an operation completes with `info`, its client continues under a new
+/// process number.
 pub fn history(max_events: usize) -> impl Strategy<Value = History> {
     let step = (
         0_u8..6,

@@ -1,4 +1,4 @@
-//! Values compare and hash by meaning.
+//! Values compare and hash by what they denote, not by how they are written: for example, `0` equals `0.0`.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

@@ -71,7 +71,8 @@ impl FromStr for DiskKind {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskAction {
-    /// Cuts the power once. All I/O fails while the action remains in the command.
+    /// Cuts the power. Unsynced data is lost once, when the action starts. All I/O then fails until the action is removed from the
+    /// command.
     PowerCut {
         loss: PowerLoss,
         /// Determines which unsynced data survives.
@@ -82,10 +83,11 @@ pub(crate) enum DiskAction {
         /// immediate.
         at_us: Option<u64>,
     },
-    /// Active while it remains in the command. The seed determines the location of corruption.
+    /// A disk fault, which is active until the action is removed from the command. For a corruption, the seed determines which bytes
+    /// are corrupted.
     Fault {
         fault: DiskFault,
-        /// Restricts a corruption to the files with this name, written as in an I/O point.
+        /// Restricts a corruption to the files that match this path. As in an I/O point, `#` stands for a number: `snap/#.snap`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         files: Option<String>,
         seed: u64,

@@ -1,8 +1,8 @@
 //! Injects silent data corruption, and reverts it.
 //!
-//! The location is chosen uniformly among the settled bytes of all files ([`super::unsynced`]). Data that is unsynced, or that a file's
-//! last sync made durable, is never corrupted: a log without redundancy cannot distinguish damage there from a torn write
-//! (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so the system could not be blamed for
+//! The location is chosen uniformly among the *settled* bytes of all files: those that were already durable before their file's last
+//! sync ([`super::unsynced`]). Newer data is never corrupted: a log without redundancy cannot distinguish damage there from a torn
+//! write (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so the system could not be blamed for
 //! the result. A truncation starts in the settled range and removes everything after it.
 //!
 //! Corruption is reverted only where it is still present, not where the program has since overwritten, truncated or removed the
@@ -47,8 +47,9 @@ impl CorruptedRange {
     }
 }
 
-/// Injects a corruption, into one of `files` if given, and returns the affected ranges; none if nothing can be corrupted. Avoids the ranges in `corrupted`,
-/// because overlapping corruptions could not be reverted independently.
+/// Injects a corruption and returns the affected ranges. The result is empty if nothing can be corrupted. If `files` is given, only
+/// files that match this path are considered. Avoids the ranges in `corrupted`, because overlapping corruptions could not be reverted
+/// independently.
 pub(super) fn corrupt(
     volume: &mut Volume,
     fault: DiskFault,
@@ -123,7 +124,7 @@ fn flip_bit(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Re
 
 fn truncate(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
     if volume.unsynced(ino).is_none_or(|unsynced| !unsynced.is_empty()) {
-        // A power cut would roll back the unsynced changes at the wrong offsets.
+        // Do not truncate a file that has unsynced changes: a later power cut would roll them back at offsets that no longer exist.
         return Ok(Vec::new());
     }
     let offset = rng.random_range(0..length);
@@ -326,7 +327,8 @@ mod tests {
             bench.write(3_000, 5_000);
             bench.volume.lose_power(loss, &mut Seed(5).rng()).unwrap();
             bench.expect_corruption_before(2_000);
-            // The surviving length is random. The next sync protects what is written at or after it.
+            // The file's length after the cut is random. Everything beyond that length is new in the next sync, and is therefore
+            // spared.
             bench.write(8_000, 1_000);
             bench.sync();
             let (_, last) = bench.corrupted_range().expect("a corruption");

@@ -55,7 +55,7 @@ impl Disk {
         failure.map_or(Ok(()), |failure| Err(failure.errno().into()))
     }
 
-    /// Kills the daemon at an I/O point, and cuts the power if that is the fault's action.
+    /// Kills the daemon, which has reached an I/O point where a fault is armed. Also cuts the power if that is the fault's action.
     pub fn crash(&mut self, fault_id: u64, armed: &Armed) {
         self.faults.record_kill(fault_id, armed.process.pid);
         points::kill_tree(armed.process);
@@ -167,9 +167,9 @@ impl Disk {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sync {
     ino: Ino,
-    /// Position in the file's change log up to which the sync applies; `None` for a directory.
+    /// The sync covers the changes in the file's undo log whose sequence numbers are below this one; `None` for a directory.
     mark: Option<u64>,
-    /// Number of power cuts before the sync started. If there is another one before it completes, the sync fails.
+    /// Number of power cuts before the sync started. The sync fails if the power is cut again before it completes.
     pub power_cuts: u64,
 }
 

@@ -3,11 +3,11 @@
 //! The cut is `FS_IOC_GOINGDOWN` with `NOLOGFLUSH` (see the kernel's `fs/ext4/ioctl.c`): the file system shuts down without
 //! flushing its journal, unwritten data is lost, syncs in progress make nothing durable, and all further I/O fails.
 //!
-//! Such a sync may nevertheless report success (seen on Linux 6.18, which does not report failed extent conversions). The daemon
-//! must never see that result, because it would acknowledge a lost write. The disk process therefore first kills the daemon with
-//! SIGKILL, after which no system call returns to it, and shuts the file system down microseconds later, before those syncs
-//! complete. Once no file is open, the disk process remounts the file system to replay the journal, and then shuts it down again
-//! until power is restored.
+//! A sync that the cut interrupts may nevertheless report success (seen on Linux 6.18, which does not report failed extent
+//! conversions). The daemon must never see that result, because it would acknowledge a lost write. The disk process therefore first
+//! kills the daemon with SIGKILL, after which none of the daemon's system calls returns. It shuts the file system down microseconds
+//! later, before the syncs in progress can complete. Once no file is open, the disk process remounts the file system to replay the
+//! journal, measures the lost data, and then shuts the file system down again until power is restored.
 //!
 //! A real ext4 loses less data than POSIX allows: it may have written back data by itself, and syncing
 //! one file makes all earlier directory changes durable. Two features that hide missing syncs are disabled: `auto_da_alloc` and
@@ -15,8 +15,8 @@
 //! latency and a full disk are not supported.
 //!
 //! Lost data is measured by comparing the names and lengths of the files at the cut with those after the journal replay. File
-//! contents are not compared, because reading them would give syncs in progress the time to complete. Lost in-place overwrites are
-//! not detected.
+//! contents are not compared, because reading them would give syncs in progress the time to complete. The measurement therefore misses
+//! a lost write that overwrote existing data.
 //!
 //! The mount is in this process's mount namespace and the loop device is auto-clearing, so both disappear with the namespace. The
 //! mount keeps working if this process dies. [`super::stop_disk`] removes the image.
@@ -52,8 +52,8 @@ const OPTIONS: &str = "loop,nodev,nosuid,noatime,noinit_itable,noauto_da_alloc,c
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Timeouts for the killed daemon to release its files. They are shorter than the injector's, so that the injector gets this
-/// process's error.
+/// Timeouts for the killed daemon to release its files. They are shorter than the injector's timeouts, so that the injector receives
+/// this process's error message instead of timing out itself.
 const TIMEOUTS: Timeouts =
     Timeouts { settle_ms: 3_000, poll_ms: 2, undo_attempts: 1, retry_ms: 0, undo_ms: 0 };
 
@@ -193,7 +193,7 @@ impl Ext4 {
 }
 
 impl Backend for Ext4 {
-    /// Starts the command's new actions. If it has none, measures the data that the last power cut lost.
+    /// Starts the command's new actions. A command without new actions is the request to measure the data that the last power cut lost.
     fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
         let mut has_new_action = false;
         for (fault_id, act) in &command.acts {

@@ -105,7 +105,8 @@ impl ActiveFaults {
         *self.operations.entry(fault_id).or_default() += 1;
     }
 
-    /// Logs an affected process. This happens before the process sees the error, so the entry exists if the error makes it exit.
+    /// Logs a process that a fault has hit. The entry is written before the process sees the I/O error, so it is already there if the
+    /// process exits because of that error.
     fn log_process(&mut self, error: DiskError) {
         if self.affected.insert(error) {
             let line = serde_json::to_string(&error).unwrap_or_default() + "\n";

@@ -75,9 +75,10 @@ impl Backend for Fuse {
             answer.syncs = disk.syncs;
         }
         self.disk.lost.notify_all();
-        // Outside the lock: a reader of a page that is being invalidated may be waiting for the disk.
+        // Invalidate without holding the lock, to avoid a deadlock: invalidating a page waits for its readers, and they may be waiting
+        // for the lock.
         for ino in changed {
-            // Fails if the kernel has not cached the inode.
+            // This fails if the kernel has not cached the inode, in which case there is nothing to invalidate.
             let _ = self.session.notifier().inval_inode(INodeNo(ino), 0, 0);
         }
     }
@@ -137,7 +138,7 @@ impl Disk {
         self.faults.end(fault_id);
         self.points.armed.remove(&fault_id);
         if self.without_power.remove(&fault_id) {
-            // A cut at an I/O point happens inside a request, where the kernel's cache cannot be invalidated.
+            // A power cut at an I/O point happens inside a FUSE request, where the kernel's cache cannot be invalidated. Do that now.
             changed.extend(self.volume.files().into_iter().map(|(ino, _)| ino));
         }
         let Some(pieces) = self.corrupted.remove(&fault_id) else { return };

@@ -3,10 +3,12 @@
 //!
 //! The durability model is the weakest that POSIX allows (Pillai et al., *All File Systems Are Not Created Equal*, OSDI 2014).
 //! File data is durable once the file has been synced, and a created, renamed or removed name once its directory has been synced;
-//! neither sync implies the other. The visible state lives in the underlying directory, and memory holds only an undo log. A sync
-//! therefore discards log entries and performs no I/O.
+//! neither sync implies the other. Every change goes straight to the underlying directory, which thus holds what programs see. Memory
+//! holds only an undo log of the unsynced changes, which a power cut rolls back. A sync therefore only discards log entries, and
+//! performs no I/O.
 //!
-//! `volume` implements the model, `mount` exposes it through FUSE, `process` executes commands, and `remote` sends them.
+//! The disk runs in a process of its own. `volume` implements the durability model, `mount` exposes it through FUSE, `process` executes
+//! the nemesis's commands, and `remote` is the client that sends them.
 //!
 //! If the disk process dies, the underlying directory keeps all data, synced or not, as after a crash of the daemon alone. Hard
 //! links, symbolic links and special files are rejected, so that every file has one name. Changes of mode and timestamps are durable

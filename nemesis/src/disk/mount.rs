@@ -72,7 +72,8 @@ impl Mounted {
                 disk.faults.record_hit(fault_id, request.pid());
                 Err(Errno::EIO.into())
             }
-            // A corruption is never armed: it has a path to aim at, and happens at once.
+            // This case does not occur: a corruption uses the point only to select a file, and is injected at once instead of being
+            // armed.
             PointAction::Corrupt => perform(&mut disk),
             PointAction::Delay => {
                 disk.faults.count(fault_id);

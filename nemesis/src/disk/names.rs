@@ -1,9 +1,9 @@
 //! The visible and the durable directory entries.
 //!
-//! A change updates one or two entries atomically (two for a rename). It becomes durable when one of its directories is synced,
-//! together with all earlier changes in those directories, so that a rename never survives without the change that created its
-//! source. A power cut keeps the durable changes. A torn or reordered cut also keeps a prefix of the unsynced changes, because file system
-//! journals are written sequentially.
+//! A change updates one or two entries atomically (two for a rename). It becomes durable when one of the directories that it touches is
+//! synced. All earlier changes in any of those directories become durable with it, so a rename never survives without the change that
+//! created its source. A power cut keeps the durable changes. A torn or reordered cut also keeps a prefix of the unsynced changes,
+//! because file system journals are written sequentially.
 //!
 //! This module does no I/O.
 
@@ -80,7 +80,7 @@ impl Names {
         }
     }
 
-    /// Makes all changes durable. Used for the initial content of a disk.
+    /// Makes all changes durable. Used for the initial content of a disk, and for every sync on a journaled disk.
     pub fn settle(&mut self) {
         let changes = std::mem::take(&mut self.changes);
         changes.iter().for_each(|change| apply(&mut self.durable, change));

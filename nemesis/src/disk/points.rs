@@ -14,7 +14,8 @@ use crate::cpu_limiter::send;
 use crate::faults::PointAction;
 use crate::host::ProcessIdentity;
 
-/// Bounds the memory for a program that generates file names which [`name`] cannot generalize.
+/// Maximum number of points that are tracked. This bounds the memory use if a program keeps creating file names that differ by more
+/// than a number, which [`name`] cannot merge into one point.
 const MAX_POINTS: usize = 10_000;
 
 /// A fault that fires when an I/O point is reached.
@@ -31,8 +32,8 @@ pub(super) struct Armed {
 #[derive(Debug)]
 pub(super) struct Points {
     visits: BTreeMap<String, u64>,
-    /// The list of I/O points. A point is added when it is reached for the second time: one that is reached only once belongs to the
-    /// daemon's initial start-up, so a fault there would never fire.
+    /// The list of I/O points. A point is added when it is reached for the second time. A point that is reached only once belongs to
+    /// the daemon's first start-up, so a fault that is armed there later would never fire.
     file: File,
     /// The armed faults, by fault id. A fault is removed when it fires.
     pub armed: BTreeMap<u64, Armed>,

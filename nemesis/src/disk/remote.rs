@@ -9,8 +9,8 @@ use crate::files::{answer_file, read, read_json, remove, start_process, with_suf
 use crate::host::{Host, HostError, ProcessState};
 use crate::poll::Timeouts;
 
-/// Unmounts an ext4 disk, copies the image's content into the directory (after journal replay, if the power is off), and removes
-/// the image. Does nothing if there is no image.
+/// Unmounts an ext4 disk, copies the image's content into the directory, and removes the image. If the power is off, the journal is
+/// replayed before the copy is made. Does nothing if there is no image.
 const UNPACK_IMAGE: &str = r#"
 set -e
 image=$2

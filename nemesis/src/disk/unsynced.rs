@@ -4,14 +4,14 @@
 //! O(1) per entry. A power cut rolls all entries back and then redoes those that survive.
 //!
 //! After a *failed* sync, the changes remain readable but no later sync writes them (Rebello et al., *Can Applications Recover
-//! from fsync Failures?*, ATC 2020). They stay in the log as `Lost`, and changes that are synced afterwards follow them in the log as
-//! `Kept`.
+//! from fsync Failures?*, ATC 2020). They stay in the log as `Lost`. Changes that are synced afterwards must then stay in the log too,
+//! as `Kept`, because a power cut has to roll them back to reach the lost ones.
 //!
 //! Invariant: rolling back the whole log, newest first, and redoing the `Kept` entries yields the durable content.
 //!
-//! A prefix of the file is *settled* if it was durable before the last sync began, so that damage in it cannot be mistaken for a
-//! torn write. Data that a sync made durable stays unsettled until a later sync has made more data durable. Truncation unsettles
-//! the whole file, because any record may now be the last one.
+//! A prefix of the file is *settled* if it was durable before the last sync began. Corruption faults damage only settled data, because
+//! damage there cannot be mistaken for a torn write. Data that a sync made durable stays unsettled until a later sync has made more
+//! data durable. Truncation unsettles the whole file, because any record may now be the last one.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -29,7 +29,7 @@ pub(super) const SECTOR_BYTES: u64 = 512;
 /// Maximum size of a file's log. Beyond it the oldest changes become durable, as with the kernel's write-back.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Maximum amount of overwritten data that is kept for stale-chunk corruption.
+/// Maximum amount of overwritten data that is kept, so that a stale-chunk fault can revert a sector to its previous content.
 const MAX_PAST_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(super) struct SyncedWrite {
     pub old: Vec<u8>,
 }
 
-/// Changes that were written back without a sync: their lowest offset and highest sequence number.
+/// Changes that became durable without a sync, because the log was full: their lowest offset and highest sequence number.
 #[derive(Clone, Copy, Debug)]
 struct WrittenBack {
     from: u64,

@@ -1,7 +1,8 @@
 //! The durability model over a directory tree.
 //!
-//! The underlying directory holds the visible files, under the names that programs see. An unlinked file that could reappear in a
-//! power cut is held open, and is copied back if it does. Errors carry errno values, so that FUSE can pass them on.
+//! The underlying directory holds the visible files, under the names that programs see. A power cut can revert an unsynced removal. A
+//! removed file is therefore held open until its removal is durable, and is copied back into the directory if the removal is reverted.
+//! Errors carry errno values, so that FUSE can pass them on.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -341,7 +342,7 @@ impl Volume {
         for (ino, node) in &mut self.nodes {
             node.parent_and_name = entries.get(ino).cloned();
         }
-        // Restore the names first: a file must be opened before it is unlinked.
+        // Restore the names before the contents: the files are opened by their new paths below, and those paths must exist by then.
         self.restore_paths(&before)?;
         let named: Vec<Ino> = self.nodes.keys().filter(|ino| entries.contains_key(ino)).copied().collect();
         for ino in named {
@@ -362,7 +363,8 @@ impl Volume {
         Ok(lost)
     }
 
-    /// Moves or removes the entries whose path has changed. Two phases, because renames may form cycles.
+    /// Moves or removes the entries whose path has changed. All old paths are removed before any new path is created, because renames
+    /// may form cycles.
     fn restore_paths(&mut self, before: &BTreeMap<Ino, PathBuf>) -> io::Result<()> {
         let after: BTreeMap<Ino, PathBuf> =
             self.nodes.keys().filter_map(|ino| Some((*ino, self.path(*ino)?))).collect();

@@ -20,14 +20,15 @@ use crate::journal::{Entry, Journal, JournalError, JournalState, RunTag};
 use crate::poll::{Timeouts, machine_us};
 use crate::protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 
-/// Owns the active faults of a run. It acts on all nodes, except in an agent, where it acts only on the agent's node.
+/// Owns the active faults of a run. It normally acts on all nodes. In an agent, which is a nemesis process that runs on a node's own
+/// machine, it acts only on that node.
 pub struct Engine {
     pub(crate) run_tag: RunTag,
     pub(crate) hosts: BTreeMap<String, Arc<dyn Host>>,
     pub(crate) daemons: BTreeMap<String, DaemonSpec>,
     pub(crate) timeouts: Timeouts,
     pub(crate) programs: Programs,
-    /// The only node to act on, in an agent. `None` for all nodes.
+    /// In an agent, the only node to act on. `None` if the engine acts on all nodes.
     pub(crate) only: Option<String>,
     pub(crate) journal: Mutex<Journal>,
     active: BTreeMap<u64, ActiveFault>,
@@ -44,16 +45,16 @@ pub struct Engine {
     pub(crate) step_began_us: u64,
 }
 
-/// Command lines of helper processes. The path of a command file is appended to each. A fault that needs a helper with an empty
-/// command line is refused. Undoing a packet or CPU fault needs no command line.
+/// Command lines of helper processes. The path of a command file is appended to each. A fault is refused if the command line of the
+/// helper that it needs is empty. Packet and CPU faults can still be undone without their command lines.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Programs {
     /// Delays packets: [`hold_packets`](crate::hold_packets).
     pub packets: Vec<String>,
     /// Throttles CPU time: [`limit_cpu`](crate::limit_cpu).
     pub cpu: Vec<String>,
-    /// Changes the machine's clock: [`execute`](crate::machine_clock::execute). It takes arguments instead of a file. If
-    /// empty, clock faults affect only the daemons' clocks.
+    /// Changes the machine's clock: [`execute`](crate::machine_clock::execute). This helper takes its command as arguments instead of
+    /// in a file. If the command line is empty, clock faults affect only the daemons' clocks.
     pub clock: Vec<String>,
 }
 
@@ -88,8 +89,8 @@ impl Engine {
         Engine { programs, ..self }
     }
 
-    /// Restricts the engine to one node; the other nodes have their own engines. Only the names and addresses of their hosts are
-    /// used.
+    /// Restricts the engine to one node; the other nodes have their own engines. This engine uses only the names and addresses of the
+    /// other nodes' hosts.
     pub fn acting_only_on(self, node: String) -> Engine {
         Engine { only: Some(node), ..self }
     }
@@ -154,8 +155,8 @@ impl Engine {
         if is_applied { Ok(self.report(fault_id)) } else { Err(self.roll_back(fault_id)) }
     }
 
-    /// Like [`Engine::undo`], but after a failed undo, further attempts for that fault use a shorter timeout, so that they do not
-    /// delay other faults.
+    /// Like [`Engine::undo`], but uses a shorter timeout if an earlier undo of this fault has failed, so that the retries do not delay
+    /// other faults.
     fn undo_scheduled(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
         let timeouts = self.timeouts;
         if self.failed_undos.contains(&fault_id) {
@@ -196,7 +197,8 @@ impl Engine {
             return Err(failure_without_faults(format!("fault {fault_id} was never applied")));
         }
         if self.step(fault_id, Step::Undo) && self.step(fault_id, Step::VerifyUndone) {
-            // The fault is gone even if this cannot be journalled; `heal` would find nothing to undo.
+            // The undo has succeeded even if it cannot be journalled. At worst, `heal` later tries to undo the fault again, which is
+            // harmless.
             if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
                 self.record_journal_failure(fault_id, &error);
             }

@@ -7,13 +7,13 @@
 //! The design follows from the source of libfaketime 0.9.10:
 //!
 //! - `+A xR` in the file means that the clock reads *S* + A + R·(c − *S'*) at machine time c. *S* is the process's start on
-//!   `CLOCK_REALTIME`, and *S'* its start on the requested clock. Changing the rate would thus make the clock jump by an amount
-//!   that only the process knows. However, start times come from the shared memory that `FAKETIME_SHARED` names, so we create it
-//!   in advance with [`EPOCH_NS`] for all clocks. The fake time is then a function of the file and the machine's clock alone, and
-//!   another process can read it ([`Course`]).
-//! - An unsigned date (in seconds: `FAKETIME_FMT` is `%s`) freezes the clock. `x0` would too, but the library divides sleep times
-//!   by the rate, so a sleeping thread would never wake.
-//! - A rate persists until another one is read, so every file that we write specifies a rate.
+//!   `CLOCK_REALTIME`, and *S'* its start on the requested clock. Changing the rate R would thus make the clock jump by an amount that
+//!   depends on these start times, which only the process knows. However, the library takes the start times from the shared memory that
+//!   `FAKETIME_SHARED` names. We create that memory in advance, with [`EPOCH_NS`] as the start time on every clock. The fake time is
+//!   then a function of the file and the machine's clock alone, and another process can read it ([`Course`]).
+//! - To freeze the clock, we write an absolute time without a sign (in seconds, because `FAKETIME_FMT` is `%s`). The rate `x0` would
+//!   freeze it too, but the library divides sleep times by the rate, so a sleeping thread would never wake.
+//! - The library keeps using a rate until it reads another one, so every file that we write specifies a rate.
 //! - The decimal point depends on the locale, so numbers are integers with exponents where possible, and `LC_NUMERIC` is `C`.
 //! - Monotonic clocks are not faked (`FAKETIME_DONT_FAKE_MONOTONIC`). Otherwise a futex wait with an absolute monotonic deadline
 //!   (Rust's `recv_timeout`, C++'s `wait_for`) would block for years, because the kernel does not know the fake time. This is
@@ -53,7 +53,7 @@ const SHARED_MEMORY: &str = "/dev/shm";
 /// Locates libfaketime on this machine.
 ///
 /// # Errors
-/// Returns the searched paths if it is in none of them.
+/// If the library is not found, returns the paths that were searched.
 pub fn find_libfaketime() -> Result<PathBuf, Vec<PathBuf>> {
     let paths: Vec<PathBuf> = LIBRARY_PATHS.iter().map(PathBuf::from).collect();
     // Canonical, as it appears in `/proc/PID/maps`.
@@ -99,8 +99,8 @@ impl Libfaketime {
         pairs.map(|(name, value)| (name.to_owned(), value)).to_vec()
     }
 
-    /// Creates the files that the library needs. Call it on the daemon's machine before each start of `program`. An active clock
-    /// fault is preserved.
+    /// Creates the files that the library needs. Call it on the daemon's machine before each start of `program`. If a clock fault is
+    /// active, it also applies to the newly started process.
     ///
     /// # Errors
     /// The library is missing, the program bypasses it, or a file cannot be written.
@@ -212,7 +212,8 @@ pub(crate) struct Jump {
     pub to_ns: i64,
 }
 
-/// Time allowed between reading the machine's clock and installing a new course. If it takes longer, the clock may step back.
+/// Time allowed between reading the machine's clock and writing a new course to the file. If that takes longer, the fake clock may step
+/// back.
 const INSTALL_WINDOW_NS: i64 = 50_000_000;
 
 impl Course {
@@ -232,8 +233,8 @@ impl Course {
         self.reading_ns(machine_ns).saturating_sub(machine_ns)
     }
 
-    /// Returns a course that continues at another rate. If it is installed within [`INSTALL_WINDOW_NS`], the clock does not step
-    /// back, and steps forward by at most the rate difference over that time.
+    /// Returns a course that continues at another rate. If it is installed within [`INSTALL_WINDOW_NS`], the clock does not step back.
+    /// It may step forward, by at most that window multiplied by the difference between the two rates.
     pub fn at_rate(&self, now_ns: i64, rate_permille: u64) -> Course {
         let meet_ns = if rate_permille < self.rate_permille { now_ns + INSTALL_WINDOW_NS } else { now_ns };
         Course { at_ns: meet_ns, ahead_ns: self.ahead_ns(meet_ns), rate_permille, jumps: self.jumps.clone() }

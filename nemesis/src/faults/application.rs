@@ -123,7 +123,7 @@ impl Injector for Application {
         Ok(())
     }
 
-    /// The success of the undo command is all that can be verified.
+    /// Does nothing: all that can be verified is that the undo command succeeded, and `undo` has already checked that.
     fn verify_undone(&self, _: &Node<'_>) -> StepResult {
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 
 use crate::journal::RunTag;
 
-/// The table in which packets are queued or duplicated. They traverse it first, so `filter` can still drop them afterwards.
+/// The table in which packets are queued or duplicated. Packets traverse it before `filter`, so they can still be dropped afterwards.
 pub(super) const MANGLE: &str = "mangle";
 
 /// The table in which packets are dropped. They traverse it after `mangle`.
@@ -117,8 +117,8 @@ impl Filter {
         self.own_rules().next().is_none() && !has_empty_chain
     }
 
-    /// Returns the script that adds the missing rules in order, or `None` if none is missing. Rules with the same source and
-    /// target, other than queues, are assumed to be all present or all absent.
+    /// Returns the script that adds the missing rules in order, or `None` if none is missing. Rules are compared only by source, target
+    /// and queue number, so rules that agree in these are assumed to be all present or all absent.
     pub fn script_to_add(&self, all_wanted: &[RuleSpec]) -> Option<String> {
         let Filter { chain, comment, .. } = self;
         let mut body = String::new();

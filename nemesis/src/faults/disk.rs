@@ -57,7 +57,7 @@ impl DiskFault {
         matches!(self, FlipBit | Truncate | StaleChunk | SwapChunks)
     }
 
-    /// Returns whether the simulator does not support the fault.
+    /// Returns whether the fault works only on real nodes, because the simulator does not support it.
     pub fn needs_real_nodes(self) -> bool {
         use DiskFault::{NextReadFails, NextWriteFails, ReadsFail};
         matches!(self, ReadsFail | NextReadFails | NextWriteFails)
@@ -256,8 +256,8 @@ pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> 
     Ok(())
 }
 
-/// Ends the fault's action on the disk. Returns `None` if the disk process has died; its mount is then removed, except for an
-/// ext4 that is still in use.
+/// Ends the fault's action on the disk. Returns `None` if the disk process has died. In that case the disk is unmounted, unless it is
+/// an ext4 disk on which the daemon is still running.
 pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskAnswer>, StepError> {
     let disk = remote(node)?;
     let answer = disk.change_actions(node.engine.timeouts, |acts| {

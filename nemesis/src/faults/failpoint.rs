@@ -40,7 +40,8 @@ impl Injector for Failpoints {
             return Ok(());
         };
         node.record(match run(node.host, &commands.set.filled(&values(failpoint))) {
-            // The failpoint may have killed the process before it responded.
+            // An error does not always mean a refusal: the failpoint may have been set, and have killed the process before it could
+            // respond.
             Err(error) if !is_exiting(node, process)? => refused(error.to_string()),
             _ => Effect::FailpointSet { failpoint: failpoint.clone(), process },
         });

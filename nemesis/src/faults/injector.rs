@@ -1,8 +1,8 @@
 //! The [`Injector`] trait, and the per-node context in which it runs.
 //!
 //! Invariants: every step is idempotent. `undo` needs only the fault's description: it must work whether the fault was applied fully,
-//! partly or not at all, and whether or not there is evidence. A step on one node does not depend on other nodes. State that
-//! overlapping faults share (a stopped process, a dead node, a chain of rules) is released by the last undo.
+//! partly or not at all, and whether or not there is evidence. A step on one node does not depend on other nodes. If overlapping faults
+//! share some state (a stopped process, a dead node, a chain of rules), that state is reverted only when the last of them is undone.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -219,7 +219,8 @@ impl<'a> Node<'a> {
         Ok(self.unless_gone(process, self.host.signal(process, signal))?.is_some())
     }
 
-    /// Waits until the process's state satisfies `is_settled`. `otherwise` describes the failure for the timeout message.
+    /// Waits until the process's state satisfies `is_settled`. On a timeout, `otherwise` becomes part of the error message, e.g. "is
+    /// still stopped".
     pub fn settled(
         &self,
         process: ProcessIdentity,

@@ -18,7 +18,8 @@ use crate::host::Signal;
 use crate::kinds::TargetChooser;
 use crate::target::Target;
 
-/// Other faults wait while a node is down for `restart-after-ms`, so that time is limited.
+/// Upper limit of `restart-after-ms`. The engine sleeps for that time while it applies the fault, and cannot handle other faults
+/// meanwhile.
 const MAX_DOWN_MS: u64 = 2_000;
 
 /// What happens at an I/O point.
@@ -33,7 +34,8 @@ pub enum PointAction {
     Error,
     /// The disk stalls for half a second before the operation.
     Delay,
-    /// A bit is flipped in one of the files that the point writes. This happens at once, without waiting for the point.
+    /// A bit is flipped in one of the files that match the point's path. This happens at once, without waiting for the daemon to reach
+    /// the point.
     Corrupt,
 }
 
@@ -86,7 +88,7 @@ impl Injector for IoPoint {
             #[allow(clippy::disallowed_methods, reason = "the outage is part of the fault")]
             std::thread::sleep(Duration::from_millis(MAX_DOWN_MS.min(*down_ms)));
             process = node.host.start_daemon(node.daemon()?)?;
-            // The new daemon must not pass the point before the disk has the fault.
+            // Stop the new daemon until the fault is armed, so that it cannot pass the point too early.
             node.signal(process, Signal::Stop)?;
         }
         let seed = disk::seed(node);
@@ -105,7 +107,8 @@ impl Injector for IoPoint {
         Ok(answer?.map(drop).ok_or(disk::GONE)?)
     }
 
-    /// `apply` has waited for the disk's acknowledgement. Only a corruption has an effect before the daemon reaches the point.
+    /// Checks the outcome that the disk reported to `apply`. Only a corruption leaves evidence this early; the other actions have no
+    /// effect until the daemon reaches the point.
     fn verify(&self, node: &Node<'_>) -> StepResult {
         let outcomes = disk::remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
         if outcomes.contains_key(&node.fault_id()) { disk::Disk.verify(node) } else { Ok(()) }

@@ -1,11 +1,11 @@
 //! Kills: the node's processes get SIGKILL, and the daemon is restarted on its data when the fault ends.
 //!
-//! A kill keeps the *node* down, whichever process it had: if kills overlap, the one that ends last restarts the daemon. If the
-//! daemon was already dead, the kill has no effect, but it still keeps the node down and restarts it at the end. A daemon that
-//! something else has restarted is left alone. A paused daemon counts as alive. If a supervisor restarts the daemon at once, the kill
-//! still counts, and the evidence records the restart.
+//! A kill applies to the *node*, not to one particular process: the node stays down until the fault ends. If kills overlap, the one
+//! that ends last restarts the daemon. If the daemon was already dead, the kill has no effect, but it still keeps the node down and
+//! restarts it at the end. A daemon that something else has restarted is left alone. A paused daemon counts as alive. If a supervisor
+//! restarts the daemon at once, the kill still counts as having taken effect, and the evidence records the restart.
 //!
-//! A restart succeeds as soon as the process is seen alive. The harness checks readiness.
+//! A restart succeeds as soon as the process is seen alive. Checking that it is ready for clients is left to the harness.
 
 use super::Fault;
 use super::injector::{Injector, Node, StepResult};

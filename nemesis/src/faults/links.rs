@@ -123,8 +123,8 @@ fn change(host: &dyn Host, tools: &str, script: Option<String>) -> StepResult {
     Ok(())
 }
 
-/// Records the packet counters of the fault's rules, by sender. Queue rules keep counting after the packet process has died,
-/// although packets then pass unchanged, so they are skipped unless `is_queue_bound`.
+/// Records the packet counters of the fault's rules, by sender. If the packet process has died (`is_queue_bound` is false), the rules
+/// that send packets to its queues are skipped: they keep counting, although the packets pass unchanged.
 fn record_counters(node: &Node<'_>, filter: &Filter, is_queue_bound: bool) {
     let mut counted: BTreeMap<(String, &str), (u64, u64)> = BTreeMap::new();
     for rule in filter.own_rules() {
@@ -155,7 +155,7 @@ fn name_of(engine: &Engine, address: Option<IpAddr>) -> String {
 }
 
 /// Probes whether partitions work on `host`: adds the rules that a run would use to drop packets from `sender`, removes them, and
-/// verifies both. `content_only` probes the data-only rules, which need another kernel module.
+/// verifies both. With `content_only`, probes the rules that drop only packets with a payload, which need an additional kernel module.
 ///
 /// # Errors
 /// A description of the failed step, with the program's output.

@@ -1,5 +1,6 @@
-//! The fault types and their injectors. Each family has a module with its parameters, its named kinds and its injector.
-//! `docs/faults.md` is the user documentation.
+//! The fault types and their injectors. A *family* is a type of fault, such as partitions or clock faults. A *kind* is a named way to
+//! generate faults of a family, such as `partition-halves`. Each family has a module with its parameters, its kinds and its injector,
+//! which applies and undoes the faults. `docs/faults.md` is the user documentation.
 //!
 //! To add a family, add a module and a variant to [`Fault`] and [`Family`]. The compiler then points out everything else that must be
 //! updated, except [`Family::ALL`].
@@ -86,14 +87,15 @@ pub enum Fault<On: Stage = Target> {
     Clock { target: On, change: ClockChange },
     /// Disks fail, fill up, slow down or corrupt data.
     Disk { target: On, fault: DiskFault },
-    /// A kill, power cut, error or delay at one I/O operation of the daemon, such as `rename snap/#.snap`. If `point` is absent, the
-    /// harness chooses one.
+    /// A kill, power cut, error or delay at one I/O operation of the daemon, such as `rename snap/#.snap`, or a corruption of the file
+    /// that the operation names. If `point` is absent, the harness chooses one.
     IoPoint {
         target: On,
         action: PointAction,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         point: Option<String>,
-        /// Kills the node first, and restarts it after this many milliseconds, so that it starts up and catches up during the fault.
+        /// If set, the node is first killed, and restarted after this many milliseconds (at most 2,000). The fault can then hit the I/O
+        /// that the node performs while it starts up and catches up.
         #[serde(default, rename = "restart-after-ms", skip_serializing_if = "Option::is_none")]
         restart_after_ms: Option<u64>,
     },
@@ -103,11 +105,11 @@ pub enum Fault<On: Stage = Target> {
     Membership { target: On, change: MembershipChange },
     /// Processes run short of a resource.
     Resource { target: On, fault: ResourceFault },
-    /// Nodes restart with empty or stale data under the same identity.
+    /// Nodes restart under the same identity: gracefully, in another version, or with empty or stale data.
     Restart { target: On, data: RestartData },
 }
 
-/// The variant of a [`Fault`].
+/// The type of a [`Fault`]. Each variant of a fault is a family of its own, except that faults at I/O points belong to `Disk`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "documented at `Fault`")]
@@ -161,7 +163,7 @@ impl Family {
         Family::Restart,
     ];
 
-    /// Returns the name, which is also the prefix of its kinds' names.
+    /// Returns the family's name. The names of its kinds begin with it, except for the `upgrade` kinds of restarts.
     pub fn name(self) -> &'static str {
         self.name_and_kinds().0
     }
@@ -187,7 +189,7 @@ impl Family {
         }
     }
 
-    /// Returns whether the simulator supports none of its faults.
+    /// Returns whether the family works only on real nodes, because the simulator supports none of its faults.
     pub fn needs_real_nodes(self) -> bool {
         matches!(self, Family::Application | Family::Resource | Family::Restart)
     }
@@ -225,7 +227,7 @@ impl<On: Stage> Fault<On> {
     /// Maps the fault's target.
     ///
     /// # Errors
-    /// Returns the cut of a partition, which has links instead of a target.
+    /// A partition has no target field to map, so its cut is returned as the error.
     pub fn aimed<To: Stage>(self, map_target: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
         Ok(match self {
             Fault::Partition(cut) => return Err(cut),

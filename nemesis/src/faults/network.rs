@@ -6,10 +6,10 @@
 //! - *Duplication*: the receiver sends itself a copy (`-j TEE`) in `mangle`. Copies arrive through `lo` and are not duplicated
 //!   again.
 //! - *Delay* and *reordering*: packets go to a queue (`-j NFQUEUE`) in `mangle`, and a process in the receiver's network releases
-//!   them later ([`crate::hold_packets`]). With a delay, all packets are queued; without one, only the packets that are to be
-//!   reordered. Unlike netem, this is available in every kernel and can target single links.
+//!   them later ([`crate::hold_packets`]). With a delay or a bandwidth limit, all packets are queued; otherwise, only the packets that
+//!   are to be reordered. Unlike netem, this is available in every kernel and can target single links.
 //! - *Corruption*: random packets go to a second queue of that process, which flips a bit.
-//! - *Bandwidth*: the first queue limits the rate, per receiver, over all its affected links.
+//! - *Bandwidth*: the queue that delays packets also limits their rate. All affected links of a receiver share one limit.
 //! - *Resets*: random packets are answered with a TCP reset (`-j REJECT`) in `filter`.
 //!
 //! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two faults delay the same link, only
@@ -48,8 +48,8 @@ pub struct LinkFault {
     pub reorder_permille: u16,
     /// Base delay. A random jitter of up to the same amount is added.
     pub delay_ms: u64,
-    /// Ramp-up time of the delay. If nonzero, the delay grows from 0 to `delay_ms` without jitter, so packets stay in order and
-    /// arrive without a gap, although they are increasingly late.
+    /// Ramp-up time of the delay. If nonzero, the delay grows from 0 to `delay_ms` without jitter. Packets then stay in order and keep
+    /// arriving steadily, although each is later than the one before.
     pub growth_ms: u64,
     /// Probability that a bit is flipped. The checksum is unchanged, so the receiver's kernel drops the packet.
     pub corrupt_permille: u16,
@@ -169,7 +169,8 @@ fn network(fault: LinkFault, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Opti
     (chooser.nodes > 1).then_some(Fault::Network { target, fault })
 }
 
-/// Returns the receivers of the affected links: all nodes, if the fault has a target.
+/// Returns the receivers of the affected links. Every node is either a target or receives from one, so these are all nodes, unless the
+/// fault targets no node.
 pub(super) fn receivers<'a>(engine: &'a Engine, fault: &ActiveFault) -> Vec<&'a str> {
     let has_target = fault.resolved.nodes().iter().any(|node| engine.hosts.contains_key(*node));
     let names = engine.hosts.keys().map(String::as_str);

@@ -1,10 +1,11 @@
 //! Partitions: the receiver drops packets from the sender's address ([`super::links`]).
 //!
-//! Where the testbed can cut client links, the clients are a host called [`CLIENTS`]. Their requests are dropped on the nodes.
-//! Replies are dropped on that host by destination address, because the host has other addresses too.
+//! Where the testbed can cut client links, the clients are a host called [`CLIENTS`]. Their requests are dropped on the nodes, and the
+//! replies are dropped on the clients' host. The rules for replies also match the destination address, because that host has other
+//! addresses, which must stay reachable.
 //!
-//! An `inbound-data` partition drops only TCP segments with a payload, except SYNs. The node can still send data and gets its
-//! acknowledgements, but it receives no data.
+//! An `inbound-data` partition drops only TCP segments that carry a payload, and always lets SYNs through. The node can thus still
+//! connect, send data and get acknowledgements for it, but it receives no data.
 
 use std::net::IpAddr;
 
@@ -48,8 +49,8 @@ pub enum PartitionShape {
     Inbound(Target),
     /// The target nodes can receive from the others but not send to them.
     Outbound(Target),
-    /// The target nodes receive no data, but bare TCP acknowledgements pass. Under [`PartitionShape::Inbound`], a node soon
-    /// cannot send either, for lack of acknowledgements.
+    /// The target nodes receive no data, but bare TCP acknowledgements pass. They can thus keep sending. With
+    /// [`PartitionShape::Inbound`], in contrast, a node soon cannot send either, for lack of acknowledgements.
     InboundData(Target),
     /// Exactly these links drop data, as in [`PartitionShape::InboundData`].
     DataLinks(Vec<Link>),
@@ -232,7 +233,8 @@ fn shapes(nodes: usize) -> &'static [PartitionShape] {
 fn any_partition(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let shape = match chooser.target {
         None => shapes(chooser.nodes).choose(rng)?.clone(),
-        // These shapes draw fewer random numbers than `Apart`; changing them would change the faults of existing seeds.
+        // `Apart` would give the same partitions for these three targets, but draws more random numbers. Using it here would change the
+        // faults that existing seeds generate.
         Some(Target::One) => PartitionShape::One,
         Some(Target::Minority) => PartitionShape::MajorityMinority,
         Some(Target::Leader) => PartitionShape::Leader,
@@ -265,8 +267,8 @@ const IPV6_HEADER_BYTES: u16 = 40 + 32;
 ///
 /// After a loss, acknowledgements are selective (option 5; RFC 2018), which adds 4 bytes plus 8 for each of one to three blocks.
 /// Such acknowledgements must pass: otherwise a sender that has lost two packets never learns that the first one has arrived, and
-/// retransmits it forever. A payload of exactly 8 or 16 bytes can therefore slip through at such a moment, but that is smaller than
-/// any message between our nodes.
+/// retransmits it forever. A selective acknowledgement that also carries exactly 8 or 16 bytes of payload has the length of one with
+/// more blocks, and slips through. Such a payload is smaller than any message between our nodes.
 const PAYLOAD_RANGES: [(&str, u16, u16); 4] =
     [(" ! --tcp-option 5", 1, MAX_LENGTH), ("", 13, 19), ("", 21, 27), ("", 29, MAX_LENGTH)];
 const MAX_LENGTH: u16 = u16::MAX;

@@ -6,8 +6,8 @@
 //! ([`super::kill`]): the last fault to end restarts the daemon.
 //!
 //! ext4 would complete syncs in progress if given the time. For ext4, the disk process therefore sends SIGKILL itself and cuts the
-//! power immediately afterwards. The injector first announces the signal to the host, so that the exit counts as expected. The lost
-//! data is measured once the daemon is dead.
+//! power immediately afterwards. The injector tells the host about that signal in advance, so that the daemon's exit is not reported as
+//! a crash. The lost data is measured once the daemon is dead.
 //!
 //! A node whose daemon was already dead still loses its unsynced data. The cut counts as having taken effect if there was such data.
 
@@ -31,9 +31,10 @@ use crate::sequences;
 pub enum PowerLoss {
     /// All unsynced data is lost.
     Everything,
-    /// Each file keeps a prefix of its changes, and the leading sectors of the first change after that prefix.
+    /// Each file keeps a prefix of its unsynced changes, and the leading sectors of the first change after that prefix.
     Torn,
-    /// Each file keeps a random subset of sectors, as if the disk had reordered writes. The rest reads as before, or as zeros.
+    /// Each file keeps a random subset of its unsynced sectors, as if the disk had reordered writes. The other sectors keep their old
+    /// content, or read as zeros if they had none.
     #[default]
     Reordered,
 }

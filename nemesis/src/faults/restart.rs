@@ -8,12 +8,12 @@
 //! - *stale*: when the fault starts, the daemon is paused while its data directory is copied. When it ends, the daemon is killed
 //!   and restarted on the copy.
 //!
-//! The copy is next to the data directory, named after the run tag and the fault id, and is removed with the fault. Wiped data is
-//! not kept. The fault takes effect if there was data to wipe, or if the restored copy differs. Changes are synced so that a
-//! power cut cannot revert them, except during a disk fault, which may make syncs fail.
+//! The copy for *stale* is next to the data directory, is named after the run tag and the fault id, and is removed with the fault.
+//! Wiped data is not kept. The fault takes effect if there was data to wipe, or if the restored copy differs. Changes are synced so
+//! that a power cut cannot revert them, except during a disk fault, which may make syncs fail.
 //!
-//! The copy is restored only at the fault's scheduled end. An early undo discards it, unless a restore has already begun, which
-//! is then completed. The copy is renamed when a restore begins, so that a retry can tell.
+//! The copy is restored only at the fault's scheduled end. If the fault is undone early, the copy is discarded, but a restore that has
+//! already begun is completed. The copy is renamed when a restore begins, so that a retried undo can tell that it has begun.
 //!
 //! If *empty* and *stale* overlap on a node, *empty* wins: nothing is copied or restored while it is active.
 
@@ -115,9 +115,14 @@ impl Injector for GracefulRestart {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
+        let switch_if_asked = || match node.fault.resolved {
+            Fault::Restart { data: RestartData::OtherVersion, .. } => switch_version(node),
+            _ => Ok(()),
+        };
         let Some((process, state)) = node.live_daemon()? else {
             node.record(Effect::NoProcess);
-            return Ok(());
+            // A rolling upgrade includes a node that another fault has killed.
+            return switch_if_asked();
         };
         // A paused process cannot handle the signal.
         let has_exited = state == ProcessState::Running
@@ -126,10 +131,7 @@ impl Injector for GracefulRestart {
         let description =
             if has_exited { "exited after SIGTERM" } else { "did not exit after SIGTERM, and was killed" };
         node.record(Effect::Other { description: description.to_owned(), is_effect: true });
-        match node.fault.resolved {
-            Fault::Restart { data: RestartData::OtherVersion, .. } => switch_version(node),
-            _ => Ok(()),
-        }
+        switch_if_asked()
     }
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
@@ -222,7 +224,8 @@ fn is_wiped(node: &Node<'_>) -> bool {
     node.others().any(|other| matches!(other.resolved, Fault::Restart { data: RestartData::Empty, .. }))
 }
 
-/// Restores or discards the copy. Afterwards the daemon is dead or resumed.
+/// Restores or discards the copy. Restoring it kills the daemon. A daemon that is still alive is resumed, unless a pause keeps it
+/// stopped.
 fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     let (paths, host) = (data_paths(node)?, node.host);
     if exists(host, &paths.image) {
@@ -236,7 +239,7 @@ fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     if exists(host, &paths.restoring) {
         node.kill()?;
         paths.restore(node)?;
-        // The evidence is already recorded. If the sync fails, undo is retried.
+        // `restore` has already recorded the evidence, so none is lost if this sync fails and undo is retried.
         sync_all(host, &paths.data)?;
         remove(host, &[&paths.restoring])?;
     }
@@ -295,8 +298,8 @@ impl DataPaths {
         Ok(())
     }
 
-    /// Replaces the content of the data directory, which may be a mount point, with the copy. The copy is kept, so this is
-    /// idempotent.
+    /// Replaces the content of the data directory with that of the copy. The directory itself stays in place, because it may be a mount
+    /// point. The copy is kept, so this is idempotent.
     fn restore(&self, node: &Node<'_>) -> StepResult {
         let host = node.host;
         let ((_, bytes), (_, old_bytes)) = (measure(host, &self.data)?, measure(host, &self.restoring)?);

@@ -1,14 +1,14 @@
 //! Shifts, drifts and restores a machine's real clock.
 //!
-//! This is for dedicated machines (`real-clock = true` in `hosts.toml`), and for systems without a controllable clock of their
-//! own. Changes are made by a command on the machine ([`execute`]), so that `labrys heal` can use it too.
+//! This is for systems without a controllable clock of their own, and only on dedicated machines (`real-clock = true` in `hosts.toml`).
+//! Changes are made by a command that runs on the machine ([`execute`]), so that `labrys heal` can run the same command.
 //!
-//! Before any change, a state file is written to the node's directory. It records the clock's offset from `CLOCK_MONOTONIC_RAW`,
-//! which neither we nor NTP adjust (unlike `CLOCK_MONOTONIC`), the tick length, and the running time services, which are then
-//! stopped. Restoring needs only that file and is idempotent. The raw clock itself drifts by milliseconds per minute, which the
-//! time services correct afterwards.
+//! Before any change, a state file is written to the node's directory. It records the clock's offset from `CLOCK_MONOTONIC_RAW`, the tick
+//! length, and the time services (such as chrony) that are running. Those services are then stopped. The raw clock is the reference
+//! because, unlike `CLOCK_MONOTONIC`, neither we nor NTP adjust it. Restoring needs only that file and is idempotent. The raw clock itself
+//! drifts by milliseconds per minute, which the time services correct afterwards.
 //!
-//! Drift uses the tick of `adjtimex(2)`: nominally 10 000 µs, changed by 100 µs per percent, up to 10 %. A jump uses
+//! A drift changes the tick length of `adjtimex(2)`, which is nominally 10 000 µs, by 100 µs per percent of drift, up to 10 %. A jump uses
 //! `ADJ_SETOFFSET`.
 //!
 //! No test changes a real clock; tests use a fake [`Machine`].
@@ -52,7 +52,7 @@ pub trait Machine {
     fn tick_us(&self) -> io::Result<i64>;
     /// Sets the tick length.
     fn set_tick_us(&mut self, tick_us: i64) -> io::Result<()>;
-    /// Returns the names of the running time services.
+    /// Returns the names of the time services that are running.
     fn keepers(&self) -> io::Result<Vec<String>>;
     /// Starts or stops a time service.
     fn keep(&mut self, service: &str, runs: bool) -> io::Result<()>;

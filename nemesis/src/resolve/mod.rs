@@ -37,9 +37,9 @@ pub struct View {
 /// Nodes that share a leader and a majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Its name in targets: `shard-2`.
+    /// The name that selects it in a target, such as `shard-2`.
     pub name: String,
-    /// The name of its role, which targets all groups of that role: `shard`.
+    /// The name of its role, such as `shard`. As a target, this name selects all groups of the role.
     pub role: String,
     /// The names of its nodes.
     pub nodes: Vec<String>,
@@ -61,7 +61,7 @@ impl View {
 #[derive(Debug)]
 pub struct Resolver {
     rng: Rng,
-    /// Nodes whose data was ever corrupted, even if that was undone.
+    /// Nodes whose data was ever corrupted, even if the fault has been undone.
     corrupted: BTreeSet<String>,
     /// The leader's index for each sequence, by the sequence's start time.
     leaders: BTreeMap<u64, usize>,
@@ -93,26 +93,26 @@ impl Resolver {
 /// - With fewer than three nodes, [`Target::Majority`] is all nodes. A minority has at least one node, even if one node is half of
 ///   the cluster or the whole cluster.
 /// - [`Target::Leader`] is a random one of the known leaders, or a random node if there is none.
-/// - [`Target::Followers`] is all nodes but the known leaders, or all but a random one if there is none. [`Target::NotLeader`] is
+/// - [`Target::Followers`] is all nodes but the known leaders, or all but a random node if no leader is known. [`Target::NotLeader`] is
 ///   the complement of [`Target::Leader`]. `Followers` and `NotLeader` differ if several nodes claim to be leader.
-///   [`Target::Primaries`] is all known leaders, or a random node.
+///   [`Target::Primaries`] is all known leaders, or a random node if there is none.
 /// - Within one target, `leader` and `not-leader` refer to the same leader. Other random parts are drawn independently:
 ///   `leader + one` may be the leader alone, while `leader + one of followers` is two nodes. A combination may be empty:
 ///   `leader & followers`.
 /// - [`Target::Named`] and [`Target::Numbers`] ignore names and numbers that do not exist.
-/// - In a system with groups, [`Target::Minority`] and [`Target::Majority`] are a minority and a majority of one random group. Half
-///   of the partitions without a target split one group, and leave the other nodes connected to both sides.
+/// - In a system with groups, [`Target::Minority`] and [`Target::Majority`] are a minority and a majority of one random group. A partition
+///   without a target splits only one random group half of the time, and then leaves the other nodes connected to both sides.
 /// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and node numbers are relative to that
 ///   leader, which is `#1`.
-/// - Separating no nodes, or all of them, cuts nothing. Neither does partitioning a single node.
-/// - With fewer than three nodes, a bridge or a ring becomes halves.
-/// - A ring of three nodes is a bridge. From four nodes on, each node is connected to the fewest neighbours on a random ring that
-///   give it a majority, or to one more where parity requires it (7, 11, 15 … nodes).
+/// - A partition cuts no link between nodes if its target is empty or the whole cluster, or if the cluster has only one node.
+/// - With fewer than three nodes, a bridge or a ring becomes a partition into halves.
+/// - A ring of three nodes is a bridge. From four nodes on, the nodes are placed on a ring in random order, and each is connected to just
+///   enough neighbours to see a majority. With 7, 11, 15 … nodes, each needs one more neighbour to keep the links symmetric.
 /// - [`NodeCommandName::AnyCommand`] and [`NodeCommandName::AnyFailpoint`] become a random command or failpoint. If there is none
 ///   they stay unresolved, and the injector refuses them.
-/// - Corruption and restarts on other data preserve a quorum of intact replicas: over the whole run they hit at most a minority
-///   (at least one node), unless the target names nodes or is a majority or all. Once that limit is reached, further faults hit only
-///   nodes that were hit before.
+/// - Faults that corrupt a node's data, or restart it on stale or empty data, preserve a quorum of intact replicas: over the whole run they
+///   hit at most a minority (at least one node). Once that limit is reached, further faults hit only nodes that were hit before. The limit
+///   does not apply if the target names nodes, or is `majority` or `all`.
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
     let mut resolved = match fault.clone().aimed(|target| chosen_nodes(&target, view, rng)) {
         Ok(resolved) => resolved,
@@ -197,7 +197,7 @@ enum Sides {
     Ring(Vec<usize>, BTreeSet<usize>),
     /// Packets from the first side to the second are dropped.
     OneWay(Positions, Positions),
-    /// Client requests to some nodes, and replies from some nodes, are dropped.
+    /// Client requests to the nodes in `requests` are dropped, and so are replies from the nodes in `replies`.
     Clients { requests: Positions, replies: Positions },
 }
 
@@ -304,7 +304,7 @@ fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
         PartitionShape::MajoritiesRing if count == 3 => bridge(&order),
         PartitionShape::MajoritiesRing => Sides::Ring(order, ring_distances(count)),
         PartitionShape::OneWay => one_way(split(&order, rng.random_range(1..count)), false),
-        // Handled by the callers and above: explicit links, and client links.
+        // Already handled: explicit links by the caller, and client links at the top of this function.
         PartitionShape::Links(_)
         | PartitionShape::DataLinks(_)
         | PartitionShape::ClientRequests(_)
@@ -325,7 +325,8 @@ fn clients_cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Option<Sid
     Some(Sides::Clients { requests: nodes_if(requests), replies: nodes_if(replies) })
 }
 
-/// Makes a two-sided cut one-way: the first side receives nothing if `first_receives_nothing`, otherwise the second.
+/// Makes a two-sided cut one-way: if `first_receives_nothing`, packets to the first side are dropped; otherwise, packets to the second side
+/// are.
 fn one_way(cut: Sides, first_receives_nothing: bool) -> Sides {
     match cut {
         Sides::Two(first, second) if first_receives_nothing => Sides::OneWay(second, first),
@@ -354,7 +355,7 @@ fn bridge(order: &[usize]) -> Sides {
 }
 
 /// Returns the distances at which nodes on a ring of `count >= 4` are connected, so that each node sees the smallest majority
-/// that symmetric links allow, and no two see the same one.
+/// that symmetric links allow, and no two nodes see the same majority.
 ///
 /// An odd number of neighbours cannot be split evenly between both directions. If `count` is even, the remaining neighbour is the
 /// opposite node on the ring. If `count` is odd, each direction gets one more neighbour.
@@ -387,7 +388,7 @@ struct Choice<'a> {
     view: &'a View,
     /// The known leaders.
     leaders: Vec<usize>,
-    /// The leader, once chosen, for all parts of the target.
+    /// The leader, once it has been chosen. All parts of the target use the same one.
     leader: Option<usize>,
     /// The index of node `#1`.
     first: usize,

@@ -1,8 +1,8 @@
 //! The nemesis process: a request loop that undoes all faults when it exits, for whatever reason.
 //!
 //! It is a separate process, so that no fault is left behind when the harness dies. It exits at the end of its input, on a
-//! malformed line, on a write error and on a panic, and always undoes and verifies all faults first. Those that cannot be undone
-//! stay in the journal for [`crate::heal`]. When restarted on the same journal, it first undoes its predecessor's faults.
+//! malformed line, on a write error and on a panic, and always first undoes all faults and verifies that they are gone. Faults that cannot
+//! be undone stay in the journal for [`crate::heal`]. When restarted on the same journal, it first undoes its predecessor's faults.
 //!
 //! Call [`ignore_terminal_signals`] first: Ctrl-C signals the whole foreground process group, and the nemesis must exit last.
 
@@ -25,7 +25,7 @@ use crate::lines;
 use crate::poll::Timeouts;
 use crate::protocol::{Failure, Request};
 
-/// Maximum size of a request: about a thousand times the largest partition of a hundred nodes.
+/// Maximum size of a request: about a hundred times the request for the largest partition of a hundred nodes.
 const MAXIMUM_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The configuration of a nemesis.
@@ -86,7 +86,7 @@ pub fn start_high_priority_session() -> nix::Result<()> {
 }
 
 /// Detaches from the terminal's session and survives SIGINT, SIGTERM and SIGHUP. The signals are caught rather than ignored,
-/// because daemons would inherit an ignored disposition.
+/// because the daemons that this process starts would otherwise ignore them too.
 pub fn ignore_terminal_signals() -> std::io::Result<()> {
     // Fails only for a process group leader, e.g. when started by a shell.
     let _ = nix::unistd::setsid();

@@ -34,7 +34,7 @@ struct ClockReading {
     latest_us: i64,
 }
 
-/// A node whose daemon is this program under libfaketime.
+/// Starts a node whose daemon is `program` under libfaketime.
 fn under_libfaketime(program: &str, args: &[&str]) -> Bench {
     static BENCHES: AtomicU32 = AtomicU32::new(0);
     let library = find_libfaketime().expect("libfaketime is installed");
@@ -93,7 +93,7 @@ fn clock(change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: vec!["n1".to_owned()], change }
 }
 
-/// Returns the two offsets in the report, and the time between them.
+/// Returns the clock's offset at the report's first and second measurement, and the time between the two.
 fn measured_offsets(report: &FaultReport) -> (i64, i64, i64) {
     let found = effects(report).into_iter().find_map(|effect| match effect {
         Effect::ClockWrong { from_us, to_us, within_us } => Some((*from_us, *to_us, within_us.cast_signed())),

@@ -74,7 +74,7 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
     let mut bench = Bench::new(daemon);
     let host = bench.host.clone();
     let (command_file, mount) = (host.directory.join("disk.json"), host.directory.join("disk"));
-    // ext4 waits for the machine's disk, and none of its tests waits for a timeout.
+    // ext4 waits for the machine's real disk, so it needs long timeouts. They cost nothing, because no ext4 test waits for one to expire.
     let (start_ms, settle_ms) = if kind == DiskKind::Ext4 { (30_000, 30_000) } else { (2_000, 400) };
     let timeouts = Timeouts { settle_ms: start_ms, ..Timeouts::default() };
     start_disk(&host, &role("disk"), &command_file, (&mount, kind), timeouts).unwrap();
@@ -83,7 +83,7 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
         daemon.data_directory = Some(mount.join("data"));
     }
     host.start_daemon(&bench.config.daemons["n1"]).unwrap();
-    // An idle daemon neither exits nor syncs after an error, so keep that wait short.
+    // After a disk error, the nemesis waits for the daemon to exit or sync. An idle daemon does neither, so keep that wait short.
     bench.config.timeouts.settle_ms = settle_ms;
     bench.with_nemesis(|nemesis| body(&mut Stage { host: &host, directory: mount.clone(), nemesis }));
     let daemon = bench.daemon();
@@ -179,7 +179,7 @@ pub fn lost(report: &FaultReport) -> Lost {
     lost.unwrap_or_else(|| panic!("{report:?}"))
 }
 
-/// Kills the disk process while the power is off.
+/// Kills the disk process while the power is off, and asserts that the node still restarts with its durable data.
 pub fn expect_start_without_disk(stage: &mut Stage<'_>) {
     let mut log = write_durably(&stage.path("log"), b"durable");
     log.write_all(b" and not").unwrap();

@@ -1,4 +1,4 @@
-//! Power cuts on a real ext4, as observed by a program that reads and writes files, and their cleanup.
+//! Power cuts on a real ext4, as observed by a program that reads and writes files. The tests also check that nothing is left behind.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -49,7 +49,7 @@ fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
     });
 }
 
-/// A daemon that appends to a log, syncs it, and reports the synced length outside the disk, forever.
+/// Runs a daemon that forever appends to a log, syncs it, and writes the synced length to a file that is not on the faulty disk.
 pub fn write_forever(directory: &Path) {
     let log = OpenOptions::new().create(true).append(true).open(directory.join("disk/log")).unwrap();
     let last_synced = File::create(directory.join("told")).unwrap();

@@ -32,7 +32,7 @@ struct GroupHost {
 }
 
 impl GroupHost {
-    /// Creates a hierarchy of this version with this controller. The daemon is in its cgroup `app`.
+    /// Creates a cgroup hierarchy of version `by`. With v2, only `controller` is enabled. The daemon is in the cgroup `app`.
     fn new(by: LimitMechanism, controller: &str) -> Arc<GroupHost> {
         let host = GroupHost { directory: tempfile::tempdir().unwrap(), by, is_alive: AtomicBool::new(true) };
         for (group, process) in [("groups", ""), ("groups/app", "7")] {
@@ -105,7 +105,7 @@ const FILES: [(&str, &str); 8] = [
     ("memory.oom_control", "oom_kill 0"),
 ];
 
-/// Removing a cgroup removes its files.
+/// A shell function that replaces `rmdir`: a real cgroup can be removed although it contains files.
 const RMDIR: &str = "rmdir() { rm -r -- \"$2\"; }; ";
 
 impl Host for GroupHost {
@@ -199,7 +199,7 @@ fn no_cgroup_is_created_if_the_parent_lacks_the_memory_controller() {
     assert!(error.contains("its limits are unknown") && !host.new_cgroup().exists(), "{error}");
 }
 
-/// Returns whether the memory log excuses an exit of the daemon at this time.
+/// Returns whether, according to the log of memory limits, a memory fault may explain an exit of the daemon at `ended_unix_ms`.
 fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
     let text = std::fs::read_to_string(memory_limits_file(host.directory.path())).unwrap();
     let lines: Vec<MemoryLimitRecord> =

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct LocalHost {
     pub name: String,
     pub address: IpAddr,
-    /// A process in the network namespace; `None` for the caller's own.
+    /// The pid of a process in the host's network namespace; `None` if the host uses the caller's namespace.
     pub namespace_of: Option<u32>,
     /// The directory of the file that shares the daemon's identity with other processes.
     pub directory: PathBuf,
@@ -33,7 +33,7 @@ impl LocalHost {
     }
 }
 
-/// The state letter and the start time of a process, from `/proc/PID/stat`.
+/// Returns the state letter and the start time of a process, from `/proc/PID/stat`.
 pub fn stat_of(pid: i32) -> Option<(char, u64)> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name, in parentheses, may contain anything.

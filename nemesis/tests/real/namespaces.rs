@@ -51,11 +51,11 @@ const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-ch
 /// Probes the prerequisites of the tests: iptables and a veth pair.
 const PROBE: &str = "iptables-save -t filter >/dev/null && ip link add probe0 type veth peer name probe1";
 
-/// Also probes whether a file system image can be created, mounted and unmounted.
+/// Probes whether an ext4 image can be created, mounted and unmounted.
 const EXT4_PROBE: &str = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && mkfs.ext4 -q -F $d/image && \
     mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && umount $d/mount && rm -r $d";
 
-/// Returns the path of the test in which a closure is defined.
+/// Returns the name, with its module, of the test in which a closure is defined.
 pub fn test_of<F>(_closure: &F) -> &'static str {
     let path = std::any::type_name::<F>().trim_end_matches("::{{closure}}");
     path.split_once("::").map_or(path, |(_, test)| test)
@@ -92,7 +92,7 @@ pub fn inside_root_namespaces(name: &str, body: impl FnOnce()) {
     wait_for("the loop devices to be free", || loop_files(directory.path()).is_empty().then_some(()));
 }
 
-/// Returns the files below a directory that back loop devices.
+/// Returns the backing files of loop devices that lie below `directory`.
 pub fn loop_files(directory: &Path) -> Vec<String> {
     let devices = std::fs::read_dir("/sys/block").unwrap().map(|device| device.unwrap().path());
     let files = devices.filter_map(|device| std::fs::read_to_string(device.join("loop/backing_file")).ok());

@@ -106,7 +106,7 @@ fn send_numbered(from: &UdpSocket, to: &UdpSocket, count: u32) {
     }
 }
 
-/// Receives packets up to a marker that the receiver sends to itself, which no fault affects.
+/// Returns the packets that have arrived so far. To find their end, the receiver sends itself a marker, which no fault affects.
 fn received(socket: &UdpSocket) -> Vec<u32> {
     send(socket, socket, "end");
     let texts = std::iter::repeat_with(|| receive(socket)).take_while(|text| text != "end");

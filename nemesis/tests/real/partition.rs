@@ -56,7 +56,7 @@ fn dropped_on(host: &LocalHost, save: &str, comment: &str) -> u64 {
     rules.map(|line| line[1..line.find(':').unwrap()].parse::<u64>().unwrap()).sum()
 }
 
-/// Returns the whole packet filter, without its volatile parts.
+/// Returns all filter rules and Labrys's chains, without the timestamps and the counters of the built-in chains.
 fn filter_of(host: &LocalHost, save: &str) -> Vec<String> {
     let saved = host.run(save, &["-t", "filter"]).unwrap();
     saved

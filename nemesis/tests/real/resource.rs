@@ -20,7 +20,8 @@ use crate::namespaces::{inside_namespaces, test_of, wait_for};
 const BUSY: &str = "while :; do :; done";
 const GROWING: &str = "while [ ! -e go ]; do sleep 0.01; done; x=0123456789abcdef; while :; do x=$x$x; done";
 
-/// Runs `body`, a closure in the test, on a node that keeps allocating memory, with or without control groups.
+/// Runs `body` on a node that keeps allocating memory, with or without control groups. `body` must be a closure defined in the test,
+/// because the test's name is derived from it.
 fn with_growing_process(has_groups: bool, body: impl Fn(&Bench)) {
     inside_namespaces(test_of(&body), || {
         if !has_groups {
@@ -132,7 +133,7 @@ fn a_busy_process_is_throttled_until_the_undo() {
             let report = nemesis.undo(0).unwrap();
             assert!(report.evidence.took_effect, "{report:?}");
             let (times, used_ms, within_ms) = throttled(&report);
-            // The share is a tenth. A working limit stays below half, however busy the machine is.
+            // The limit is 10 %. If it works, the daemon runs less than half of the time, however busy the machine is.
             assert!(times > 0 && used_ms * 2 < within_ms, "{times} {used_ms} {within_ms}");
             assert_eq!(bench.cpu_limiters(), Vec::<i32>::new());
             bench.uses(5);

@@ -8,7 +8,8 @@ use crate::bench::{Bench, effects};
 use crate::local_host::{LocalHost, idle_daemon};
 use crate::namespaces::wait_for;
 
-/// A daemon that logs its start and counts by appending to a file. It uses no child process, so writes stop when it is killed.
+/// A daemon that logs its start and counts by appending to a file. The shell writes the file itself, not through a child process, so writes
+/// stop when the shell is killed.
 const COUNTING: &str = "mkdir -p data/below; echo start >> starts; \
     while :; do echo >> data/below/count; sleep 0.002; done";
 
@@ -155,7 +156,7 @@ fn heal_removes_the_copy_and_leaves_the_data_unless_it_was_being_restored() {
         std::fs::rename(&copy, bench.host.directory.join("data.labrys-put-back-real-test-1")).unwrap();
         nemesis.apply(2, Fault::Kill { target: vec!["n1".to_owned()] }).unwrap();
         std::fs::remove_dir_all(bench.host.directory.join("data/below")).unwrap();
-        // The journal does not know about the kill; heal restarts the daemon.
+        // The journal was copied before the kill, so it has no entry for it. Heal restarts the daemon anyway.
         assert_eq!(bench.heal(&journal), 1);
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 2));
         assert!(bench.counts() > old);

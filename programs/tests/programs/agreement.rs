@@ -1,4 +1,5 @@
-//! Programs decide random histories as the built-in models do. Each history has its own key, so that one check decides them all.
+//! Models written as programs must give the same verdicts on random histories as the built-in models. Each random history has its own
+//! key, so that all of them can be merged and checked at once.
 
 use std::path::Path;
 use std::process::Command;
@@ -117,7 +118,7 @@ fn assert_python_models_agree(count: u64) {
     }
 }
 
-/// Enough operations that the partitions are checked in parallel.
+/// Uses enough operations that the partitions are checked in parallel.
 #[requires("python3")]
 #[test]
 fn python_models_agree_with_the_built_in_ones() {

@@ -9,7 +9,7 @@ use labrys_history::{Details, Event, EventKind, History, Process, Text, Value};
 use labrys_programs::Program;
 use serde_json::Value as Json;
 
-/// Returns a path relative to the repository.
+/// Resolves `path` against the root of the repository.
 pub fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }

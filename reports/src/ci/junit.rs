@@ -1,9 +1,10 @@
 //! JUnit XML, for GitLab, Jenkins and others.
 //!
 //! The mapping follows from how these tools display results:
-//! - An unknown case is an `error`. As `skipped` it would look harmless, although its exit code fails the job.
+//! - A test case with an unknown verdict is an `error`. As `skipped` it would look harmless, although Labrys's exit code for that verdict
+//!   fails the job.
 //! - A known failure is `skipped`: it does not fail the job, but it has not passed.
-//! - GitLab shows an element's text but not its `message`; Jenkins shows both.
+//! - The reason goes into both an element's text and its `message`, because GitLab shows only the text. Jenkins shows both.
 //! - GitLab ignores a test whose name it has already seen, so names are made unique.
 
 use std::collections::BTreeMap;

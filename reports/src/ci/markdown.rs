@@ -10,7 +10,7 @@ use super::{Case, Suite, definition};
 use crate::describe::{clean, plural};
 use crate::summary;
 
-/// Maximum number of suites shown, separately for valid suites and for the rest.
+/// Maximum number of suites in each of two lists: the suites that passed, and those that are not valid or have known failures.
 const SUITES_SHOWN: usize = 10;
 /// Maximum number of cases explained per suite.
 const CASES_SHOWN: usize = 5;
@@ -82,7 +82,7 @@ fn section(text: &mut String, suite: &Suite) {
     }
 }
 
-/// Formats the assumptions and what was not checked as a list.
+/// Formats the suite's scope as a list: what the verdict assumes, and what was not checked.
 fn scope(suite: &Suite, indent: &str) -> String {
     suite.scope.iter().map(|line| format!("{indent}- {}\n", escape(line))).collect()
 }
@@ -102,7 +102,8 @@ fn links(suite: &Suite, separator: &str) -> String {
         .collect()
 }
 
-/// Escapes text so that Markdown displays it literally. `#4` and `@name` become code, or GitHub would link an issue or notify a user.
+/// Escapes text so that Markdown displays it literally. `#4` and `@name` are formatted as inline code, because GitHub would otherwise
+/// link to an issue or notify a user.
 pub(crate) fn escape(text: &str) -> String {
     let text = text::line(text);
     let mut escaped = String::with_capacity(text.len());

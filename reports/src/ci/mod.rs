@@ -1,7 +1,7 @@
 //! Results for CI pipelines: JUnit XML, SARIF, Markdown and GitHub annotations.
 //!
-//! A [`Suite`] represents a run, a file, or many simulated seeds, and has one [`Case`] per checker. If a checker checks keys independently,
-//! each key that is not valid gets its own case, and the valid keys share one.
+//! A [`Suite`] represents a run, a file, or many simulated seeds, and has one test case ([`Case`]) per checker. If a checker checks keys
+//! independently, each key that is not valid gets its own case, and the valid keys share one.
 
 mod github;
 mod junit;
@@ -47,7 +47,8 @@ pub struct Suite {
     pub file: String,
     /// Path of the report's page; empty if there is no report.
     pub report: String,
-    /// Seed of the run; empty if there is none. The paths in `command` may not exist on another machine.
+    /// Seed of the run; empty if there is none. It is reported separately from `command`, because that command may name paths that do not
+    /// exist on the reader's machine.
     pub seed: String,
     /// Command line that repeats the run; empty if unknown.
     pub command: String,
@@ -73,7 +74,8 @@ pub struct Case {
     pub evidence: String,
     /// Line of the relevant event in the suite's file; 1 if unknown.
     pub line: u64,
-    /// Whether this is a known failure. It counts as valid, so that it does not fail the job, but is not displayed as a success.
+    /// Whether this is a failure that the campaign already knows about. Its `validity` is valid, so that it does not fail the job, but it
+    /// is not displayed as a success.
     pub is_known_failure: bool,
 }
 
@@ -108,8 +110,8 @@ impl Suite {
         }
     }
 
-    /// Builds the suite for many simulated runs, from the number of valid runs and the seed, result and reason of each other run. `config`
-    /// is the file with their options.
+    /// Builds the suite for many simulated runs. `valid` is the number of valid runs, and `others` has the seed, result and reason of
+    /// each run that is not valid. `config` is the file with the options of the runs.
     #[must_use]
     pub fn of_seeds(
         name: &str,
@@ -159,7 +161,7 @@ impl Suite {
         self.cases.iter().filter(|case| case.validity != Some(Validity::Valid))
     }
 
-    /// `✗ INVALID: history.csv`.
+    /// Returns the verdict and the suite's name: `✗ INVALID: history.csv`.
     fn heading(&self) -> String {
         let word = match self.validity() {
             Some(Validity::Valid) if self.has_known_failures() => "✓ NO NEW FAILURE",
@@ -202,7 +204,7 @@ impl Case {
         }
     }
 
-    /// `linearizable, key 3`.
+    /// Returns the checker and the part that it checked: `linearizable, key 3`.
     fn name(&self) -> String {
         if self.part.is_empty() { self.checker.clone() } else { format!("{}, {}", self.checker, self.part) }
     }
@@ -230,7 +232,7 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     let mut cases = Vec::new();
     let worst = keys.iter().position(|key| key.validity == check.validity);
     if worst.is_none() || !check.evidence.is_empty() {
-        // The per-key results do not explain the verdict.
+        // The per-key cases do not fully explain the verdict, so add a case for the check as a whole.
         let evidence = check.evidence.iter().chain(rest.iter().flat_map(|partition| &partition.evidence));
         cases.push(case("", check.validity, &check.reason, &evidence.collect::<Vec<_>>()));
     } else if !rest.is_empty() {
@@ -238,7 +240,8 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     }
     for (position, key) in keys.iter().enumerate().take(KEYS_SHOWN) {
         let part = format!("key {}", key_text(&key.key).unwrap_or_default());
-        // For the first of the worst keys, use the check's reason: it is the key's, plus the number of keys that were not checked.
+        // The first key with the worst result gets the reason of the whole check. That repeats the key's own reason, and adds how many
+        // keys were not checked.
         let reason = if Some(position) == worst { &check.reason } else { &key.reason };
         cases.push(case(&part, key.validity, reason, &key.evidence.iter().collect::<Vec<_>>()));
     }

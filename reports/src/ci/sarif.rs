@@ -1,6 +1,7 @@
 //! SARIF 2.1.0 for code scanning, with one result per invalid or unknown case.
 //!
-//! GitHub rejects the whole file if any result lacks a location, so line 1 is used when the history's lines do not correspond to events.
+//! A result points to the line of an event in the history file. If that line is not known, it points to line 1, because GitHub rejects
+//! the whole file if any result lacks a location.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

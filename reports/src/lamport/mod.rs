@@ -1,9 +1,9 @@
 //! Draws messages as a space-time diagram (Lamport, *Time, Clocks, and the Ordering of Events in a Distributed System*, CACM 1978, figure
 //! 1): one vertical line per node, time running downwards, and messages as arrows.
 //!
-//! Time is not to scale, because a round of messages takes a millisecond and the pause before it a second. Each instant gets the space that
-//! its labels need, a long pause gets a little more, and timestamps appear in the margin. A lost message ends in a cross. Routine messages,
-//! such as heartbeats that change nothing, are counted but not drawn.
+//! Time is not to scale, because a round of messages may take only a millisecond, while the pause before it lasts a second. Each instant
+//! gets the space that its labels need, a long pause gets a little more, and timestamps appear in the margin. A lost message ends in a
+//! cross. Routine messages, such as heartbeats that change nothing, are counted but not drawn.
 //!
 //! The output is deterministic and takes O(n log n) for n elements. It contains no script, and maud escapes all text.
 
@@ -22,7 +22,7 @@ use crate::plots::{SHADES, hex, px};
 pub struct Diagram {
     /// The heading.
     pub title: String,
-    /// Names of the lines from left to right: nodes, and optionally clients.
+    /// Names of the vertical lines, from left to right: nodes, and optionally clients.
     pub lines: Vec<String>,
     /// Messages between lines.
     pub messages: Vec<Arrow>,
@@ -113,7 +113,7 @@ const LOST_PX: f64 = 14.0;
 /// An arrow with its layout. Labels at the same instant and between the same two lines are stacked in rows.
 struct Placed<'a> {
     arrow: &'a Arrow,
-    /// Time at which the head is drawn. For a lost message, that is right after it was sent.
+    /// Time at which the arrowhead is drawn. For a lost message, that is right after it was sent.
     head_ns: u64,
     row: usize,
 }

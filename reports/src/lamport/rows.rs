@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// Top of the drawing area.
 pub(super) const TOP_PX: f64 = 74.0;
 pub(super) const ROW_PX: f64 = 15.0;
-/// Minimum gap between instants that is drawn as a pause.
+/// Two consecutive instants that are at least this far apart are drawn with a pause between them.
 pub(super) const PAUSE_NS: u64 = 20_000_000;
 pub(super) const PAUSE_PX: f64 = 16.0;
 
@@ -29,7 +29,8 @@ impl Rows {
         0
     }
 
-    /// Reserves the next free row at an instant, in the gap between two lines. Gap 1 lies between lines 0 and 1.
+    /// Reserves the next free row for a label at an instant, and returns it. `gap` is the space between two vertical lines that holds the
+    /// label: gap 1 lies between lines 0 and 1.
     pub(super) fn take(&mut self, at_ns: u64, gap: usize) -> usize {
         let taken = self.taken.entry((at_ns, gap)).or_default();
         let row = *taken;

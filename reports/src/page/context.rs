@@ -34,7 +34,7 @@ pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[
     }
 }
 
-/// Points out the last interval during the proof in which two nodes were leaders at once.
+/// If two nodes were leaders at once while the proof's operations ran, points out the last interval in which that happened.
 fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let mut leaderships: Vec<(&str, &Span)> = Vec::new();
     for node in &facts.nodes.list {
@@ -85,7 +85,8 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
     }
 }
 
-/// Lists the faults that overlap the proof, or else the last one before it, since a fault's damage can outlast the fault.
+/// Lists the faults that were active while the proof's operations ran. If there were none, lists the last earlier fault, since the damage
+/// that a fault does can outlast it.
 fn faults(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let during = facts.faults_during(proof.from_ns, proof.at_ns);
     let earlier =

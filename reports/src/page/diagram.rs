@@ -1,4 +1,5 @@
-//! Draws a proof: its operations as bars, below the faults and the node states of that time.
+//! Draws a proof, the few operations that demonstrate a violation. The operations are bars, and the rows above them show the faults and
+//! the node states of that time.
 //!
 //! The diagram is a CSS grid with one column between each pair of consecutive events. The browser widens the columns until every label
 //! fits, which warps time as Porcupine does: the order of events is exact, and distances mean nothing.
@@ -21,7 +22,7 @@ const FAULTS_LIMIT: usize = 5;
 const NODE_STATES_LIMIT: usize = 10;
 /// Maximum length of a label, in characters.
 const LABEL_LIMIT: usize = 70;
-/// The model's states are listed below the diagram only if none is longer than this.
+/// The model's states are listed below the diagram only if none of their descriptions is longer than this.
 const MODEL_STATE_BYTES_LIMIT: usize = 40;
 
 /// A position on the warped axis: (time, the history's own order of events, tie-breaker).
@@ -69,7 +70,8 @@ impl Columns {
     }
 }
 
-/// Draws `proof`. With `found`, the operations of its longest linearization get their linearization points.
+/// Draws `proof`. If `found` is given, also marks the linearization point of each drawn operation that is in the longest linearization of
+/// `found`.
 pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLinearizable>) -> Markup {
     let bands = bands(facts, proof);
     let dots = found.map(|found| dots(facts, proof, found)).unwrap_or_default();
@@ -131,7 +133,8 @@ fn bar(facts: &Facts<'_>, shown: &Shown, row: usize, columns: &Columns) -> Marku
     }
 }
 
-/// Places each linearization point as early as possible: right after the latest invocation so far in the order.
+/// Places each linearization point as early as possible: right after the latest invocation among its own operation and those linearized
+/// before it.
 fn dots(facts: &Facts<'_>, proof: &Proof, found: &NonLinearizable) -> Vec<Dot> {
     let mut dots = Vec::new();
     let mut latest = START;
@@ -165,7 +168,7 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
             vec![band(fault.apply_ns, fault.end_ns(u64::MAX), class, &fault.what)],
         ));
     }
-    // The rows above already show the states that faults cause.
+    // Leave out the states that faults cause (down, paused, cut off), because the fault rows already show them.
     let is_shown = |state: State, label: &str| state == State::Leader || label == "crashed";
     let spans = |node: &'_ Node| -> Vec<crate::nodes::Span> {
         node.during(proof.from_ns, proof.at_ns)

@@ -1,5 +1,5 @@
-//! The section that explains the verdict. Each violation starts with its diagram and its context. The longest linearization and
-//! the model's reasons for rejecting each pending operation follow, collapsed.
+//! The section that explains the verdict. Each violation starts with its diagram and its context. A collapsed part follows, with the
+//! longest linearization and the model's reason for rejecting each pending operation.
 
 use labrys_checker::verdict::{
     Candidate, CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Step, Validity,
@@ -216,7 +216,8 @@ fn candidates(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     }
 }
 
-/// Renders the alternative configurations that were possible just before the violation.
+/// Renders the other configurations that were possible just before the violation. A configuration is a state of the model together with
+/// the pending operations that were linearized to reach it.
 fn configurations(proof: &NonLinearizable) -> Markup {
     let surviving = &proof.surviving;
     let others = surviving.configurations.get(1..).unwrap_or_default();
@@ -291,7 +292,7 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     }
 }
 
-/// Returns the title of a violated invariant, and links to its events unless the diagram has them all.
+/// Returns the title of a violated invariant, and a list of links to its events. The list is empty if the diagram shows all of them.
 fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Markup) {
     let (what, events) = (shortened(statement.what, 600), &statement.events);
     let title = match leading_name(statement.what) {

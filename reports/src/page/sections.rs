@@ -22,7 +22,7 @@ const ROWS_SHOWN: usize = 30;
 const KEYS_SHOWN: usize = 200;
 /// Maximum number of key links. The timeline's key selector has all keys.
 const KEYS_LIMIT: usize = 5_000;
-/// Maximum number of partitions that are drawn.
+/// Only this many faults, from the start of the run, get a graph of the network partition that they caused.
 const GRAPHS_LIMIT: usize = 300;
 /// Maximum number of observations listed.
 const OBSERVATIONS_LIMIT: usize = 1_000;

@@ -1,7 +1,9 @@
-//! Groups invalid runs by signature.
+//! Groups invalid runs by signature. A signature names a violated checker, and for transactions also the anomaly: `linearizable`,
+//! `isolation/G1c`.
 //!
-//! One defect often trips several checkers, in a different combination in each run. So the groups are a greedy set cover: the most frequent
-//! signature claims all runs that have it, and the rest are grouped in the same way. Every invalid run is in exactly one group.
+//! One defect often trips several checkers, in a different combination in each run. So the groups are a greedy set cover: the most
+//! frequent signature claims all runs that have it, and the remaining runs are grouped in the same way. Every invalid run is in exactly
+//! one group.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use super::RunSummary;
 pub struct Group<'a> {
     /// The shared signature.
     pub signature: &'a str,
-    /// Positions of the runs.
+    /// Indices of the group's runs in the slice that was grouped.
     pub members: Vec<usize>,
     /// Total number of runs of that system with those defects.
     pub out_of: usize,

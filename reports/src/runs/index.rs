@@ -17,15 +17,15 @@ const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../as
 const TEXT_LIMIT: usize = 400;
 /// Maximum number of groups that are listed.
 const GROUPS_LIMIT: usize = 200;
-/// Maximum number of other anomalies or signatures that are listed within a group.
+/// Maximum number of anomalies or signatures that a group lists besides its main one.
 const NAMES_LIMIT: usize = 6;
 
 /// The pages that the index can link to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Links {
-    /// Only reports.
+    /// Only the runs' HTML reports.
     Files,
-    /// Also the pages of the local server, below `-/`.
+    /// The reports, and the pages that the local server generates at URLs below `-/`, such as the live view.
     Server,
 }
 
@@ -120,7 +120,7 @@ fn row(run: &RunSummary, group: Option<usize>, links: Links) -> Value {
         "workload": display_name(&run.workload),
         "faults": shortened(&run.faults.join(", "), TEXT_LIMIT),
         "duration": run.duration_ms,
-        // JavaScript's numbers cannot represent every seed.
+        // A string, because JavaScript's numbers cannot represent every 64-bit seed.
         "seed": run.seed.map(|seed| seed.to_string()).unwrap_or_default(),
         "started": display_name(&run.started),
         "reason": shortened(&run.reason, TEXT_LIMIT),

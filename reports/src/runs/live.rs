@@ -14,7 +14,8 @@ const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../as
 /// The window over which the current rate is averaged.
 const RECENT_NS: u64 = 2_000_000_000;
 
-/// Renders a page of the local server. `inputs` holds the history so far and its verdict. Only an invalid verdict is shown.
+/// Renders the live view, which the local server shows for a run without a report. `inputs` holds the history so far and its verdict. The
+/// verdict is shown only if it is invalid; otherwise the page says that no violation was found so far.
 pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError> {
     let facts = Facts::of(*inputs);
     let is_invalid = inputs.verdict.validity == Validity::Invalid;

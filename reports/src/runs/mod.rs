@@ -42,7 +42,7 @@ pub struct RunSummary {
     pub anomaly: String,
     /// Why the run is not valid.
     pub reason: String,
-    /// The violated checkers, each with its anomaly for transactions: `linearizable`, `isolation/G1c`.
+    /// The names of the checkers that found a violation, e.g. `linearizable`. For transactions, the anomaly is appended: `isolation/G1c`.
     pub signatures: Vec<String>,
     /// The command that repeats the run; empty if unknown.
     pub command: String,

@@ -53,7 +53,7 @@ fn a_valid_run_opens_on_its_summary_and_its_timeline_can_be_filtered() {
     let mut page = Opened::page(&valid_run().rendered().index_html, 1400);
     assert_eq!(page.browser.evaluate("$('main section').id"), "exercised");
     assert_eq!((page.number("operations"), page.number("selected-operations")), (400, 400));
-    // Bars narrower than a pixel may share one.
+    // Fewer than 400 may be drawn, because several bars that are narrower than a pixel can fall on the same pixel.
     assert!(page.number("drawn") > 300);
     page.browser.click("#interactive fieldset input");
     let not_ok = valid_run()

@@ -1,6 +1,6 @@
 //! Every output stays well formed and bounded when each string and number of its inputs is hostile.
 //!
-//! The inputs are poisoned through their serialized form, so new fields are covered without a change here.
+//! The tests serialize the inputs to JSON and replace the leaves with hostile values, so new fields are covered without a change here.
 
 use std::path::Path;
 
@@ -36,7 +36,8 @@ fn leaves(value: &Value, pointer: &str) -> Vec<String> {
     }
 }
 
-/// Replaces each leaf for which `hostile` has a replacement, unless the type then fails to parse, as it does for an enum's tag.
+/// Replaces each JSON leaf of `input` for which `hostile` returns a replacement. A leaf is left alone if `T` could not be deserialized
+/// with the replacement, as happens with an enum's tag.
 fn poisoned<T: Serialize + DeserializeOwned>(input: &T, hostile: impl Fn(&Value) -> Option<Value>) -> T {
     let original = serde_json::to_value(input).unwrap();
     let mut all = original.clone();
@@ -129,7 +130,7 @@ fn hostile_names_values_and_times_in_a_history() {
     let hostile = |event: &Event| {
         let mut event = event.clone();
         event.time_ns += u64::MAX - end_ns;
-        // The operations around the violation appear in every output.
+        // Poison the nemesis and observer events, and the operations around the violation, since those appear in every output.
         if !event.process.is_client() || (495..510).contains(&event.index) {
             (event.f, event.value) = (poison().into(), value.clone());
             event = event.with_error(Some(value.clone()));

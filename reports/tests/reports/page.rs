@@ -1,4 +1,4 @@
-//! The page and the pictures as text: fragments, escaping, odd inputs, size.
+//! Tests the source text of the page and the SVGs, without a browser: snapshots of sections, escaping, unusual inputs, and size.
 
 use labrys_checker::verdict::{
     Candidate, Configuration, CutShort, Evidence, ExplanationPart, NonLinearizable, Step, Surviving,

@@ -50,7 +50,8 @@ fn faults_just_before_the_violation_are_named() {
     let verdict = labrys_checker::check(&history, &config).expect("a history of a register");
     let run = RunDescription::default();
     let inputs = Inputs { history: &history, verdict: &verdict, run: &run };
-    let sentence = "Faults between #5 (read → 4) and #9 (read → 0): pause n1, kill n1.";
+    let sentence =
+        "Faults between the last consistent operation #5 (read → 4) and #9 (read → 0): pause n1, kill n1.";
     let text = text(&inputs, None, Colour::Never);
     assert!(text.contains(sentence), "{text}");
     let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
@@ -75,7 +76,10 @@ fn a_run_without_faults_says_in_how_many_seconds_operations_succeeded() {
     let events = run.history.events().iter().filter(|event| event.process != Process::nemesis());
     run.history = History::from_validated(events.cloned().collect());
     let text = text(&run.inputs(), None, Colour::Never);
-    assert!(text.contains("  no faults\n  2 of 2 seconds had a successful operation\n\n"), "{text}");
+    assert!(
+        text.contains("  no faults\n  2 of the workload's 2 seconds had a successful operation\n\n"),
+        "{text}"
+    );
 }
 
 #[test]

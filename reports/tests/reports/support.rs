@@ -102,7 +102,8 @@ pub fn key(key: impl Into<serde_json::Value>, reason: &str, evidence: Vec<Eviden
     }
 }
 
-/// A run of ten seconds in which n1 is cut off, still leads, and serves a stale read after five seconds. n1 logs `tick N` every 100 ms.
+/// A run of ten seconds in which n1 is cut off from the other nodes, still considers itself the leader, and serves a stale read five
+/// seconds into the run. n1 logs `tick N` every 100 ms.
 pub fn split_brain() -> Run {
     let observed =
         |ms, f, value| (ms, json!({ "process": "observer", "type": "info", "f": f, "value": value }));

@@ -41,10 +41,22 @@ class Fail(Exception):
         self.error, self.fields = error, fields
 
 
+def _place_of_bug(error: Exception) -> str | None:
+    """Returns `file:line` if `error` is a programming error of the client itself, rather than of a library that it calls."""
+    last = error.__traceback__
+    while last is not None and last.tb_next is not None:
+        last = last.tb_next
+    if last is None or not isinstance(error, (LookupError, TypeError, NameError, AttributeError)):
+        return None
+    is_own = last.tb_frame.f_globals.get("__name__") in ("__main__", __name__)
+    return f"{os.path.basename(last.tb_frame.f_code.co_filename)}:{last.tb_lineno}" if is_own else None
+
+
 def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> None:
     """Answers each operation with the result of `execute`, until standard input ends.
 
     An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it counts as a failure.
+    A programming error in the client's own file, such as a `KeyError`, also makes the verdict unknown, because it may hide a violation.
     """
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # Whatever `execute` prints goes to clients.log.
@@ -60,6 +72,8 @@ def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> No
             reply = {"type": "fail", "error": failure.error, "fields": failure.fields}
         except Exception as error:
             reply = {"type": "fail" if record["f"] in reads else "info", "error": f"{type(error).__name__}: {error}"}
+            if place := _place_of_bug(error):
+                reply["error"] = ["client-bug", f"{reply['error']} at {place}"]
             if type(error) not in logged:
                 logged.add(type(error))
                 sys.excepthook(type(error), error, error.__traceback__)

@@ -117,7 +117,7 @@ class Op:
     def __getattr__(self, name: str) -> NoReturn:
         if name in _INCLUDED_BY:
             raise AttributeError(f'add `include = ["{_INCLUDED_BY[name]}"]` to the model')
-        raise AttributeError(f"an operation has no attribute {name!r}; for an extra field use op[{name!r}]")
+        raise AttributeError(f"an operation has no attribute {name!r}. Its outcome is in op.ok and op.unknown; an extra field is op[{name!r}]")
 
     def __repr__(self) -> str:
         key = "" if self.key is None else f" key={self.key!r}"

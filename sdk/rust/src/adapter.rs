@@ -15,7 +15,8 @@ pub(crate) struct Recorded {
 }
 
 impl Recorded {
-    /// `name` gives the function of an operation's events. Fails with the reason if the operations cannot be checked.
+    /// Converts `operations` to events. `name` returns the `f` field for the events of an operation. Fails with the reason if the
+    /// operations cannot be checked.
     pub fn of<M: Model>(
         model: &M,
         operations: &[Operation<M::Op>],
@@ -62,7 +63,8 @@ fn validate<Op>(operations: &[Operation<Op>], keys: &[Option<Value>]) -> Result<
     }
 }
 
-/// Maps clients to processes, which have one operation at a time. A client whose last operation is still open becomes a new process.
+/// Maps clients to processes. A process can have only one open operation, so a client that starts an operation while its previous one is
+/// still open continues as a new process.
 struct Processes {
     /// By client: its current process, and the end of that process's last operation.
     current: BTreeMap<u64, (u64, Option<u64>)>,

@@ -47,22 +47,25 @@ pub trait Model: Sync {
 
 /// Facts about a [`Model`] that speed up the search. Pass the model to [`Checker::with_hints`] to use them.
 ///
-/// A false hint can make a correct history invalid or unknown. It cannot make an incorrect one valid, because every linearization is
-/// verified with [`Model::step`] alone.
+/// A wrong hint can cause a linearizable history to be reported as invalid or unknown. It can never cause a non-linearizable history to
+/// be reported as valid, because every linearization is verified with [`Model::step`] alone.
 pub trait Hints: Model {
-    /// Returns whether `op` leaves every state in which it is possible unchanged. A write does not qualify, even of the current value.
+    /// Returns whether `op` never changes the state: in every state, `step` either rejects it or returns the same state. A write
+    /// is not read-only, even if it happens to write the current value.
     fn is_read_only(&self, op: &Self::Op) -> bool {
         let _ = op;
         false
     }
 
-    /// Returns whether `op`, which is impossible in `state`, is also impossible in all later states, e.g. a read of an old version.
+    /// Given that `op` is impossible in `state`, returns whether it is also impossible in every state reachable from `state`. An example
+    /// is a read of an old version, if versions only increase.
     fn is_unreachable(&self, state: &Self::State, op: &Self::Op) -> bool {
         let _ = (state, op);
         false
     }
 
-    /// Returns whether repeating a finite set of operations reaches only finitely many states, as in a register but not a counter.
+    /// Returns whether repeating a finite set of operations can reach only finitely many states. This is true of a register, but not of a
+    /// counter.
     fn is_finite(&self) -> bool {
         false
     }
@@ -219,8 +222,8 @@ impl Verdict {
         self.full.validity
     }
 
-    /// Returns the positions in the history of a small set of operations that is not linearizable. If none was found, returns only
-    /// the first operation that cannot be linearized. Empty unless the verdict is [`Validity::Invalid`].
+    /// Returns the positions in the history of a small set of operations that is not linearizable. If the checker found no such set,
+    /// returns only the position of the first operation that cannot be linearized. Empty unless the verdict is [`Validity::Invalid`].
     #[must_use]
     pub fn counterexample(&self) -> &[usize] {
         &self.counterexample

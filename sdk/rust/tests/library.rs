@@ -34,7 +34,7 @@ impl Model for Registers {
     }
 }
 
-/// A false hint.
+/// A deliberately wrong hint: it claims that writes are read-only too.
 impl Hints for Registers {
     fn is_read_only(&self, _: &Op) -> bool {
         true

@@ -133,7 +133,8 @@ impl Cluster {
         let is_late = term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.is_leader);
         match body {
             MessageBody::AppendReply { .. } if is_late => true,
-            // A duplicate vote or an outdated acknowledgement never counts later either, so it suffices that it has no effect now.
+            // If a vote or an acknowledgement has no effect now, it is a duplicate or outdated and cannot have one later either. It
+            // therefore suffices to try delivering it now.
             MessageBody::VoteReply { .. } | MessageBody::AppendReply { outcome: Ok(_), .. } => {
                 let outcome = self.step(node, Stimulus::Receive(message));
                 outcome.node == node && outcome.sent.is_empty() && outcome.violation.is_none()
@@ -219,7 +220,7 @@ impl Cluster {
     }
 }
 
-/// Returns the disk state of a node whose writes are durable at the end of each step.
+/// Returns the state that `node` would recover from its disk. Here, all writes are durable by the end of a step, so nothing is lost.
 fn recovered(node: &Node) -> Recovered {
     let hard_state: HardState = node.hard_state();
     let entries = (1..=node.status().last_index.0).filter_map(|index| node.entry(LogIndex(index)).cloned());

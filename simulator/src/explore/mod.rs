@@ -1,6 +1,6 @@
 //! Explicit-state model checking (Clarke, Grumberg and Peled, *Model Checking*, 1999, chapter 2) of the real Raft core, not of a
-//! model of it. Visits every state that a tiny cluster can reach within given bounds. The search is breadth-first, so a
-//! counterexample is a shortest one.
+//! model of it. Visits every state that a tiny cluster can reach within given bounds. The search is breadth-first, so the counterexample
+//! that it finds is as short as possible.
 //!
 //! # What is explored
 //!
@@ -17,20 +17,21 @@
 //!
 //! # Termination and soundness
 //!
-//! Only a timeout creates a new term, and no term exceeds [`Bounds::highest_term`]. Terms, logs, messages and hence states are therefore
-//! finite. If the search finishes ([`Explored::is_complete`]), the properties hold in *every* reachable state; with a depth limit, in every
-//! state up to that depth. Node states are identified by 128 bits of [`labrys_store::raft::Node::fingerprint`], so the probability of a
-//! collision among n node states (n is a few thousand) is n²/2¹²⁹. Cluster states are compared in full.
+//! Only a timeout creates a new term, and no term exceeds [`Bounds::highest_term`]. There are therefore finitely many terms, logs and
+//! messages, and so finitely many states. If the search finishes ([`Explored::is_complete`]), Raft's safety properties hold in *every*
+//! state that is reachable within the bounds. If a depth limit stops it, they hold in every state up to that depth. Node states are
+//! identified by 128 bits of [`labrys_store::raft::Node::fingerprint`], so the probability of a collision among n node states (n is a few
+//! thousand) is n²/2¹²⁹. Cluster states are compared in full.
 //!
-//! Two reductions apply. Nodes are symmetric and timeouts do not depend on IDs, so n1 times out first without loss of generality.
-//! And a reply that can never affect its receiver is removed from its link: one from an earlier term, a vote that was already
-//! counted or whose receiver is no longer a candidate, or a redundant acknowledgement. The second reduction is disabled for
-//! defects that act on stale replies.
+//! Two reductions shrink the state space. First, nodes are symmetric and timeouts do not depend on IDs, so n1 times out first without loss
+//! of generality. Second, a reply that can never affect its receiver is *obsolete*, and is removed from its link. This applies to a reply
+//! from an earlier term, a vote that was already counted or whose receiver is no longer a candidate, and a redundant acknowledgement. The
+//! second reduction is turned off if an enabled defect could make a node act on a stale reply.
 //!
 //! # Complexity
 //!
-//! O(states × actions) lookups. Transitions are memoized per node state (there are a few thousand), independently of the rest of the
-//! cluster. Each cluster state takes about 100 bytes.
+//! O(states × actions) lookups. A node's transitions do not depend on the rest of the cluster, so they are computed once for each of the
+//! few thousand node states. Each cluster state takes about 100 bytes.
 
 mod cluster;
 mod properties;
@@ -92,7 +93,8 @@ pub struct Explored {
     pub messages: usize,
     /// Number of states first reached at each depth, starting at 0.
     pub by_depth: Vec<usize>,
-    /// Whether all states within the bounds on terms and restarts were visited.
+    /// Whether all states within the bounds on terms, timeouts and restarts were visited. False if a violation or the limit on depth or
+    /// states stopped the search.
     pub is_complete: bool,
     pub gave_up: bool,
     pub violation: Option<Found>,
@@ -101,13 +103,13 @@ pub struct Explored {
 /// A violation with a shortest counterexample.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Found {
-    /// The violated property, or `node-invariants` if the core reported it itself.
+    /// The violated property, or `node-invariants` if the Raft core itself reported a broken invariant.
     pub property: String,
     /// Description of the violation.
     pub what: String,
     /// Each step, with the resulting state of its node.
     pub steps: Vec<String>,
-    /// The steps as a message trace, one per millisecond, for a diagram.
+    /// The steps as a message trace, for a diagram. The steps are placed one millisecond apart.
     #[serde(skip)]
     pub trace: Trace,
 }

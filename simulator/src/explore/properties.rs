@@ -80,7 +80,7 @@ fn commits(state: &mut State, node: usize, view: &View) -> Option<String> {
     None
 }
 
-/// Checks log matching (5.3). Returns the last index at which two logs differ although they share a later entry.
+/// Checks log matching (5.3). Returns the last index at which two logs differ although they share a later entry, or `None` if they match.
 fn mismatch(one: &View, other: &View) -> Option<usize> {
     let is_same = |index: &usize| one.log[*index] == other.log[*index];
     let both = 0..one.log.len().min(other.log.len());

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use labrys_store::raft::{LogIndex, Status, Term};
 use labrys_store::server::Replica;
 
-/// Checks that the entry with which a leader advanced the cluster-wide commit index is from its own term. An entry from an earlier term can
-/// be overwritten even after a majority has stored it (Raft paper, figure 8).
+/// Checks that the entry at a leader's commit index is from the leader's own term. Called when the leader is the first node to commit that
+/// index. An entry from an earlier term can be overwritten even after a majority has stored it (Raft paper, figure 8).
 pub(super) fn check_commit_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
     let (name, Status { commit, term: leader_term, .. }) = (node + 1, status);
     let term = replica.raft().term_at(*commit).filter(|term| term != leader_term)?;
@@ -85,7 +85,7 @@ impl Commits {
 mod tests {
     use super::*;
 
-    /// No defect of the store decreases the commit index, so this oracle is tested directly.
+    /// None of the store's defects decreases the commit index, so no simulated run can test this oracle.
     #[test]
     fn a_decreasing_commit_index_and_a_changed_entry_are_detected() {
         let mut commits = Commits::default();

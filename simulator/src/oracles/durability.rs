@@ -24,7 +24,7 @@ struct Disk {
     begins_after: u64,
     /// Index of the newest snapshot.
     snapshot: u64,
-    /// Indices of received snapshots that conflict with the log's term at that index. Kept until the log is reset.
+    /// The last index of each received snapshot whose term differs from that of the log entry at that index. Kept until the log is reset.
     conflicting: BTreeSet<u64>,
     waiting: VecDeque<PendingWrite>,
 }
@@ -52,10 +52,11 @@ impl Disk {
         {
             return Some(format!("n{name} restarts without its durable vote for n{vote} in term {term}"));
         }
-        // An in-flight truncation may have reached the disk.
+        // A pending truncation may have reached the disk, in which case the log is correctly shorter than before.
         let pending_ends = self.waiting.iter().filter_map(|pending| pending.last_index);
         // The node's own snapshot can reach the disk before the entries that it covers. If those entries were about to overwrite older
-        // ones, the snapshot conflicts with the log on disk.
+        // ones, the snapshot conflicts with the log on disk. Recovery then discards that log, so the node may correctly restart with
+        // nothing after the snapshot.
         let mut truncations = self.waiting.iter().filter_map(|pending| pending.truncate_from);
         let conflicts =
             self.conflicting.contains(&now.snapshot) || truncations.any(|from| from <= now.snapshot);
@@ -93,8 +94,8 @@ impl Durability {
         self.disks.remove(&node);
     }
 
-    /// Records that a received snapshot conflicts with the log's term at `index`. Once on disk, it replaces the whole log (Raft
-    /// paper, figure 13, step 7), even if the process exits before it is notified.
+    /// Records that a received snapshot conflicts with the log's term at `index`. Once the snapshot is on disk, it replaces the whole log
+    /// (Raft paper, figure 13, step 7), even if the process exits before the replica learns that the snapshot was written.
     pub fn snapshot_conflicts(&mut self, node: usize, index: LogIndex) {
         self.disks.entry(node).or_default().conflicting.insert(index.0);
     }
@@ -104,8 +105,8 @@ impl Durability {
         disk.snapshot = disk.snapshot.max(index.0);
     }
 
-    /// Checks that a newly committed entry is durable on a majority. The leader may have counted with the configuration `before`
-    /// the step or the one after it, so either suffices.
+    /// Checks that a newly committed entry is durable on a majority. The step may have changed the configuration, and the leader may have
+    /// counted replicas with either the old configuration (`before`) or the new one. A majority of either therefore suffices.
     pub(super) fn committing(
         &self,
         node: usize,

@@ -1,5 +1,5 @@
-//! Each term has at most one leader (Raft paper, section 5.2), and no later term has a leader while a lease is valid (thesis,
-//! section 6.4.1).
+//! Each term has at most one leader (Raft paper, section 5.2), and while a leader's lease is valid, no later term has a leader (Ongaro's
+//! thesis, section 6.4.1).
 
 use std::collections::BTreeMap;
 

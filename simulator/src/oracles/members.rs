@@ -1,13 +1,13 @@
-//! Membership changes follow chapter 4 of the thesis; otherwise majorities of successive configurations might not intersect.
-//! Changes are made one at a time, only after the leader has committed an entry of its own term (Ongaro, raft-dev, 2015), and
-//! take effect as soon as they are in the log. IDs are never reused.
+//! Membership changes follow chapter 4 of Ongaro's thesis; otherwise majorities of successive configurations might not intersect.
+//! A leader starts a change only after it has committed both the previous change and an entry of its own term (Ongaro, raft-dev, 2015). A
+//! change takes effect as soon as it is in the log. Member IDs are never reused.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{Entry, LogIndex, Membership, Payload, PersistBatch, Role};
 use labrys_store::server::Replica;
 
-/// The newest configuration in each node's log and its index, as of before the current step.
+/// The newest configuration in each node's log before the current step, and the index of that configuration.
 #[derive(Debug, Default)]
 pub struct Members {
     newest: BTreeMap<usize, (LogIndex, Membership)>,
@@ -50,7 +50,7 @@ fn newest(replica: &Replica) -> (LogIndex, Membership) {
     (replica.raft().membership_index(), replica.raft().membership().clone())
 }
 
-/// Returns the rule that `next` breaks by following `before` in a log, if any.
+/// Describes the rule that is broken, if any, when the configuration `next` follows the configuration `before` in a log.
 fn broken_rule(
     replica: &Replica,
     before: Option<&(LogIndex, Membership)>,

@@ -15,7 +15,7 @@
 //! | membership changes are safe | `members` | `membership-two-at-once` |
 //!
 //! Oracles see the nodes' internal state, which a real run cannot. A violation makes the run invalid immediately, even if no
-//! client has noticed. `--checks black-box` turns them off. Each costs O(1) per entry, message or step.
+//! client has noticed. `--checks black-box` turns the oracles off. Each oracle costs O(1) map operations per entry, message or step.
 
 mod acknowledgements;
 mod commits;
@@ -55,8 +55,8 @@ pub enum Property {
     DurableIsKept,
     /// An acknowledged write is committed and is never lost.
     NothingAcknowledgedIsLost,
-    /// Membership changes one node at a time or through a joint configuration, and only under an established leader (thesis,
-    /// chapter 4).
+    /// The membership changes by one node at a time or through a joint configuration, and only after the leader has committed an entry of
+    /// its own term (thesis, chapter 4).
     SafeMemberChanges,
 }
 
@@ -113,7 +113,7 @@ pub(crate) struct Oracles {
     leaders: leaders::Leaders,
     states: states::States,
     commits: commits::Commits,
-    /// Public because disk events concern only this oracle.
+    /// Public so that the simulator can report disk events directly to this oracle, the only one that needs them.
     pub durability: durability::Durability,
     acknowledgements: acknowledgements::Acknowledgements,
     members: members::Members,

@@ -1,5 +1,6 @@
-//! State-machine safety: nodes that have applied the same number of entries are in the same state (Raft paper, section 5.4.3). The
-//! digest at an index covers all entries up to it, with their results and changes.
+//! State-machine safety: nodes that have applied the same number of entries are in the same state (Raft paper, section 5.4.3). States are
+//! compared by digest. The digest at an index is a hash of all entries up to that index, of their results, and of the changes that they
+//! made.
 
 use std::collections::BTreeMap;
 

@@ -2,10 +2,10 @@
 //! defective one.
 //!
 //! A scenario is a file, `simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`) and the
-//! expected results. A scenario uses no randomness. Every latency is fixed (1 ms per message), and elections happen only when the script
-//! triggers them: by default the election timeout is 10 s, pre-vote and check-quorum are off as in section 5 of the Raft paper, and
-//! `elect n2` advances n2's clock past its timeout. The ordinary checkers and oracles give the verdict. The run continues after a
-//! violation, to show its consequences.
+//! expected results. A scenario uses no randomness. Every latency is fixed (1 ms per message), and the election timeout defaults to 10 s,
+//! so that elections normally happen only when the script triggers them: `elect n2` advances n2's clock past its timeout. Pre-vote and
+//! check-quorum are off by default, as in section 5 of the Raft paper. The ordinary checkers and oracles give the verdict. The run
+//! continues after a violation, to show its consequences.
 
 mod runner;
 mod step;
@@ -66,7 +66,7 @@ pub struct Scenario {
 pub struct Expectation {
     pub name: String,
     pub expected: Validity,
-    /// All checkers and oracle properties that detect it.
+    /// All checkers and oracle properties that detect the defect.
     pub seen_by: Vec<String>,
 }
 

@@ -96,7 +96,7 @@ impl ScriptRunner {
 
     /// Executes a step and records its result.
     pub fn perform(&mut self, line: String, step: Step) -> Result<(), String> {
-        // Advance time slightly: an operation that starts at the instant another ends would be concurrent with it.
+        // Advance time slightly: if one operation started at the instant another ended, the checker would treat them as concurrent.
         self.advance(STEP_GAP_NS);
         let at_ns = self.world.now_ns;
         self.is_settled = step == Step::Settle || (self.is_settled && !changes_faults(&step));
@@ -374,8 +374,8 @@ fn changes_faults(step: &Step) -> bool {
 }
 
 impl World {
-    /// Returns whether all members in the newest leader's configuration follow it and have applied its commits. Removed nodes are
-    /// ignored.
+    /// Returns whether all members in the newest leader's configuration follow that leader and have applied every entry that it has
+    /// committed. Removed nodes are ignored.
     fn members_have_converged(&self) -> bool {
         let Some((_, leader)) = self.leading().first().copied() else { return false };
         let (Some(newest), Some(process)) = (self.status_of(leader), &self.nodes[leader].process) else {

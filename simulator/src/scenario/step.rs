@@ -8,10 +8,10 @@
 //! | `client c1 at n1: write x 1` | c1, bound to n1, starts an operation (also `read x`, `cas x 1 2`) |
 //! | `wait for c1` | waits until c1's operation completes |
 //! | `cut n1 -> n2`, `cut off n1`, `cut n1 n2 \| n3` | drops messages on a link, from and to a node, or between two groups |
-//! | `heal` | ends all cuts, holds and slow disks |
+//! | `heal` | ends all cuts, holds and slow disks, and cancels any pending `lose the reply` |
 //! | `hold n1 -> n2`, `deliver n1 -> n2` | holds back the messages on a link; releases them |
 //! | `pause n1`, `resume n1`, `kill n1`, `power-cut n1`, `restart n1` | process faults; a power cut loses unsynced writes |
-//! | `pause n1 in its next step` | pauses n1 after it computes a step's outputs, before it executes them |
+//! | `pause n1 in its next step` | pauses n1 after it next handles its inputs, but before it sends or writes anything as a result |
 //! | `slow-disk n1 500ms` | adds this latency to every sync |
 //! | `lose the reply to c1` | drops the next reply to c1 |
 //! | `clock n1 +5s`, `drift n1 -20%` | advances the clock; changes its rate |

@@ -5,7 +5,7 @@ use std::time::Duration;
 use labrys_seed::Seed;
 use labrys_simulator::defects::{DEFECTS, DefectFile, SearchBudget, search};
 
-/// One quickly found defect for each kind of fault, oracle and liveness check.
+/// Defects that a search finds quickly, chosen to exercise different kinds of faults, oracles and liveness checks.
 const QUICK: &[&str] = &[
     "commit-index-not-min",
     "unclean-election",

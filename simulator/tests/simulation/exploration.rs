@@ -1,5 +1,5 @@
-//! Exhaustive exploration of tiny clusters: the correct core violates nothing, each defect is found, and `docs/scenarios.md` quotes the
-//! right numbers.
+//! Exhaustive exploration of tiny clusters: the correct Raft core violates no property, each defect is found, and `docs/scenarios.md`
+//! quotes the right numbers.
 
 use std::fs;
 use std::path::Path;

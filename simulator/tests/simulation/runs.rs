@@ -171,7 +171,7 @@ fn every_oracle_detects_a_defect() {
 
 #[test]
 fn black_box_runs_ignore_internal_violations() {
-    // The defect violates durability in every run, but without a disk failure no client can observe it.
+    // The defect violates the durability oracle in every run, but no client can observe that unless unsynced writes are actually lost.
     let toml = "nemesis = [\"none\"]\ndefect = [\"follower-acks-before-fsync\"]";
     let seen = simulate(toml, 1);
     assert_eq!((seen.verdict.validity, seen.ended), (Validity::Invalid, Ended::Violated));

@@ -1,6 +1,7 @@
-//! Replays shrunk schedules. Each must still expose its defect, and the correct store must pass under the same faults.
+//! Replays the fault schedules in `tests/schedules`, which were shrunk from failing runs. Each must still expose its defect, and the
+//! correct store must pass under the same faults.
 //!
-//! A run depends on the code as well as on its file. A change to the simulator or the store can shift events, and the file must
+//! A run depends on the code as well as on its schedule file. A change to the simulator or the store can shift events, and the file must
 //! then be regenerated:
 //! `cargo xtask defects --testbed sim --only NAME --no-correct-store --schedules simulator/tests/schedules`.
 

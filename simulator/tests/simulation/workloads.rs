@@ -38,7 +38,8 @@ fn leases_expire_consistently_unless_nodes_use_their_own_clocks() {
 
 #[test]
 fn sessions_expire_consistently_unless_nodes_use_their_own_clocks() {
-    // Clients that time out abandon their sessions. In half of the runs, these expire before the run ends.
+    // Clients that time out abandon their sessions. In half of the runs, the session TTL is short enough for those sessions to expire
+    // before the run ends.
     let options = "time-limit = \"60s\"\nnemesis = [\"pause\"]\nnemesis-interval = \"1s\"\noperation-timeout = \"300ms\"\nrate = 50.0";
     for seed in 1..=3 {
         let verdict = run("register", options, seed);

@@ -77,7 +77,8 @@ fn search(directory: &Path, visited: &mut BTreeSet<PathBuf>, found: &mut Vec<Fou
     Ok(())
 }
 
-/// Lists a directory by name, with links such as `latest` last, so that a run is reported under its own name.
+/// Returns the entries of a directory, sorted by name. Symbolic links such as `latest` come last, so that a run is reported under its own
+/// name rather than the link's.
 fn entries(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut entries =
         std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
@@ -88,7 +89,8 @@ fn entries(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 fn is_not_history(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default();
     [".git", ".gitignore", ".gitkeep", ".DS_Store", ".io-points.jsonl"].iter().any(|known| name == *known)
-        // `runs.json` lists runs without a directory. Those cannot be checked, so the file is skipped only if the list is empty.
+        // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip the file only if that list is empty, so that
+        // those runs are not silently ignored.
         || name == "runs.json" && path.metadata().is_ok_and(|file| file.len() <= "[]\n".len() as u64)
         || !path.is_dir()
             && path.extension().is_some_and(|extension| {
@@ -111,7 +113,7 @@ fn run_of(history: &Path) -> Option<RunDirectory> {
     RunDirectory::open(history.parent()?).ok()
 }
 
-/// Returns the specification that a run stored beside `history`; an empty one for any other file.
+/// Returns the check options that a run stored beside `history`, or empty options if `history` is not in a run directory.
 pub fn stored_spec(history: &Path) -> anyhow::Result<CheckSpec> {
     run_of(history).map_or_else(|| Ok(CheckSpec::default()), |run| run.read_spec())
 }
@@ -142,7 +144,8 @@ impl Extent {
         })
     }
 
-    /// Returns whether the two files could be parts of one history. They cannot if a client is active in both at the same time.
+    /// Returns whether the two files could be parts of one history. They cannot be if their formats differ, or if they share a client and
+    /// appear to cover the same period.
     pub fn can_join(&self, other: &Extent) -> bool {
         let are_disjoint = |a: (u64, u64), b: (u64, u64)| a.1 <= b.0 || b.1 <= a.0;
         let is_one_client_each = self.processes.len() == 1 && other.processes.len() == 1;

@@ -27,7 +27,7 @@ use files::Extent;
 pub use options::Arguments;
 use options::Files;
 
-/// Minimum time allowed for reading, so that a tiny time limit expires in the checker and not in the reader.
+/// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the reading of the file.
 const MIN_READING_TIME: Duration = Duration::from_secs(2);
 
 /// The result for one history. It has either a verdict or an error.
@@ -62,7 +62,10 @@ struct Checked {
 pub fn run(arguments: &Arguments) -> Outcome {
     let page = arguments.counterexamples.as_deref().map(|page| ("--counterexamples", page));
     let mut written = page.into_iter().chain(arguments.outputs.named());
-    if let Some((option, file)) = written.find(|(_, file)| is_among(file, &arguments.paths)) {
+    // `check_all` reports a path that cannot be searched.
+    let found = files::find(&arguments.paths).unwrap_or_default().into_iter().map(|file| file.path);
+    let inputs: Vec<PathBuf> = found.chain(arguments.paths.iter().cloned()).collect();
+    if let Some((option, file)) = written.find(|(_, file)| is_among(file, &inputs)) {
         return Err(Failure::usage(anyhow!(
             "{option} {}: this file is a history to check. Use another file",
             file.display()
@@ -124,7 +127,7 @@ fn check_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
     Ok(codes.into_iter().max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE))
 }
 
-/// Orders exit codes: valid, unknown, invalid, and then errors.
+/// Ranks exit codes from best to worst: valid, unknown, invalid, and then errors.
 fn severity(code: u8) -> u8 {
     match code {
         1 => 2,
@@ -147,7 +150,8 @@ fn possible_parts(found: &[files::Found], extents: &[Option<Extent>]) -> Vec<Vec
     groups.map(|group| group.into_iter().map(|(position, _)| position).collect()).collect()
 }
 
-/// Checks `paths` as one history. If that gives another verdict than checking them separately, reports both and returns an unknown row.
+/// Checks `paths` as one history. If the verdict differs from `separate`, the worst verdict of the individual files, reports both verdicts
+/// and returns a row whose verdict is unknown.
 fn compare_with_joined(
     paths: &[PathBuf],
     separate: Validity,
@@ -267,7 +271,8 @@ fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     })
 }
 
-/// Reads a history within the limits of `spec`. If a limit is exceeded, the result is unknown, as it is for a search.
+/// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown verdict, as it does when the checker
+/// exceeds one.
 fn read(paths: &[PathBuf], spec: &CheckSpec) -> Result<ReadReport, Failure> {
     let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
@@ -291,7 +296,7 @@ fn read(paths: &[PathBuf], spec: &CheckSpec) -> Result<ReadReport, Failure> {
     }
 }
 
-/// If the reader proposes to ignore fields that a built-in model reads, names that model.
+/// If the reader's error suggests `--ignore-field` for a field that a built-in model uses, adds a hint to use that model instead.
 fn with_model_hint(error: ReadError) -> anyhow::Error {
     let message = error.to_string();
     let fields = message.split("--ignore-field ").skip(1).filter_map(|rest| rest.split_whitespace().next());
@@ -353,15 +358,16 @@ fn show(
     Ok(())
 }
 
-/// Returns whether the verdict is unknown only because some function never succeeded. Returns false if no operation succeeded at all,
-/// because such a test is broken and must not pass.
+/// Returns whether the verdict is unknown only because some kind of operation, such as `read`, never succeeded. Returns false if no
+/// operation succeeded at all, because such a test is broken and must not pass.
 fn is_only_vacuous(history: &History, verdict: &Verdict) -> bool {
     let not_valid = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
     not_valid.map(|check| &check.checker).eq([Statistics::NAME])
         && history.events().iter().any(|event| event.process.is_client() && event.kind == EventKind::Ok)
 }
 
-/// Returns the section for the page of counterexamples, if a part of the history is invalid by itself.
+/// Returns this history's section of the `--counterexamples` page, or `None` if no subset of its operations was found that is invalid by
+/// itself.
 fn counterexample_section(file: &Path, history: &History, verdict: &Verdict) -> Option<String> {
     let title = file.file_name().unwrap_or_default().to_string_lossy();
     // Writing to memory does not fail.

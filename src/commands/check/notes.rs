@@ -8,10 +8,11 @@ use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Context, Isolation, Linearizable, spec};
 use labrys_history::History;
 
-/// The budget of all checks for one note.
+/// The time that all checks for one note may take together.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
 const MEMORY_LIMIT_BYTES: usize = 256 << 20;
-/// Longer histories get no note that needs several checks, because those would take too long.
+/// For a history with more events, the note on which isolation levels hold is omitted: it needs one check per level, which would take too
+/// long.
 const MAX_EVENTS: usize = 50_000;
 
 pub fn notes(history: &History, verdict: &Verdict) -> Vec<String> {
@@ -59,15 +60,15 @@ fn on_isolation(check: &CheckVerdict, spec: &CheckSpec) -> Option<String> {
     })
 }
 
-/// Names the strongest isolation levels that hold, if the requested one does not. The absence of anomalies does not prove a level, so each
-/// level is checked.
+/// Names the strongest isolation levels that hold, if the requested one does not. The check at the requested level may not have found every
+/// anomaly, so a level counts as satisfied only after a check at that level or a stronger one.
 fn satisfied_levels(history: &History, check: &CheckVerdict, spec: &CheckSpec) -> Option<String> {
     if check.validity != Validity::Invalid || history.events().len() > MAX_EVENTS {
         return None;
     }
     let (requested, started) = (Level::named(check.statistics.get("level")?.as_str()?)?, Instant::now());
     let (mut satisfied, mut undecided) = (Levels::default(), Levels::default());
-    // Stronger levels come first, because the weaker levels that they imply then need no check.
+    // Check stronger levels first: if one holds, the weaker levels that it implies need no check.
     for level in Vec::from_iter(Level::all()).into_iter().rev() {
         let mut anomalies = check.evidence.iter().filter(|found| matches!(found, Evidence::Anomaly(_)));
         if level.included().contains(requested)

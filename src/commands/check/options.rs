@@ -170,7 +170,8 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Runs the program that `--model` names, if any. The model in a run's stored specification is never loaded: it is untrusted.
+    /// Runs the program that `--model` names, if any. A program named only in a run's stored check options is never run, because a run
+    /// directory is untrusted.
     pub fn load_model(&self) -> Result<(), ProgramError> {
         if let Some(model) = self.model.as_deref().map(Model::load).transpose()? {
             self.loaded.get_or_init(|| model);
@@ -183,7 +184,8 @@ impl Arguments {
         self.loaded.get().map_or(&[], |model| &model.checkers)
     }
 
-    /// Returns `stored`, the specification of a run or an empty one, overridden by these options.
+    /// Returns `stored`, overridden by the command line. `stored` holds the check options that a run saved, and is empty for any other
+    /// history.
     pub fn spec(&self, stored: CheckSpec) -> CheckSpec {
         let model = self.loaded.get().map(|model| model.name.clone());
         let is_same_model = model.is_none() || model == stored.model;

@@ -1,4 +1,4 @@
-//! Delivers committed entries to the state machine, in order and once per incarnation.
+//! Delivers committed entries to the state machine, in order and once per incarnation (from a node's start until it stops).
 //!
 //! At most [`MAX_UNAPPLIED_ENTRIES`] are delivered ahead of [`crate::Input::Applied`], which bounds the driver's queue
 //! even when a long log is replayed.
@@ -30,8 +30,8 @@ impl Node {
         self.effects.push(Effect::Apply { entries });
     }
 
-    /// Returns the token of the local proposal that produced `entry`, if any. Refuses a proposal that `entry` has
-    /// superseded.
+    /// Returns the token of the local proposal that produced `entry`, if any. If a local proposal was waiting for this index but `entry` is
+    /// a different entry, refuses that proposal.
     fn token_of(&mut self, entry: &Entry) -> Option<Token> {
         let proposal = pop_front_if(&mut self.pending, |proposal| proposal.index <= entry.index)?;
         if (proposal.index, proposal.term) == (entry.index, entry.term) {

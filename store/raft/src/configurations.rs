@@ -10,7 +10,7 @@ use crate::types::{Entry, LogIndex, NodeId, Payload};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Configurations {
-    /// Sorted by log index. The first one predates the retained entries.
+    /// Sorted by log index. Never empty: the first one is committed, so it is never rolled back.
     known: Vec<(LogIndex, Membership)>,
     active: usize,
     /// Incremented whenever the active configuration changes.
@@ -54,7 +54,7 @@ impl Configurations {
         self.version
     }
 
-    /// Returns the configuration active at `index`, which must not precede the last `drop_before`.
+    /// Returns the configuration active at `index`, which must be at least the index last passed to `drop_before`.
     pub(crate) fn at(&self, index: LogIndex) -> &Membership {
         let after = self.known.partition_point(|(known, _)| *known <= index);
         &self.known[after.saturating_sub(1)].1
@@ -97,7 +97,7 @@ impl Configurations {
         (known, active).hash(hasher);
     }
 
-    /// Discards the configurations that were superseded by the applied index `index`.
+    /// Discards the configurations that are older than the one active at `index`, which is the applied index.
     pub(crate) fn drop_before(&mut self, index: LogIndex) {
         let after = self.known.partition_point(|(known, _)| *known <= index);
         let dropped = after.saturating_sub(1).min(self.active);

@@ -23,7 +23,7 @@ use crate::types::{Effect, LogIndex, Message, MessageBody, NodeId, PersistBatch,
 pub(crate) struct Durability {
     issued: Sequence,
     persisted: Sequence,
-    /// Batches issued but not yet durable, each with the last log index that will be durable once it is.
+    /// Batches issued but not yet durable, each with the index up to which it will make the log durable.
     unwritten: VecDeque<(Sequence, LogIndex)>,
     /// End of the durable prefix of the current log.
     pub(crate) log_end: LogIndex,

@@ -22,7 +22,7 @@ const UNCLEAN_ELECTION_CAMPAIGNS: u32 = 3;
 const QUICK_CAMPAIGNS: u32 = 3;
 /// Resolution of the election jitter: parts per million.
 const MILLION: u32 = 1_000_000;
-/// ChaCha block size. Different blocks are independent.
+/// ChaCha block size, in words. Each campaign draws its jitter from a different block, so the draws are independent.
 const WORDS_PER_BLOCK: u128 = 16;
 
 impl Node {
@@ -121,7 +121,7 @@ impl Node {
 
     fn become_leader(&mut self) {
         let first_index = self.log.last_index().next();
-        // Nodes that the previous leader removed may not know it yet.
+        // Include former members: nodes that the previous leader removed may not know of their removal yet.
         let known = self.configurations.current_and_former_members();
         let others = known.into_iter().filter(|id| *id != self.config.id);
         let leadership = Leadership::new(others, first_index, self.now_ms);
@@ -194,7 +194,7 @@ impl Node {
     }
 
     /// Shortens the election timer to between half and one heartbeat interval, to recover quickly from a split vote.
-    /// Does nothing after `QUICK_CAMPAIGNS` failures, and never postpones the deadline.
+    /// Does nothing without pre-vote or after `QUICK_CAMPAIGNS` failures, and never postpones the deadline.
     fn retry_soon(&mut self) {
         if !self.config.pre_vote || self.failed_campaigns > QUICK_CAMPAIGNS {
             return;
@@ -244,8 +244,8 @@ impl Node {
         (last_term, last_index) >= (self.log.last_term(), self.log.last_index())
     }
 
-    /// Sends `Removed` and returns true if a committed configuration has removed candidate `from`. Its request can then
-    /// be dropped: ids are never reused, and its vote and log are not needed (see `is_electable`).
+    /// Sends `Removed` and returns true if a committed configuration has removed candidate `from`. The candidate's request can then be
+    /// dropped: ids are never reused, and its vote and log are not needed (see `is_electable`).
     ///
     /// With pre-vote and check-quorum a removed node is harmless (thesis 4.2.3), but without this reply it would campaign forever if a
     /// partition had made it miss the leader's notifications.

@@ -5,20 +5,20 @@ use thiserror::Error;
 use crate::membership::Membership;
 use crate::types::{Config, LogIndex, NodeId, Payload, Recovered, Snapshot, Term};
 
-/// The configuration or the recovered state is invalid.
+/// The node's `Config` or its recovered state is invalid.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum StartError {
     /// Node ids begin at 1.
     #[error("node id 0 is not allowed")]
     ZeroId,
-    /// A configuration is invalid. Index 0 denotes the initial one.
+    /// A cluster configuration is invalid. Index 0 denotes the initial one.
     #[error("invalid configuration at entry {index}: {detail}")]
     BadMembership { index: LogIndex, detail: &'static str },
     /// The snapshot has no configuration, so a node restored from it would not know its cluster.
     #[error("the snapshot of entry {0} has no cluster configuration")]
     NoConfiguration(LogIndex),
-    /// The initial configuration is not empty, but does not contain this node.
+    /// The initial configuration is not empty, but does not list this node as a voter.
     #[error("node {0} is not a voter in the initial configuration")]
     NotAVoter(NodeId),
     /// The heartbeat interval or election timeout is out of range.
@@ -30,7 +30,7 @@ pub enum StartError {
     /// The named field of [`Config`] is zero.
     #[error("`{0}` must be at least 1")]
     ZeroLimit(&'static str),
-    /// The recovered log has a gap, or begins neither at 1 nor within or right after the snapshot.
+    /// The recovered log has a gap, or starts too late. It must start at index 1, or at most one past the snapshot.
     #[error("the recovered log has entry {found} where entry {expected} belongs")]
     LogGap { expected: LogIndex, found: LogIndex },
     /// Terms decrease within the recovered log.

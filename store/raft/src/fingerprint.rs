@@ -68,7 +68,7 @@ impl Node {
             halted,
         } = self;
         assert!(effects.is_empty(), "effects must be drained at the end of each step");
-        // All ages are compared with one election timeout, except under this defect, whose lease lasts four.
+        // The node never distinguishes ages beyond one election timeout, except with this defect, whose lease lasts four timeouts.
         let timeouts = if config.defects.has(Defect::LeaseReadClockSkew) { 4 } else { 1 };
         let clock =
             Clock { now_ms: *now_ms, horizon_ms: config.election_timeout_ms.saturating_mul(timeouts) };

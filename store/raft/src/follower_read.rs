@@ -1,9 +1,9 @@
 //! Linearizable reads on a follower: it requests a read index from the leader, waits until it has applied that index,
 //! and serves the read locally (thesis 6.4, last paragraph).
 //!
-//! Requests are batched: reads that arrive while one is in flight wait for the next. A request is retried under a new
-//! number after a heartbeat interval. A read may use only the reply to a request that was sent after it arrived.
-//! Numbering restarts with the node, so requests also carry [`crate::Config::incarnation`].
+//! Requests are batched: reads that arrive while a request is in flight wait for the next request. An unanswered request is retried under a
+//! new number after a heartbeat interval. A read may use only the reply to a request that was sent after the read arrived. Numbering starts
+//! over when the node restarts, so requests also carry [`crate::Config::incarnation`].
 //!
 //! Complexity: O(1) amortized per read. `max_pending` bounds the queue.
 

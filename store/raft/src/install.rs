@@ -69,8 +69,8 @@ impl Node {
         }
         let term = self.hard_state.term;
         match &mut self.incoming {
-            // A leader never reverts to an older snapshot, so within one term this message is stale. Only a new leader may send an older
-            // one.
+            // A leader never reverts to an older snapshot, so this message is stale if a newer snapshot has arrived in the same term. Only
+            // a new leader may send an older snapshot.
             Some(newer) if newer.term == term && newer.snapshot.index() > index => return Ok(()),
             Some(same) if same.snapshot == snapshot => same.term = term,
             _ => self.incoming = Some(Incoming::new(snapshot, term)),
@@ -121,7 +121,7 @@ impl Node {
         self.send(leader, MessageBody::SnapshotReply { round, index, wanted });
     }
 
-    /// Advances the snapshot transfer to the follower at `position`: sends a probe if one is due, and requests the next
+    /// Advances the snapshot transfer to the follower at `position`: sends a probe if one is due, and asks the driver to read the next
     /// chunk.
     pub(crate) fn send_snapshot(&mut self, position: usize, is_due: bool) {
         let max_bytes = self.config.snapshot_chunk_bytes;

@@ -5,9 +5,10 @@
 //! `s + election timeout / drift bound` no other leader can be elected, and nothing can be committed without this leader. The argument
 //! requires that:
 //!
-//! - clock rates differ by at most the bound. Clocks are monotonic, so wall-clock jumps do not matter;
-//! - a voter counts from a clock reading taken *after* the message arrived (see [`crate::Input::Tick`]), and the leader
-//!   from one taken before it was sent (the last tick);
+//! - clock rates differ by at most the drift bound, which is 1 + `max_clock_drift_percent` / 100. Clocks are monotonic, so wall-clock jumps
+//!   do not matter;
+//! - a voter counts from a clock reading taken *after* the message arrived (see [`crate::Input::Tick`]), and the leader counts from a
+//!   reading taken before the message was sent (its last tick);
 //! - the lease is shortened by 1 ms, because readings are rounded down to whole milliseconds;
 //! - a restarted voter keeps its promise by not voting for an election timeout (`Node::new`);
 //! - no candidate is exempt from the voters' promise. The target of a leadership transfer is exempt, and `TimeoutNow` may be delayed, so a

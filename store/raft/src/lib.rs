@@ -3,7 +3,7 @@
 //! [`Node::step`] takes one [`Input`] and appends [`Effect`]s to a list. It never touches a clock, disk, socket or
 //! global random generator, so the same inputs produce the same effects on a server and in a simulator.
 //!
-//! The driver supplies the network, the on-disk log, the state machine and the client protocol. `PAPER.md` maps each
+//! The caller, called the *driver*, supplies the network, the on-disk log, the state machine and the client protocol. `PAPER.md` maps each
 //! rule of Raft to its code and tests, and lists the deviations.
 //!
 //! Source: Diego Ongaro, *Consensus: Bridging Theory and Practice* (2014), "the thesis" in comments, and Ongaro and

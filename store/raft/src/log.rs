@@ -1,4 +1,5 @@
-//! The in-memory log, and which part of it has been issued for writing. `durability` tracks which part is durable.
+//! The in-memory log, and which part of it has been *issued*, that is, passed to the driver for writing. `durability` tracks which part is
+//! durable.
 //!
 //! The *base* is the position before the first retained entry: 0, or an index that a durable snapshot covers.
 //!
@@ -30,7 +31,7 @@ pub(crate) struct Log {
 impl Log {
     /// Builds the log from durable, consecutive entries that start at most one past the snapshot.
     ///
-    /// If they conflict with the snapshot or end before it, the node crashed during an installation. The snapshot is
+    /// If they conflict with the snapshot or end before it, the node crashed while it was installing the snapshot. The snapshot is
     /// committed, so the entries are discarded.
     pub(crate) fn recovered(snapshot: Option<&Snapshot>, entries: Vec<Entry>) -> Log {
         let mut log = Log::default();
@@ -119,8 +120,8 @@ impl Log {
             .collect()
     }
 
-    /// Returns the lowest index, at least the base, such that the entries after it up to `end` have at most `max_bytes`
-    /// of payload. A binary search.
+    /// Finds the longest run of entries that ends at `end` and has at most `max_bytes` of payload, and returns the index just before it.
+    /// The result is at least the base. Uses a binary search.
     pub(crate) fn start_of_tail(&self, end: LogIndex, max_bytes: u64) -> LogIndex {
         let count = (end.0.saturating_sub(self.base_index.0) as usize).min(self.ends.len());
         let Some(total) = count.checked_sub(1).map(|last| self.ends[last]) else { return self.base_index };

@@ -1,7 +1,7 @@
 //! Cluster configurations and membership changes (thesis, chapter 4). `configurations` tracks which one is active.
 //!
-//! Each configuration entry is self-contained. It takes effect when it is appended, committed or not, and is rolled
-//! back if the entry is truncated (thesis 4.1). There are two kinds of change:
+//! Each configuration entry contains the whole configuration, not a difference. It takes effect when it is appended, committed or not, and
+//! is rolled back if the entry is truncated (thesis 4.1). There are two kinds of change:
 //!
 //! - single-server: majorities of two configurations that differ in one voter always overlap (thesis 4.1);
 //! - joint consensus, for any number of nodes: decisions need majorities of both the old and the new voters (thesis
@@ -11,7 +11,7 @@
 //!
 //! [`Membership::last_id`] only grows, and a new member needs a higher id. If a wiped node rejoined under its old id, a
 //! delayed acknowledgement from before the wipe would count for entries that it no longer has. Under a new id it starts
-//! as a learner with no such history.
+//! as a learner, for which no earlier acknowledgement exists.
 //!
 //! Complexity: O(members) per change, O(log members) per lookup.
 
@@ -48,7 +48,7 @@ pub struct Membership {
 pub enum Change {
     /// Adds a learner. Its id must be above [`Membership::last_id`].
     AddLearner { id: NodeId, address: String },
-    /// Promotes a learner to voter. Refused while it lags.
+    /// Promotes a learner to voter. Refused while the learner lags.
     Promote { id: NodeId },
     /// Removes a voter or learner.
     Remove { id: NodeId },
@@ -64,7 +64,8 @@ pub enum ChangeRefusal {
     /// Only one change may be in progress.
     #[error("another change of the membership is not finished")]
     InProgress,
-    /// Consecutive leaders could otherwise use configurations with disjoint majorities (Ongaro, raft-dev, 2015).
+    /// The leader has not committed an entry in its term yet. Without this rule, consecutive leaders could use configurations with disjoint
+    /// majorities (Ongaro, raft-dev, 2015).
     #[error("the leader has not committed an entry of its term yet")]
     TermNotEstablished,
     /// Ids are never reused.
@@ -79,7 +80,7 @@ pub enum ChangeRefusal {
     /// Only a voter can be demoted or lead.
     #[error("node {0} is not a voter")]
     NotAVoter(NodeId),
-    /// Promoting a lagging learner could stall commits.
+    /// The learner lacks committed entries or does not reply. Promoting it could stall commits.
     #[error("node {id} lags: it has {matched} of {commit} committed entries, or does not answer")]
     Lags { id: NodeId, matched: LogIndex, commit: LogIndex },
     /// The change would remove the last voter.

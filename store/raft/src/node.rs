@@ -1,8 +1,8 @@
 //! Node state and entry points.
 //!
 //! A step handles one input, or several with [`Node::step_all`], and then acts once on the new state: it sends appends,
-//! issues one disk batch, delivers committed entries and releases reads. Messages sent before the batch never depend on
-//! it (see `durability`).
+//! issues one disk batch, delivers committed entries and releases reads. Sending before the batch is issued is safe, because `durability`
+//! withholds every message that depends on the batch.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -286,8 +286,8 @@ impl Node {
         self.configurations.current()
     }
 
-    /// Returns the log index of the active configuration; 0 or the snapshot's index if it predates the recovered
-    /// entries.
+    /// Returns the log index of the active configuration. If that configuration came from a snapshot, returns the snapshot's index; for the
+    /// initial configuration, returns 0.
     pub fn membership_index(&self) -> LogIndex {
         self.configurations.current_index()
     }

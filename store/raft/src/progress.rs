@@ -3,21 +3,21 @@
 //! There are three states:
 //!
 //! - *Probing*: the match index is unknown, after an election, a rejection or an election timeout without replies. The leader sends one
-//!   empty append at a time until a reply establishes it.
+//!   empty append at a time until a reply establishes the match index.
 //! - *Streaming*: the leader pipelines entries, up to a window of unacknowledged messages.
 //! - *Installing*: the follower needs compacted entries and is sent a snapshot (`snapshot_transfer`), until it acknowledges any index that
-//!   the log still has. The acknowledged index may come from an earlier leader's snapshot. Waiting for this particular snapshot instead can
-//!   stall replication (etcd-io/raft pull request 110).
+//!   the log still has. The follower may have reached that index through an earlier leader's snapshot. Insisting on an acknowledgement of
+//!   the snapshot that is being sent can stall replication (etcd-io/raft pull request 110).
 //!
-//! There is no retransmission timer. Each heartbeat names the entry before the next one to send, so a follower that
-//! missed a message rejects it, and the leader probes again.
+//! There is no retransmission timer. Each heartbeat names the entry before the next one to send, so a follower that missed a message
+//! rejects the heartbeat, and the leader probes again.
 //!
 //! # Followers that lose acknowledged entries
 //!
 //! Raft assumes that this never happens, but a wiped or replaced disk causes it. A rejection at or below `matched` is either delayed or
-//! proof of such a loss, and its heartbeat round tells which. The leader never sends an append from before `matched`, so a rejection from a
-//! later round than the one in which `matched` was learned means that the follower's log has shrunk. (A stale-term rejection carries round
-//! 0 and proves nothing.)
+//! proof of such a loss, and its heartbeat round tells which. Once the leader knows `matched`, it never sends an append whose previous
+//! entry is before it. So if the rejected append is from a later round than the one in which `matched` was learned, the follower's log has
+//! shrunk. (A stale-term rejection carries round 0 and proves nothing.)
 //!
 //! The leader then resets `matched`, which would otherwise count a missing copy towards a quorum and make the follower
 //! reject every append. It also distrusts all acknowledgements up to the current round.
@@ -45,7 +45,7 @@ pub(crate) struct Progress {
     pub(crate) answered_round: u64,
     /// The leader's round when `matched` last advanced.
     matched_in_round: u64,
-    /// Acknowledgements of earlier rounds may refer to a lost log.
+    /// Acknowledgements of rounds before this one are ignored, because they may refer to a log that the follower has lost.
     trusted_from_round: u64,
     state: State,
     /// Whether the follower is still catching up after a snapshot, so that the entries it needs must be retained.
@@ -186,7 +186,7 @@ impl Progress {
     }
 
     /// Handles a rejection by backtracking whole terms (paper, end of 5.3). As in etcd, neither the follower's entries
-    /// above the hint nor the leader's entries with a higher term can match.
+    /// above the hint nor the leader's entries with a higher term than the hint's can match.
     ///
     /// Returns the former match index if the rejection proves that the follower lost entries; see the module
     /// documentation.

@@ -3,7 +3,7 @@
 //! A quorum is a majority of the voters (thesis 3.1), and in a joint configuration also a majority of the outgoing
 //! voters (thesis 4.3). Non-voters never count, not even a leader that is being removed (thesis 4.2.2).
 //!
-//! Complexity: O(n) to count, O(n) expected to select, n the number of voters.
+//! Complexity: with n voters, `agrees` is O(n), and `reached` is O(n) on average.
 
 use smallvec::SmallVec;
 

@@ -9,7 +9,7 @@
 //!
 //! The read is served once its round is confirmed and its index is applied.
 //!
-//! Reads that arrive during a round share the next one. It begins when the current round is confirmed, or with the next
+//! Reads that arrive during a round share the next round, which begins when the current round is confirmed, or with the next
 //! heartbeat if messages were lost. A retried read needs a new round.
 //!
 //! Complexity: O(1) amortized per read, because indexes and rounds never decrease along the queue.
@@ -28,7 +28,7 @@ struct WaitingRead {
     round: u64,
 }
 
-/// A follower's pending ReadIndex request. It does not wait for this node's state machine.
+/// A follower's pending ReadIndex request. The reply waits only for its round to be confirmed, not for this node's state machine.
 #[derive(Clone, Debug, Hash)]
 struct WaitingRequest {
     from: NodeId,
@@ -56,7 +56,7 @@ impl ReadQueue {
         self.waiting.len() + self.requests.len()
     }
 
-    /// Returns whether to start a round now: a read needs one after `round`, and no round for an earlier read is in
+    /// Returns whether to start a round now: a read waits for a round later than `round`, and no round for an earlier read is in
     /// flight.
     pub(crate) fn wants_round_after(&self, round: u64) -> bool {
         self.wanted > round && self.begun <= self.confirmed

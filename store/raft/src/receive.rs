@@ -85,16 +85,16 @@ impl Node {
     ///
     /// Adopting its term would let one forged message exhaust the terms, after which no election is possible. Always ignoring it would
     /// strand a node that really is that far behind. So the node advances to `max_term`, which is always safe in Raft, and catches up over
-    /// the sender's retries. A sender that is not a member is ignored while this node has a live leader. Such a sender can be the
-    /// legitimate leader only if this node is joining or lagging, and then this node has no other leader.
+    /// the sender's retries. A sender that is not a member is ignored while this node has a live leader. That loses nothing: a non-member
+    /// can be the legitimate leader only if this node is joining or lagging, and in that case this node has no other live leader.
     fn on_distant_term(&mut self, from: NodeId, max_term: Term) {
         if self.membership().contains(from) || !self.has_live_leader() {
             self.adopt_term(max_term);
         }
     }
 
-    /// Rejects a request with a stale term. The reply must not echo the request's heartbeat round: it carries the current term, which the
-    /// sender may go on to win, and would then wrongly confirm the round with the same number in that new term.
+    /// Rejects a request with a stale term. The reply carries the current term, so it must not echo the request's heartbeat round. If the
+    /// sender went on to win the current term, the reply would wrongly confirm the round with the same number in that term.
     fn reject_stale(&mut self, from: NodeId, body: &MessageBody) {
         match body {
             MessageBody::Vote { .. } => self.send(from, MessageBody::VoteReply { granted: false }),

@@ -4,7 +4,8 @@
 //! - The leader must have committed an entry in its term. Otherwise consecutive leaders could use configurations with
 //!   disjoint majorities (Ongaro, raft-dev, 2015).
 //! - A learner is promoted only when it has all committed entries (thesis 4.2.1).
-//! - Once a joint configuration commits, the current leader leaves it, even if an earlier leader entered it (thesis 4.3).
+//! - Once a joint configuration commits, the current leader appends the configuration that ends it, even if an earlier leader began the
+//!   change (thesis 4.3).
 //! - A leader that is removed or demoted keeps leading, without counting itself, until the change commits. Then it steps down (thesis
 //!   4.2.2).
 //!
@@ -132,7 +133,7 @@ impl Node {
         }
     }
 
-    /// Fails a joint change after a loss of leadership. The next leader may complete or discard it.
+    /// Ends a pending joint change with an unknown outcome after a loss of leadership. The next leader may complete or discard it.
     pub(crate) fn refuse_joint_change(&mut self, old: &Leadership) {
         if let Some(token) = old.joint_token {
             self.refuse(token, RefusalReason::LeadershipLost);

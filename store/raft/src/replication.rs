@@ -3,7 +3,7 @@
 //! Sources: paper, Figure 2 ("Rules for servers, leaders"), 5.3 and 5.4.2; thesis 10.2 for pipelining and for writing
 //! to the leader's disk in parallel with replication.
 //!
-//! Complexity: O(n) per proposal and per reply, n the number of members; O(1) amortised per entry and follower.
+//! Complexity: with n members, O(n) per proposal and O(n log n) per reply; O(1) amortised per entry and follower.
 
 use std::hash::{Hash, Hasher};
 
@@ -41,7 +41,7 @@ pub(crate) struct Leadership {
     pub(crate) followers: Vec<(NodeId, Progress)>,
     /// Removed nodes to notify, so that they stop campaigning.
     leaving: Vec<Leaving>,
-    /// The request that completes when this leader leaves the joint configuration.
+    /// The membership change request that completes when this leader leaves the joint configuration.
     pub(crate) joint_token: Option<Token>,
     pub(crate) lease: Lease,
 }
@@ -287,14 +287,14 @@ impl Node {
         }
     }
 
-    /// Returns the latest time by which a quorum had been heard from. The leader itself counts as heard from now.
+    /// Returns the latest time such that a quorum has replied at or after it. The leader itself counts as having replied just now.
     pub(crate) fn majority_contact_ms(&self) -> u64 {
         let RoleState::Leader(leadership) = &self.role_state else { return self.now_ms };
         let contact_ms = |id| leadership.progress_of(id).map_or(0, |progress| progress.contact_ms);
         self.quorum().reached(|id| if id == self.config.id { self.now_ms } else { contact_ms(id) })
     }
 
-    /// Fails the uncommitted proposals, with an unknown outcome, after a loss of leadership. Committed ones are still
+    /// Ends the uncommitted proposals with an unknown outcome after a loss of leadership. Committed proposals are still
     /// applied.
     pub(crate) fn refuse_uncommitted_proposals(&mut self) {
         let committed = self.pending.partition_point(|proposal| proposal.index <= self.commit);

@@ -10,8 +10,8 @@
 //! loses only conflicting entries, which were never committed.
 //!
 //! The snapshot becomes durable first, then the log is reset in one batch, then the state machine is restored. A node that crashes in
-//! between finds a durable snapshot and a short or conflicting log, and finishes at startup (`Log::recovered`). Everything that it has
-//! acknowledged is in either the snapshot or the log.
+//! between finds a durable snapshot and a short or conflicting log, and finishes the installation at startup (`Log::recovered`). Everything
+//! that it has acknowledged is in either the snapshot or the log.
 //!
 //! # Retained entries
 //!
@@ -33,15 +33,16 @@ const MAX_KEPT_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum payload bytes retained for followers that catch up from a snapshot. A slower follower is sent a newer
 /// snapshot.
 const MAX_HELD_BYTES: u64 = 256 * 1024 * 1024;
-/// Maximum number of entries retained for such followers. The byte limit alone is not enough, because entries may be empty.
+/// Maximum number of entries retained for followers that catch up from a snapshot. The byte limit alone is not enough, because entries may
+/// be empty.
 const MAX_HELD_ENTRIES: u64 = 1024 * 1024;
 
 impl Node {
     /// Returns the position of a snapshot of the applied state. Returns `None` if nothing was applied since the newest
     /// snapshot, or if the configuration at that position is unknown.
     ///
-    /// It is unknown on a joining node that has not applied a configuration entry yet, because only founding nodes have
-    /// [`crate::Config::initial`]. A node restored from such a snapshot would not know its cluster.
+    /// The configuration is unknown on a joining node that has not applied a configuration entry yet, because only founding nodes have
+    /// [`crate::Config::initial`]. A node restored from a snapshot without a configuration would not know its cluster.
     pub fn snapshot_point(&self) -> Option<SnapshotPoint> {
         let index = if self.config.defects.has(Defect::SnapshotIndexOffByOne) {
             LogIndex(self.applied.0.saturating_sub(1))
@@ -151,7 +152,7 @@ impl Node {
             self.log.compact(up_to);
             self.effects.push(Effect::CompactLog { up_to });
         }
-        // A snapshot is needed until it has been restored.
+        // A snapshot is needed until the state machine has been restored from it, and while it is being sent.
         let below = newest.min(self.applied).min(in_transfer.unwrap_or(newest));
         if below > self.snapshots_needed_from {
             self.snapshots_needed_from = below;

@@ -4,8 +4,8 @@
 //! follower has written it. A follower that already has part of the same snapshot, even from an earlier leader, resumes
 //! from there.
 //!
-//! As with appends, there is no retransmission timer: every heartbeat is a probe. If the reply to a probe from a later
-//! round than the chunk still asks for the same bytes, the chunk or its reply was lost.
+//! As with appends, there is no retransmission timer: every heartbeat is a probe. A chunk is sent again only if the follower still asks for
+//! it in reply to a probe from a later round, which shows that the chunk was lost.
 //!
 //! Complexity: O(1) per message.
 

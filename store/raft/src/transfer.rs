@@ -4,8 +4,8 @@
 //! accept the target's request despite their live leader. The transfer succeeds if the target wins, and fails if
 //! leadership is lost otherwise. If nothing happens within an election timeout, the leader resumes serving.
 //!
-//! A transfer affects only availability, with one exception: voters grant the target their vote despite their promise to the leader's
-//! lease, so starting a transfer ends the lease (see `lease`).
+//! A transfer affects only availability, with one exception: the leader's lease relies on voters ignoring vote requests, but they do not
+//! ignore the target's. So starting a transfer ends the lease (see `lease`).
 //!
 //! Complexity: O(members) to choose a target, O(1) per step otherwise.
 

@@ -1,8 +1,8 @@
 //! `labrys-store ctl`: a command-line client for operators, scripts and the nemesis.
 //!
-//! Each verb prints the store's reply as one JSON object on stdout; `watch` prints one per revision. Any reply, even a
-//! negative one, gives exit code 0. Otherwise one line on stderr gives the reason, and the exit code says whether the
-//! operation may have taken effect: see [`crate::exit`].
+//! Each verb prints the store's reply as one JSON object on stdout; `watch` prints one per revision. If the store executes the command,
+//! the exit code is 0, even for a negative result such as a missing key. If the command fails, one line on stderr gives the reason, and
+//! the exit code says whether the operation may have taken effect: see [`crate::exit`].
 
 use std::io::Write;
 use std::sync::Arc;
@@ -183,7 +183,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
         let options = ClientOptions { security: security.clone(), ..options };
         StoreClient::connect(endpoints.clone(), 0, options)
     };
-    // A membership change or transfer cannot be retried, so its one attempt gets the whole timeout.
+    // A membership change or transfer cannot be retried after an attempt times out, so an attempt may use the whole timeout.
     let single_attempt = || ClientOptions { attempt_timeout_ms: timeout_ms, ..ClientOptions::default() };
     let node_at = |address: &str| StatusClient::with_security(address, &security);
     let mut node = node_at(&endpoints[0])?;

@@ -1,4 +1,4 @@
-//! Exit codes. Each cause has its own, so that a supervisor need not parse the log.
+//! Exit codes. Each cause of an exit has its own code, so that a supervisor need not parse the log.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use crate::server::{Fatal, StartError};
 pub enum Exit {
     /// Stopped by SIGTERM or SIGINT, or the command succeeded.
     Success = 0,
-    /// Any other failure.
+    /// A failure that has no code of its own.
     Other = 1,
     /// Invalid flags, or initial members that differ from those of the node's first start.
     Usage = 2,

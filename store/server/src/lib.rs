@@ -1,4 +1,5 @@
-//! The reference Raft key-value store. Labrys is calibrated against it, and it is meant to be read.
+//! The reference Raft key-value store. Labrys is calibrated against it: Labrys must find the store's deliberate defects, and report no
+//! anomaly when they are off. The code is also meant to be read as an example.
 //!
 //! - [`disk`]: the storage trait, with a real and a fault-injecting simulated implementation
 //! - [`wal`], [`snapshots`]: the write-ahead log and snapshot files, on top of that trait

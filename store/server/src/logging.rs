@@ -10,9 +10,9 @@
 //! | `failpoints` | `node` | failpoints are enabled |
 //! | `failpoint` | `point`, `action` | a failpoint fires |
 //! | `leader` | `node`, `term` | this node became the leader of `term` |
-//! | `role` | `node`, `term`, `role`, `leader` (absent if none is known) | role, term or leader changed, other than to leader |
+//! | `role` | `node`, `term`, `role`, `leader` (absent if none is known) | role, term or leader changed; this node is not the leader |
 //! | `membership` | `node`, `configuration` | a new configuration is active |
-//! | `peers_give_addresses_only` | `node`, `configuration` | `--peers` differs from the configuration in the log, which takes precedence |
+//! | `peers_give_addresses_only` | `node`, `configuration` | `--peers` differs from the initial members; the log's configuration is used |
 //! | `peer_refused` | `peer`, `error` | authentication with a peer failed, on either side |
 //! | `follower_lost_log` | `node`, `follower`, `acknowledged` | a follower lost entries that it had acknowledged |
 //! | `invariant_broken` | `node`, `what`, `fatal` | a Raft invariant was violated; fatal unless a defect is enabled |

@@ -1,5 +1,5 @@
-//! Authentication: optional mutual TLS and bearer tokens, loaded from files at startup. A node uses the same files as a
-//! server and on its links to peers.
+//! Authentication: optional mutual TLS and bearer tokens, loaded from files at startup. A node uses the same files both
+//! when it accepts connections and when it connects to its peers.
 //!
 //! - TLS (1.2 and 1.3, by rustls): each side presents a certificate signed by the CA. The client also verifies the
 //!   server's DNS name or IP address.
@@ -144,8 +144,8 @@ impl Security {
 
     /// Rejects Raft traffic from a caller that lacks the peer credentials, if any are configured.
     ///
-    /// The call must carry the peer token. Under TLS, `certificates` must also be a chain that this node would accept from the server
-    /// at the caller's `address`: valid for that host, and not restricted to client authentication.
+    /// The call must carry the peer token. Under TLS, `certificates` must also be a chain that this node would accept if it
+    /// connected to the caller's `address`: valid for that host, and not restricted to client authentication.
     pub fn admit_peer(
         &self,
         metadata: &MetadataMap,

@@ -1,7 +1,7 @@
 //! [`Agents`] broadcasts each fault to all agents in parallel and merges their reports. Each agent applies the part
 //! that concerns its own node; a link fault concerns both ends.
 //!
-//! A local journal records the run's machines and the faults that may be applied, for `labrys heal` and for debugging. The
+//! A local journal records the run's machines and the faults that may currently be in effect, for `labrys heal` and for debugging. The
 //! state needed to undo a fault is in each agent's own journal.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use crate::FaultLink;
 pub struct Agents {
     agents: BTreeMap<String, AgentConnection>,
     journal: Journal,
-    /// For each fault, the nodes on which it may be applied.
+    /// For each fault, the nodes on which it is, or may be, in effect.
     applied: BTreeMap<u64, BTreeSet<String>>,
 }
 
@@ -31,7 +31,7 @@ type AgentResult = Result<Vec<FaultReport>, AgentFailure>;
 /// An agent responded with an error, or did not respond.
 struct AgentFailure {
     failure: Failure,
-    /// Whether the fault may have been applied on the node regardless.
+    /// Whether the fault may have been applied on the node despite the failure.
     may_be_applied: bool,
 }
 
@@ -48,7 +48,8 @@ impl Agents {
         Ok(Agents { agents, journal, applied: BTreeMap::new() })
     }
 
-    /// Adds evidence from nodes whose agent died. On those nodes, the restarted agent has already undone the fault.
+    /// Adds to `report` the evidence from those of `nodes` whose agent died while the fault was in effect. On such a node, the
+    /// restarted agent has already undone the fault, earlier than planned.
     fn add_early_ends(&self, nodes: &BTreeSet<String>, report: &mut FaultReport) {
         for (node, agent) in self.agents.iter().filter(|(node, _)| nodes.contains(*node)) {
             let Some((known, earlier)) = agent.ended_early(report.fault_id) else { continue };
@@ -95,7 +96,8 @@ impl Agents {
         })
     }
 
-    /// Applies a fault on all its nodes. If any node fails, the fault is undone on the others.
+    /// Sends a fault to every agent, each of which applies its own part. If any agent fails, the fault is undone wherever it may have
+    /// been applied.
     pub(super) fn apply(
         &mut self,
         fault_id: u64,
@@ -186,7 +188,7 @@ impl Agents {
         }))
     }
 
-    /// Sends all daemon specs to every agent, because every agent receives multi-node faults.
+    /// Sends all daemon specs to every agent, because every agent also receives the faults that name other nodes.
     pub(super) fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
         let result = self.broadcast(&self.all(), Step::Apply, &Request::SetDaemons { daemons });
         let failed = result.into_iter().find_map(|(node, result)| Some((node, result.err()?)));

@@ -23,8 +23,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Relays standard input and output to the agent of `directory` until either side closes.
 ///
-/// If there is no agent, starts this executable with the arguments `serve` and the listening socket as its standard
-/// input.
+/// If there is no agent, starts one by running this executable with the command-line arguments in `serve`. The agent gets the listening
+/// socket as its standard input.
 pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     let stream = find_or_start(directory, serve)?;
     let owned = |fd: std::os::fd::BorrowedFd<'_>| fd.try_clone_to_owned().map(File::from);
@@ -33,8 +33,8 @@ pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     relayed.context("relaying the connection")
 }
 
-/// Relays until the agent closes the connection and its final output is flushed. Gives up on that output after `FLUSH_TIMEOUT`: the
-/// parent process may keep the pipe open without reading it, which must not keep this process alive.
+/// Relays until the agent closes the connection and its final output is flushed. Gives up on that output after `FLUSH_TIMEOUT`:
+/// otherwise a parent process that keeps the pipe open without reading it would keep this process alive forever.
 fn relay(
     stream: UnixStream,
     input: impl Read + Send + 'static,
@@ -49,7 +49,7 @@ fn relay(
         "to-agent",
         Box::new(move || {
             copy(input, &to_agent);
-            // The harness disconnected. The agent closes its side, which ends this process, and waits for a new
+            // The harness disconnected. Shutting down the socket ends this process. The agent keeps running and waits for a new
             // connection.
             let _ = to_agent.shutdown(std::net::Shutdown::Both);
         }),

@@ -1,9 +1,9 @@
 //! Cleans up a machine: stops the daemon, undoes faults, kills leftover processes, and reports anything that remains.
 //!
-//! The daemon is stopped first. Faults on the daemon itself (kill, clock, disk) then need not be undone. Undoing them would restart
-//! or repair a process that is about to be stopped, and would fail on a full disk. Side effects of faults (a cgroup, a copy of the
-//! data) are removed, and nothing is started. An externally managed process is the exception: it is resumed or restarted, and left
-//! running.
+//! The daemon (the node's server process) is stopped first, so that faults on the daemon itself (kill, clock, disk, power cut) need not
+//! be undone. Undoing them would restart or repair a process that is about to be stopped, and would fail on a full disk. Whatever a
+//! fault created, such as a cgroup or a copy of the data, is still removed, but no process is started. The exception is a daemon that
+//! Labrys did not start: it is resumed or restarted, and left running.
 //!
 //! The machine's clock is restored from its saved state. A fault-injecting disk is a process and a mount, so it is removed together
 //! with the other processes and mounts. None of this needs to write a file.
@@ -28,8 +28,8 @@ const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for an agent to exit on request before it is killed. It may first have to wait out the heartbeat timeout of a
-/// harness that just disconnected.
+/// Time for an agent to exit on request before it is killed. The agent may first have to wait for one heartbeat timeout, in case a
+/// harness that just disconnected comes back.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) fn clear(engine: &mut Engine, host: &LocalHost, run_tag: &RunTag) -> CleanupReport {
@@ -47,8 +47,8 @@ pub(super) fn clear(engine: &mut Engine, host: &LocalHost, run_tag: &RunTag) -> 
     report
 }
 
-/// The cleanup that needs no engine: restores the clock, removes the directory's processes and mounts, and lists what
-/// remains.
+/// Performs the part of the cleanup that needs no nemesis engine: restores the clock, kills the processes that the agent of `directory`
+/// started, removes the mounts below `directory`, and lists what remains.
 fn sweep(directory: &Path, run_tag: &RunTag, report: &mut CleanupReport) {
     match restore(directory, &mut ThisMachine) {
         Ok(None) => {}
@@ -81,8 +81,8 @@ fn stop_daemon(host: &LocalHost) -> Option<String> {
     if is_gone() {
         return None;
     }
-    // A stopped process does not handle SIGTERM. `Host::signal` logs each signal first, and does not send it if logging
-    // fails.
+    // Send SIGCONT first, because a paused process does not handle SIGTERM. `Host::signal` logs SIGTERM and SIGKILL before it sends
+    // them, and does not send them if logging fails.
     let sent =
         host.signal(daemon, Signal::Continue).and_then(|()| host.signal(daemon, Signal::Terminate)).is_ok();
     if !(sent && eventually(GRACEFUL_STOP_TIMEOUT, is_gone)) && host.signal(daemon, Signal::Kill).is_err() {
@@ -135,7 +135,8 @@ fn mounts_below(directory: &Path) -> Vec<String> {
     below
 }
 
-/// Returns the run's iptables rules and chains. A user who cannot list them cannot have created any.
+/// Returns the run's iptables rules and chains. A failure to list them is ignored, because a user who cannot list rules cannot have
+/// created any.
 fn rules_of(run_tag: &RunTag) -> Vec<String> {
     let ours = format!("LABRYS-{run_tag}");
     let is_ours = |line: &&str| line.split([' ', ':']).any(|word| word == ours);
@@ -193,7 +194,7 @@ fn stop_agent(directory: &Path, force: bool) -> Result<CleanupReport> {
     match reply_line.ok().flatten().and_then(|text| serde_json::from_str(&text).ok()) {
         Some(FromAgent::Healed(report)) => Ok(report),
         Some(FromAgent::Refused { reason }) => bail!("{}: {reason}", directory.display()),
-        // The agent is stopped, or has exited in the meantime.
+        // No valid reply: the agent is paused or stuck, or has exited in the meantime.
         _ => {
             let text = std::fs::read(directory.join(IDENTITY)).unwrap_or_default();
             let agent = serde_json::from_slice::<ProcessIdentity>(&text).ok();

@@ -22,7 +22,8 @@ pub(super) struct DedupTable {
 }
 
 impl DedupTable {
-    /// Registers a request. O(log n) in the remembered requests, plus a copy of the response.
+    /// Returns the status of request `id`, and registers the request if it is new. O(log n) in the remembered requests, plus a copy of
+    /// the response.
     pub fn take(&mut self, id: u64) -> RequestStatus {
         match self.taken.get(&id) {
             Some(Some(answer)) => RequestStatus::Answered(Box::new(answer.clone())),

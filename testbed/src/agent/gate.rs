@@ -24,7 +24,7 @@ impl Drop for Guard {
 impl Gate {
     /// Returns `None` if the gate is closed.
     pub fn enter(&self) -> Option<Guard> {
-        // Increment before checking: a concurrent `close` is either seen here, or waits for this guard.
+        // Increment before checking: either the check below sees a concurrent `close`, or that `close` waits for this guard.
         self.in_flight.fetch_add(1, Ordering::SeqCst);
         let guard = Guard(Arc::clone(&self.in_flight));
         (!self.is_closed.load(Ordering::SeqCst)).then_some(guard)

@@ -81,18 +81,19 @@ impl Link {
         waited.unwrap_or_else(PoisonError::into_inner).0.line.is_some()
     }
 
-    /// Queues a message for the latest connection. If that connection is lost, so is the message, and the harness
-    /// resends its request.
+    /// Queues a message for the latest connection. If that connection is lost, the message is dropped; the harness then resends its
+    /// request and gets the response again.
     pub fn send(&self, what: &FromAgent) {
         let Ok(text) = line(what) else { return };
         if let Some(line) = &lock(&self.latest).line {
-            // The writer thread has exited if an earlier write failed.
+            // Sending fails if the writer thread has exited after a failed write. The message is then dropped.
             let _ = line.queue.send((text, self.responses.enter()));
         }
     }
 }
 
-/// Writes queued messages until the queue closes. A failed write may leave a partial line, so it closes the connection.
+/// Writes queued messages until the queue closes. Closes the connection if a write fails, because that write may have left a partial
+/// line.
 fn write_all(message: &Receiver<(String, Option<Guard>)>, mut stream: &UnixStream) {
     for (text, _guard) in message {
         if stream.write_all(text.as_bytes()).is_err() {

@@ -79,7 +79,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
     })
 }
 
-/// Cannot fail: responses contain only numbers and strings.
+/// Converts a response to JSON. This cannot fail, because responses contain only numbers and strings.
 fn json(answer: impl Serialize) -> Value {
     serde_json::to_value(answer).unwrap_or_default()
 }

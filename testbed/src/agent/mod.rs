@@ -17,9 +17,9 @@
 //! - [`Agents`]: all agents of a run, acting as one nemesis.
 //! - [`heal`]: cleans up after an agent that died, using only its journal.
 //!
-//! A node's directory holds all its state: `journal.jsonl`, `agent.sock`, `agent.log`, and the files of
-//! [`crate::LocalHost`]. Every process that the agent starts has `AGENT_MARKER` in its environment, so leftover
-//! processes can always be found.
+//! A node's directory holds all of the agent's state: `journal.jsonl`, `agent.sock`, `agent.log`, and the files of
+//! [`crate::LocalHost`]. Every process that the agent starts has `AGENT_MARKER` in its environment, so leftover processes can always be
+//! found.
 
 mod agents;
 mod attach;

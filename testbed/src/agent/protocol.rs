@@ -1,8 +1,9 @@
 //! The protocol between the harness and an agent: JSON Lines over any byte stream.
 //!
-//! A request is executed at most once per *incarnation*, that is, per agent process. After a reconnect the harness resends all unanswered
-//! requests, and the agent replies from its cache to those that it has already executed. `received` in a heartbeat lets the
-//! agent discard cached responses; it rejects those requests if they arrive again.
+//! A request is executed at most once per *incarnation*, that is, per agent process. After a reconnect the harness resends all
+//! unanswered requests, and the agent replies from its cache to those that it has already executed. Each heartbeat from the harness
+//! acknowledges the responses up to the request ID `received`. The agent then discards those responses, and rejects their requests if
+//! they arrive again.
 //!
 //! Neither end buffers a line longer than [`MAXIMUM_LINE_BYTES`].
 
@@ -21,7 +22,7 @@ use crate::RunningProcess;
 /// Maximum line length: 16 MiB, as in the nemesis protocol.
 pub const MAXIMUM_LINE_BYTES: u64 = 16 << 20;
 
-/// The handshake, which the agent also stores in its journal.
+/// The settings that the harness sends in the handshake. The agent also stores them in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentSetup {
     /// The version of Labrys. Both ends run the same version, because the harness uploads its own executable.
@@ -82,7 +83,7 @@ pub enum HostWork {
 }
 
 impl HostWork {
-    /// Returns whether this changes the machine. Read-only operations are allowed during shutdown.
+    /// Returns whether this operation may change the machine. Read-only operations are allowed during shutdown.
     pub fn is_mutating(&self) -> bool {
         use HostWork::{Run, Signal, StartDaemon, WriteFile};
         matches!(self, Run { .. } | StartDaemon(_) | Signal { .. } | WriteFile { .. })
@@ -92,8 +93,8 @@ impl HostWork {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FromAgent {
-    // `incarnation` identifies the agent process: a restarted agent has lost its cached responses. `undone` reports the
-    // faults of the previous incarnation, which this one undid at startup.
+    // `incarnation` identifies the agent process: if it has changed, the agent was restarted and has lost its cached responses.
+    // `undone` reports the faults of the previous incarnation, which this one undid at startup.
     Welcome { incarnation: ProcessIdentity, undone: Vec<FaultReport> },
     // The agent rejects the handshake.
     Refused { reason: String },

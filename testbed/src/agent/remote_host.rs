@@ -11,11 +11,11 @@ use serde::de::DeserializeOwned;
 use super::connection::AgentConnection;
 use super::protocol::{Bytes, HostWork, Response, Work};
 
-/// Chunk size for reads. Partial chunks count as activity, so a slow connection does not time out.
+/// Chunk size for reads. It can be large, because every byte that arrives resets the idle timeout, even on a slow connection.
 const READ_CHUNK_BYTES: usize = 1 << 20;
 
-/// Chunk size for writes. It is small because heartbeats queue behind a chunk, and the agent is silent until it has all
-/// of it.
+/// Chunk size for writes. It is small to avoid the idle timeout: heartbeats queue behind a chunk, so the agent sends no reply until the
+/// whole chunk has arrived.
 const WRITE_CHUNK_BYTES: usize = 64 << 10;
 
 impl AgentConnection {

@@ -11,7 +11,8 @@ use nix::time::{ClockId, clock_gettime};
 pub(crate) const TIME_SERVICES: &[&str] =
     &["chronyd", "chrony", "ntpd", "ntp", "ntpsec", "openntpd", "systemd-timesyncd"];
 
-/// Number of clock samples. The one with the smallest gap between its readings is used.
+/// Number of samples per reading. Each sample reads the real-time clock between two reads of the raw monotonic clock. The sample whose
+/// two raw reads are closest together is used.
 const READINGS: usize = 10;
 
 /// The clock of this machine. Changing it requires `CAP_SYS_TIME`.
@@ -62,7 +63,8 @@ impl Machine for ThisMachine {
             match systemctl(&["is-active", "--quiet", service]) {
                 Ok(true) => running.push((*service).to_owned()),
                 Ok(false) => {}
-                // Without systemd, no service can be found. If one is running anyway, verification fails later, when it corrects the clock.
+                // Without systemd, no service can be found. If a time service is running anyway, it will correct the clock, and the
+                // later check that the fault took effect will fail.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break,
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,7 @@
 //! [`Watchdog`]: the idle timeout of one connection, including its handshake.
 //!
-//! A dedicated thread checks the timeout, so it is never blocked on I/O. Closing the connection unblocks every thread
-//! that waits for an unresponsive peer.
+//! A dedicated thread checks the timeout, so blocked I/O never delays the check. Closing the connection unblocks every thread that
+//! waits for an unresponsive peer.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -44,11 +44,12 @@ pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
     arguments
 }
 
-/// Returns the remote shell script. It prints the platform, receives each missing program, and executes the first one
-/// with `arguments`.
+/// Returns the remote shell script. It prints the platform, receives those of `programs` that the machine lacks, and executes the first
+/// of `programs` with `arguments`.
 ///
-/// It prints these lines: `machine Linux x86_64`; `have NAME`, or `need NAME` (we then send the file) and `stored
-/// NAME`; `ready`. Each file is installed atomically, under a name that contains its checksum.
+/// The script first prints a line such as `machine Linux x86_64`. For each program, it then prints either `have NAME` or `need NAME`.
+/// After `need NAME` we send the file, and the script prints `stored NAME`, or prints `corrupt NAME` and exits. Its last line is
+/// `ready`. Each file is installed atomically, under a name that contains its checksum.
 pub(super) fn script(directory: &Path, programs: &[Program], sudo: bool, arguments: &[String]) -> String {
     let programs_directory = directory.join("bin");
     let (directory_text, programs_directory) = (directory.display(), programs_directory.display());

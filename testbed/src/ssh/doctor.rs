@@ -52,7 +52,7 @@ const MODULES: &[(&str, &str, &str, &str)] = &[
     ),
 ];
 
-/// The output of the script on a machine, and when it ran.
+/// The output of the script on a machine, and the times at which the script was started and finished, by this machine's clock.
 struct ScriptOutput<'a> {
     login: &'a Login,
     text: &'a str,
@@ -216,7 +216,7 @@ fn clock(script_output: &ScriptOutput<'_>) -> ProbeResult {
     let ns = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as i128;
     let remote_ns = script_output.field("now").and_then(|now| now.parse::<i128>().ok());
     let Some(remote_ns) = remote_ns else { return Err(degraded("`date` does not print nanoseconds", "")) };
-    // The machine read its clock between these two times.
+    // The remote machine read its clock between `started_at` and `finished_at`, so only a reading outside that interval proves a skew.
     let off_ns =
         (remote_ns - ns(script_output.finished_at)).max(ns(script_output.started_at) - remote_ns).max(0);
     let off_ms = off_ns / 1_000_000;

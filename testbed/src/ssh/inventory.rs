@@ -56,7 +56,7 @@ pub struct Inventory {
     /// Whether faults may be injected into a cluster that Labrys did not start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faults: bool,
-    /// How to find the nodes' processes in such a cluster. Required for pauses and kills.
+    /// How to find the nodes' processes in a cluster that Labrys did not start. Required for pauses and kills.
     pub process: Option<RunningProcess>,
     /// The machines (`[[hosts]]`), in node order.
     #[serde(rename = "hosts", skip_serializing_if = "Vec::is_empty", deserialize_with = "machines")]
@@ -174,7 +174,8 @@ pub(super) fn is_shell_safe(path: &str) -> bool {
     path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+".contains(&byte))
 }
 
-/// Reads the file at the given path. Rejects an inventory without machines, which could not be told apart from no inventory.
+/// Reads the file at the given path. Rejects a file that lists no machines, because the result would look as if no inventory had been
+/// given.
 impl FromStr for Inventory {
     type Err = String;
 
@@ -225,8 +226,8 @@ impl Machine {
     }
 }
 
-/// Deserializes `[[hosts]]` tables, or a `[hosts]` table of `name = "address"` lines. The latter are sorted naturally:
-/// `n2` before `n10`.
+/// Deserializes `[[hosts]]` tables, or a `[hosts]` table of `name = "address"` lines. Machines from a `[hosts]` table are sorted by
+/// name, with numbers in numeric order: `n2` before `n10`.
 fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, D::Error> {
     struct Machines;
 

@@ -1,7 +1,7 @@
 //! [`SshTestbed`]: nodes on remote machines, each with an agent and one ssh connection.
 //!
-//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and [`examine_machines`] `labrys
-//! doctor --hosts`.
+//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and [`examine_machines`] implements
+//! `labrys doctor --hosts`.
 //!
 //! Each machine has one working directory. `bin/` caches uploaded programs by checksum across runs. `runs/RUN/NODE/` is
 //! removed once the run has ended and its logs are downloaded. See `docs/ssh.md`.
@@ -43,8 +43,9 @@ pub use upload::Upload;
 /// The subdirectory of a node's directory that receives the files of the system description.
 pub const SYSTEM_DIRECTORY: &str = "system";
 
-/// Idle timeout while a machine is healed. It is long because the agent may wait for its harness, for in-flight actions and for slow
-/// undos. If that takes too long, the agent is killed and the cleanup runs again without it.
+/// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent is asked to exit, and may wait for
+/// its harness to reconnect, for in-flight actions and for slow undos. If the agent takes too long, it is killed, and the cleanup is
+/// then repeated from its journal.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The serializable description of the testbed, stored in the nemesis journal for `labrys heal`.
@@ -93,7 +94,14 @@ impl SshTestbed {
             |name: &str, path: &Path| Program::read(name, path).with_context(|| path.display().to_string());
         let mut programs = vec![read("labrys", Path::new("/proc/self/exe"))?];
         if let Some(path) = upload.program {
-            programs.push(read(&path.file_name().unwrap_or_default().to_string_lossy(), path)?);
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            // The name becomes part of a shell script on each machine.
+            anyhow::ensure!(
+                inventory::is_shell_safe(&name),
+                "{}: to upload this program, give it a name of letters, digits and ._-+",
+                path.display()
+            );
+            programs.push(read(&name, path)?);
         }
         let labrys = programs[0].on(inventory.directory());
         let program = programs.get(1).map(|program| program.on(inventory.directory()));

@@ -1,7 +1,8 @@
 //! Signs journals, to distinguish those that this user wrote on this machine from foreign ones.
 //!
-//! A journal names hosts to which `labrys heal` connects with the user's ssh keys. It therefore carries a keyed hash of these hosts. The key
-//! never leaves `$XDG_STATE_HOME/labrys/`; a host name or machine ID would not do, because any earlier artifact would reveal it.
+//! A journal names hosts to which `labrys heal` connects with the user's ssh keys. It therefore carries a keyed hash of these hosts.
+//! The key is random and never leaves `$XDG_STATE_HOME/labrys/`. A host name or machine ID would not do as the key, because anyone who
+//! has seen the files of an earlier run could learn it and forge a signature.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};

@@ -16,7 +16,7 @@ use crate::agent::protocol::read_line;
 use crate::agent::{Channel, ConnectError, Transport, Watchdog};
 use crate::process::lock;
 
-/// How much of the end of ssh's standard error is kept.
+/// Only this many bytes of ssh's standard error are kept, counted from the end.
 const STDERR_TAIL_BYTES: usize = 16 * 1024;
 
 /// Maximum output of the remote shell before it executes the program, including any login banner.
@@ -76,7 +76,7 @@ impl SshTransport {
             unreachable!("all three streams are piped")
         };
         let (sender, stderr) = channel();
-        // The receiver may be gone.
+        // The result of `send` is ignored, because the receiver may be gone.
         std::thread::spawn(move || sender.send(final_output(errors)));
         Ok(Connection { child: Arc::new(Mutex::new(child)), input, output: BufReader::new(output), stderr })
     }

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use walkdir::{DirEntry, WalkDir};
 
-/// Size limit of the description's directory. A larger one probably contains unrelated files.
+/// Size limit of the uploaded directory, which holds the system description (`system.toml`). A larger directory probably contains
+/// unrelated files.
 const MAX_MIB: u64 = 64;
 
 /// The files to upload to remote machines.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Upload<'a> {
-    /// The node program, unless it is installed there.
+    /// The program that the nodes run. `None` if it is already installed on the machines.
     pub program: Option<&'a Path>,
     /// A directory whose files the nodes use.
     pub directory: Option<&'a Path>,

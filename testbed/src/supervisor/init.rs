@@ -180,7 +180,7 @@ fn reap_until_exit(harness: Pid) -> InitReport {
     }
 }
 
-/// Reaps all exited children, since SIGCHLD coalesces. Returns a report if the harness is among them.
+/// Reaps all exited children, because one SIGCHLD may stand for several exits. Returns a report if the harness is among them.
 fn reap_all(harness: Pid) -> Option<InitReport> {
     loop {
         // Peek before reaping, while an orphan's start time can still be read.
@@ -205,7 +205,7 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
     }
 }
 
-/// Ignores write errors: a full `/run` must not abort the test.
+/// Appends the exit of an orphan to `ORPHANS_FILE`. Ignores write errors: a full `/run` must not abort the test.
 fn log_orphan_exit(pid: Pid, start_ticks: u64, status: WaitStatus) {
     let (exit_code, killed_by) = match status {
         WaitStatus::Exited(_, code) => (Some(code), None),

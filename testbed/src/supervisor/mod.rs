@@ -8,10 +8,9 @@
 //!        └─ harness   /proc/self/exe again, with the same arguments: here `enter` returns `Inside`
 //! ```
 //!
-//! If any of them dies, so do the others. Init requests SIGKILL on the supervisor's death (`PR_SET_PDEATHSIG`), and
-//! exits when the harness does. When PID 1 exits, the kernel kills every process in its namespace
-//! (`pid_namespaces(7)`), and then frees the mounts, links, addresses and iptables rules. A privileged process skips
-//! the user namespace.
+//! If any of them dies, so do the others. Init asks the kernel to send it SIGKILL when the supervisor dies (`PR_SET_PDEATHSIG`), and
+//! exits when the harness does. When PID 1 exits, the kernel kills every process in its namespace (`pid_namespaces(7)`), and then frees
+//! the mounts, links, addresses and iptables rules. If the supervisor is privileged, no user namespace is created.
 //!
 //! Init and the harness form their own process group. Ctrl-C therefore reaches only the supervisor, which forwards it
 //! exactly once. Ctrl-Z stops only the supervisor, because suspending a test would invalidate it.

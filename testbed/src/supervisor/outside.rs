@@ -42,7 +42,7 @@ pub(super) fn run(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     let marker = Marker { user_namespace: !privileged, outside: Namespaces::of_this_process()? };
     let ignored = namespaces::status_mask("SigIgn")?;
     reset_sigchld();
-    // Block the signals before init exists. It inherits the mask, so none can be lost.
+    // Block the signals before init exists. Init inherits the mask, so a signal that arrives early stays pending instead of being lost.
     let signal_mask =
         init::handled_signals().thread_swap_mask(SigmaskHow::SIG_BLOCK).context("sigprocmask")?;
     let config = InitConfig {
@@ -98,9 +98,10 @@ fn clone_init(config: &InitConfig, ours: &UnixStream, theirs: &UnixStream, flags
     })?)
 }
 
-/// Waits for init to exit, forwarding the signals that are not ignored.
+/// Waits for init to exit, and forwards termination signals to it, except those in `ignored`, the mask of the signals that this process
+/// already ignored at startup.
 ///
-/// The kernel empties the PID namespace before `waitpid` returns init.
+/// When this returns, no process of the test is left: the kernel empties the PID namespace before `waitpid` reports init's exit.
 fn supervise(init: Pid, mut reports: UnixStream, ignored: u64) -> Result<Entered> {
     let signals = init::handled_signals();
     let mut was_asked_to_end = false;

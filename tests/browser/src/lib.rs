@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use serde_json::{Value, json};
 
-/// Chromium reads commands from descriptor 3 and writes to descriptor 4. As root, it refuses to start with its sandbox.
+/// Chromium reads commands from descriptor 3 and writes to descriptor 4. As root, it starts only with `--no-sandbox`.
 const START: &str = r#"browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome)
 [ "$(id -u)" = 0 ] && set -- "$@" --no-sandbox
 exec "$browser" "$@" --headless --remote-debugging-pipe --disable-gpu --disable-quic --no-first-run --hide-scrollbars \
@@ -196,7 +196,7 @@ impl Browser {
 
     /// Asserts that there were no [`problems`](Browser::problems), and that every request's URL starts with `prefix`.
     pub fn assert_clean(&mut self, prefix: &str) {
-        // A round trip collects the pending events.
+        // Events are read only while waiting for a reply, so send a dummy command to collect those that are pending.
         self.evaluate("0");
         assert_eq!(self.problems, Vec::<String>::new());
         let is_local = |url: &&String| url.starts_with(prefix) || url.starts_with("data:");

@@ -1,8 +1,9 @@
 //! `#[requires(...)]` reports a test as ignored on a machine that cannot run it.
 //!
-//! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. So, like Cargo's own test suite, we
-//! probe the machine at compile time. Cargo does not notice newly installed programs: run `touch` on this file afterwards, as
-//! `cargo xtask setup` does. `cargo xtask test --all` runs ignored tests too, which turns a missing prerequisite into a failure.
+//! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. So, like Cargo's own test suite,
+//! we probe the machine at compile time. Cargo does not notice newly installed programs: after installing one, run `touch` on this
+//! file, as `cargo xtask setup` does. `cargo xtask test --all` runs ignored tests too, which turns a missing prerequisite into a
+//! failure.
 
 use std::process::{Command, Stdio};
 

@@ -326,7 +326,7 @@ impl State {
     }
 }
 
-/// Values are unique, so each is its own ETag.
+/// Returns `ok` with `value` and its ETag. Written values are unique, so the value itself serves as the ETag.
 fn with_etag(value: Value) -> Outcome {
     Outcome::WithFields(Box::new(Outcome::Ok(value.clone())), vec![(ETAG.into(), value)])
 }

@@ -9,8 +9,8 @@ use std::task::Poll;
 
 use tokio::io::{AsyncBufRead as _, AsyncRead, BufReader};
 
-/// Returns whether the peer has neither sent data nor closed the connection. Polls once: even a zero timeout would wait for a
-/// millisecond.
+/// Returns whether the peer has neither sent data nor closed the connection. Polls the reader once instead of using a timeout, because
+/// even a zero timeout in tokio waits for a millisecond.
 pub async fn is_silent<R: AsyncRead + Unpin>(reader: &mut BufReader<R>) -> bool {
     std::future::poll_fn(|context| Poll::Ready(Pin::new(&mut *reader).poll_fill_buf(context).is_pending()))
         .await

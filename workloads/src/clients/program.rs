@@ -5,9 +5,10 @@
 //! ← {"id":7,"type":"ok"}
 //! ```
 //!
-//! Each client thread has its own program, which handles one operation at a time and is reused when the thread gets a new
-//! process. A program that times out is reused only after its late reply, which is discarded; if no reply comes within ten seconds
-//! after the timeout, the program is killed. `docs/clients.md` is the guide for authors.
+//! Each open client has its own running program, which handles one operation at a time. When the client is closed, the program returns
+//! to its node's pool for another client to reuse. If an operation times out, the program returns to the pool only after its late
+//! reply, which is discarded. If no reply comes within ten seconds after the timeout, the program is killed. `docs/clients.md` is the
+//! guide for authors.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -33,8 +34,8 @@ const LATE_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// program, and the starting programs compete for the CPU until none replies in time.
 const MAX_STARTING: usize = 2;
 
-/// A program counts as starting until its first reply, but at most this long. The program may be blocked on a paused node, and
-/// further programs should still start, so that requests are waiting when the node resumes.
+/// A program counts as starting until its first reply, but at most this long. Without this limit, programs that are blocked on a paused
+/// node would keep further programs from starting, and few requests would be waiting when the node resumes.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The command that starts a client for one node.
@@ -59,7 +60,8 @@ pub struct Programs {
     pools: Vec<(Idle, Arc<Semaphore>)>,
     /// Additional environment variables.
     pub environment: Vec<(&'static str, OsString)>,
-    /// Whether an `ok` without a value stands for the operation's argument, as the built-in workloads expect. If not, its value is nil.
+    /// Determines the result of an `ok` reply that has no value. If set, the result is the operation's argument, as the built-in
+    /// workloads expect. Otherwise it is nil.
     pub echoes_arguments: bool,
 }
 
@@ -230,7 +232,8 @@ impl Client for ProgramClient {
         };
         if running.has_unsolicited_output().await {
             let detail = "the program printed more than one line for an operation, and is replaced";
-            // Return `info` rather than `fail`: after `fail`, the process would keep using this client.
+            // The operation was not sent, but return `info` anyway, so that this client is replaced. After `fail`, the process would
+            // keep using it, although it no longer has a program.
             return Outcome::Info { error: error("client-failed", detail) };
         }
         running.id += 1;
@@ -417,7 +420,7 @@ mod tests {
         assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(2)));
     }
 
-    /// Returns clients that hold all start permits, and a further one that is waiting. Pauses tokio's clock.
+    /// Returns clients that hold all start permits, and the pending `open` of one more client. Pauses tokio's clock.
     async fn with_waiting_client(
         programs: &Programs,
     ) -> (Vec<Box<dyn Client>>, impl Future<Output = Result<Box<dyn Client>, OpenError>>) {
@@ -458,7 +461,8 @@ mod tests {
             let directory = tempfile::tempdir().expect("a directory");
             let programs = factory(directory.path(), body);
             let (mut starting, next) = with_waiting_client(&programs).await;
-            // A running blocking task stops the paused clock from auto-advancing, so the program may take any real time.
+            // A running blocking task stops the paused clock from auto-advancing, so no timeout fires, however long the program takes
+            // in real time.
             let (replied, has_replied) = oneshot::channel::<()>();
             let clock_blocker = tokio::task::spawn_blocking(|| has_replied.blocking_recv().ok());
             starting[0].invoke(&read(), START_TIMEOUT).await;

@@ -72,8 +72,8 @@ pub(super) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Exhausted once too many processes *could* have taken part, counting the current process of every thread in scope, free or
-/// busy. The bound therefore holds regardless of which thread runs next. Counting starts at the first peek.
+/// Exhausted once more than `maximum` processes *could* have taken part. Every process that a thread in scope has had is counted, even
+/// if it has invoked no operation. The bound therefore holds regardless of which thread runs next. Counting starts at the first peek.
 #[derive(Default)]
 pub(super) struct ProcessLimit {
     pub maximum: usize,

@@ -9,8 +9,8 @@ use super::{BoxGenerator, Context, Generator, Invocation, Peek, ThreadSet};
 /// Takes each operation from a random child, in proportion to the weights, which must be non-zero. Exhausted children are
 /// dropped.
 ///
-/// The child is chosen once per operation. If it is pending, so is the mix: only mix generators that share their threads, and use
-/// [`any`] otherwise.
+/// The child is chosen once per operation. While that child is pending, the whole mix is pending, even if another child is ready. So
+/// mix only generators that use the same threads, and combine others with [`any`].
 pub fn mix_weighted(seed: Seed, children: Vec<(u32, BoxGenerator)>) -> impl Generator {
     let mut mix = Mix { rng: seed.rng(), children, drawn: 0 };
     mix.draw();
@@ -68,8 +68,8 @@ impl Generator for Mix {
     }
 }
 
-/// Takes each operation from the child that is ready first. Ties are broken at random, so no child starves; times in the past
-/// count as now. Exhausted when all children are.
+/// Takes each operation from the child that is ready first. Ties are broken at random, so no child starves. All children that are
+/// already due count as tied. Exhausted when all children are.
 pub fn any(children: Vec<BoxGenerator>) -> impl Generator {
     Split::new(move |scope| {
         children.into_iter().map(|child| Part { threads: scope.clone(), weight: 1, child }).collect()
@@ -144,7 +144,8 @@ impl Generator for Split {
 /// Selects the earliest of several peek results, breaking ties by weighted reservoir sampling (Vitter, "Random sampling with a
 /// reservoir", 1985).
 ///
-/// Candidates are numbered from 0, skipping exhausted ones, to match the list after those are removed.
+/// Each peek result is a candidate. Candidates are numbered from 0, and exhausted ones get no number. A number is therefore an index
+/// into the caller's list after the exhausted parts have been removed.
 struct Earliest<'c, 'a> {
     context: &'c Context<'a>,
     candidates: usize,

@@ -100,9 +100,9 @@ impl FromIterator<Thread> for ThreadSet {
 
 /// The interpreter's record of which threads are free and of each thread's current process.
 ///
-/// Thread `n` starts as process `n`. When an operation completes as `info`, its process is retired and the thread continues as
-/// that process plus the number of client threads, as in Jepsen. A process number modulo the thread count is therefore always its
-/// thread.
+/// Thread `n` starts as process `n`. When an operation completes as `info`, its process is retired and the thread continues as a new
+/// process. As in Jepsen, the new process number is the old one plus the number of client threads. Process `p` therefore always belongs
+/// to thread `p % client_count`.
 #[derive(Clone, Debug)]
 pub struct Threads {
     all: ThreadSet,
@@ -187,7 +187,7 @@ impl Threads {
     }
 }
 
-/// The current time and the threads available to a generator.
+/// The current time, and the threads that a generator may use. These threads are called its *scope*.
 #[derive(Clone, Debug)]
 pub struct Context<'a> {
     /// Nanoseconds since the start of the run.
@@ -198,7 +198,7 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// Returns the threads that this generator may use, free or busy.
+    /// Returns the *scope*: the threads that this generator may use, free or busy.
     pub(crate) fn scope(&self) -> &ThreadSet {
         &self.scope
     }
@@ -261,7 +261,7 @@ impl<'a> Context<'a> {
         Context { scope: self.scope.intersection(set), draw: Seed(self.draw).fork_index(0).0, ..*self }
     }
 
-    /// Returns the `index`-th random number of this step. It stays the same until the next operation is taken.
+    /// Returns a random number for `index`. The same index gives the same number until the next operation is taken.
     pub fn draw(&self, index: u64) -> u64 {
         Seed(self.draw).fork_index(index.wrapping_add(1)).0
     }

@@ -11,9 +11,9 @@ use labrys_history::{Event, Value};
 use super::choice::{Part, Split};
 use super::{BoxGenerator, Context, Generator, Invocation, Peek, Thread};
 
-/// Splits the client threads into groups of `threads_per_key` (at least one). Each group runs `make(key)` until it is exhausted,
-/// and then takes the next of `keys`. The key is attached to every operation. Exhausted when no keys remain and all groups are
-/// done.
+/// Splits the client threads into groups of `threads_per_key` (at least one). Each group runs the generator `make(key)` until that
+/// generator is exhausted, and then takes the next of `keys`. The key is attached to every operation. Exhausted when no keys remain and
+/// all groups are done.
 ///
 /// Threads are assigned in order, and the last group gets the remainder. With fewer than `threads_per_key` threads there is one
 /// group.

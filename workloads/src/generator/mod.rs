@@ -4,10 +4,10 @@
 //! [`crate::testing`]), which passes the time and the free threads in a [`Context`] and reports completions through
 //! [`Generator::update`]. The same seed and the same completions at the same times produce the same operations.
 //!
-//! The design and most names come from Jepsen. A Jepsen generator is immutable: it returns an operation together with its next
-//! state, and the caller can discard both. Ours are mutable, so [`Generator::peek`] returns only *when* the next operation is
-//! due, never the operation. [`any`], [`reserve`] and [`concurrent_keys`] peek several children and take from one; if a peek produced
-//! the operation, those of the other children would be lost or go stale.
+//! The design and most names come from Jepsen. A Jepsen generator is immutable: it returns an operation together with its next state,
+//! and the caller can discard both. Ours are mutable, so [`Generator::peek`] returns only *when* the next operation is due, never the
+//! operation. [`any`], [`reserve`] and [`concurrent_keys`] peek several children and take from one; if a peek produced the operation,
+//! the operations of the children that were not chosen would be lost or go stale.
 //!
 //! Random choices that a peek depends on (the next child of a [`mix_weighted`], the next gap of a
 //! [`stagger`](GeneratorExt::stagger)) are made once per operation taken, so the number of peeks has no effect.
@@ -76,10 +76,12 @@ pub trait Generator: Send {
     /// Returns the next operation, assigned to a free thread.
     ///
     /// # Panics
-    /// May panic unless `peek` has just returned [`Peek::At`] with a time no later than that of the same context.
+    /// May panic unless `peek` has just been called with the same context, and has returned [`Peek::At`] with a time no later than
+    /// `context.time_ns`.
     fn take(&mut self, context: &Context<'_>) -> Invocation;
 
-    /// Reports a completion. In `context` its thread is already free and, after an `info`, has its new process.
+    /// Reports a completion. In `context`, the thread that ran the operation is already free. If the outcome was `info`, that thread
+    /// already has its new process.
     fn update(&mut self, context: &Context<'_>, event: &Event) {
         let _ = (context, event);
     }
@@ -125,8 +127,8 @@ pub trait GeneratorExt: Generator + Sized + 'static {
         Bounded(self, bounds::ProcessLimit { maximum: processes, ..Default::default() })
     }
 
-    /// Stops once one of its operations completes as `ok`, which nemesis operations never do. With several free threads, several
-    /// attempts can be in flight.
+    /// Stops once one of its operations completes as `ok`. Nemesis operations never complete as `ok`. With several free threads,
+    /// several attempts can be in flight.
     fn until_ok(self) -> impl Generator + 'static {
         Bounded(self, bounds::UntilOk::default())
     }

@@ -46,7 +46,7 @@ impl Generator for Phases {
 }
 
 /// Runs `make(0)`, `make(1)` and so on, each as soon as its predecessor is exhausted. Stops at the first generator that yields no
-/// operation at all; otherwise a peek could loop forever.
+/// operation at all, because skipping such generators could make a peek loop forever.
 pub fn cycle<G: Generator>(make: impl FnMut(u64) -> G + Send) -> impl Generator {
     Cycle { make, round: 0, current: None, ended: false }
 }

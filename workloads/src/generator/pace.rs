@@ -22,8 +22,9 @@ fn portable_ln(x: f64) -> f64 {
     f64::from(exponent) * std::f64::consts::LN_2 + 2.0 * t * series
 }
 
-/// Maximum lag that a stagger makes up for. OS timers fire about a millisecond late, which must not lower a high rate. But after
-/// all threads have been stuck for a second, a second's worth of operations must not follow in one burst.
+/// Maximum lag that a stagger makes up for by running later operations sooner. It must make up for some lag, because OS timers fire
+/// about a millisecond late, which would otherwise lower a high rate. The limit prevents bursts: if all threads were stuck for a
+/// second, a second's worth of operations would otherwise follow at once.
 const CATCH_UP_NS: u64 = 10_000_000;
 
 pub(super) struct Stagger {

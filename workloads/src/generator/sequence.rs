@@ -22,7 +22,8 @@ pub enum Next {
     Done,
 }
 
-/// Runs one operation at a time. `next` gets the time in nanoseconds and, if its last step was an operation, the completion.
+/// Runs one operation at a time. `next` is called to choose each step. It receives the current time in nanoseconds and, if the previous
+/// step was an operation, that operation's completion.
 pub fn in_sequence(next: impl FnMut(u64, Option<&Event>) -> Next + Send) -> impl Generator {
     Sequence { next, state: State::Idle(None) }
 }

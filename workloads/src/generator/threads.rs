@@ -58,8 +58,8 @@ impl<G: Generator, F: Fn(Thread) -> bool + Send> Generator for OnThreads<G, F> {
 /// Reserves the given number of client threads for each of `parts`, in order, and gives the remainder to `rest`. This keeps a
 /// slow kind of operation from occupying every thread.
 ///
-/// If there are too few threads, later parts get fewer or none; a part without threads counts as exhausted. The nemesis is not
-/// assigned.
+/// If there are too few threads, later parts get fewer or none; a part without threads counts as exhausted. No part gets the nemesis
+/// thread.
 pub fn reserve(parts: Vec<(usize, BoxGenerator)>, rest: BoxGenerator) -> impl Generator {
     Split::new(move |scope| {
         let mut threads = scope.clients().map(Thread::Client);

@@ -1,9 +1,8 @@
 //! The `set`, `counter`, `queue` and `ids` workloads, in which clients add to keys. A lost or duplicated addition to a set or
 //! counter shows in every later read, including the final one. Elements left in a queue at the end are not checked.
 //!
-//! Each group of threads works on its own key. For sets and counters, a third of the operations are reads; for queues, two thirds
-//! are dequeues. In `ids`, all clients share a few ID generators for the whole run, so that each generator is exposed to every
-//! fault.
+//! Each group of threads works on its own key. For sets and counters, a third of the operations are reads; for queues, two thirds are
+//! dequeues. In `ids`, all clients share a few ID generators for the whole run, so that each ID generator is exposed to every fault.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -107,7 +106,8 @@ pub(crate) fn ids(options: &WorkloadOptions) -> Workload {
     Workload { generator: options.paced(generator), final_generator: Some(last) }
 }
 
-/// Returns the operations on one key, of which `share` out of three are `read`. `addition` returns the n-th addition.
+/// Returns the generator for one key. On average, `share` out of every three operations are `read`, and the rest are additions.
+/// `addition(n)` returns the n-th addition.
 pub(crate) fn mix(seed: Seed, (share, read): (u32, Op), addition: fn(i64) -> Op) -> BoxGenerator {
     mix_weighted(
         seed,

@@ -23,7 +23,8 @@ pub(crate) const IF_MATCH: &str = "if_match";
 
 /// Number of recent ETags from which a write chooses its condition.
 const RECENT_ETAGS: usize = 3;
-/// Stands in for an ETag that the client did not return. No `put` succeeds with it, so the verdict is unknown.
+/// Used as the condition of writes if a `get` returned a value without an ETag. No `put` succeeds with it, so a client that omits ETags
+/// gets the verdict unknown instead of passing untested.
 const MISSING_ETAG: &str = "the-client-returned-no-etag";
 
 pub(crate) fn get() -> Op {

@@ -1,15 +1,16 @@
-//! The `set`, `counter` and `queue` workloads for systems that only converge, or that deliver at least once.
+//! The `set`, `counter` and `queue` workloads for systems that promise only eventual consistency or at-least-once delivery.
 //!
 //! The operations are those of [`additions`](super::additions). The final phase has two parts:
 //!
-//! 1. Each key is read through every node until the read includes everything that was acknowledged or seen elsewhere. A queue is
-//!    dequeued from until it is drained. This is repeated as long as it reveals something new, for at most
+//! 1. Each key is read through every node until the result includes everything that was acknowledged or that another read has returned.
+//!    For a queue, clients dequeue until it is drained. The whole pass is repeated as long as it reveals something new, for at most
 //!    [`WorkloadOptions::recovery_ms`].
-//! 2. Each key is read, or dequeued from, once more through every node. These operations have the field `final`, and the checkers
+//! 2. Each key gets one more read, or one more dequeue, through every node. These operations have the field `final`, and the checkers
 //!    require them to be up to date.
 //!
-//! Half of the queues get no dequeues before the final phase, so they hold elements during every fault. They also have no dequeues
-//! with an unknown outcome from the main phase, each of which could explain away one lost element.
+//! Half of the queues get no dequeues before the final phase, so they hold elements during every fault. This also makes losses easier
+//! to prove: every dequeue with an unknown outcome can explain one missing element, and these queues have no such dequeues from the
+//! main phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -124,7 +125,8 @@ impl Known {
 #[derive(Default)]
 struct Shared {
     by_key: BTreeMap<i64, Known>,
-    /// Set by the first operation of the final phase. Each newly dequeued element extends it, so that a long queue is drained.
+    /// When the final phase stops waiting for the system to converge. Set by its first operation. The wait restarts whenever an
+    /// acknowledged element is dequeued for the first time, so that there is time to drain a long queue.
     deadline_ns: Option<u64>,
     is_overdue: bool,
 }

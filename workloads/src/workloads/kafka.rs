@@ -6,7 +6,8 @@
 //! | `fetch` | an offset | `[[offset value] …]`: any number of consecutive records from there on |
 //!
 //! Offsets may have gaps, and a fetch may be stale. At the end, one more record is produced to each log, and the log is fetched from
-//! its start up to that record. A lost suffix then shows as a gap or as a reused offset.
+//! its start up to that record. If the log has lost its last records, this fetch skips their offsets, or the new record reuses one of
+//! them.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -27,14 +28,15 @@ pub(crate) const PRODUCE: &str = "produce";
 pub(crate) const FETCH: &str = "fetch";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Number of attempts without progress that the final read of a log may still make after the deadline.
+/// After the recovery deadline, the final read of a log is retried at most this many times when an attempt makes no progress.
 const LATE_ATTEMPTS: u32 = 2;
 
 pub(crate) fn fetch(offset: i64) -> Op {
     Op::new(FETCH, Value::Int(offset))
 }
 
-/// Returns a `produce` operation. Its value is a string, because an integer that a completion echoes would be mistaken for an offset.
+/// Returns a `produce` operation. Its value is a string: a completion may echo the operation's value, and an integer there would be
+/// mistaken for an offset.
 fn produce(name: impl std::fmt::Display) -> Op {
     Op::new(PRODUCE, Value::from(format!("#{name}")))
 }

@@ -3,9 +3,9 @@
 //! Each group of threads works on its own key, which goes through one lifecycle:
 //!
 //! 1. A lease is granted, with a TTL of at most three seconds, and the key is put with it.
-//! 2. The lease is renewed three times per TTL, for up to 20 seconds, so that some leases outlive faults and leaders. One in four
+//! 2. The lease is renewed three times per TTL, for up to 20 seconds, so that some leases outlive faults and leaders. One lease in four
 //!    is never renewed.
-//! 3. The lease is revoked (one in four) or left to expire.
+//! 3. One lease in four is then revoked. The others are left to expire.
 //!
 //! Meanwhile the key is read about 20 times per second, and a few more times after it disappears.
 //!
@@ -17,8 +17,8 @@
 //! | `revoke` | the lease | the same |
 //! | `read` | nil | the value; nil if the key does not exist |
 //!
-//! An operation on an expired or revoked lease is `fail` with the error `:lease-unknown`, which the checkers treat as an
-//! observation. Any other `fail` means only that the operation had no effect.
+//! An operation on an expired or revoked lease is `fail` with the error `:lease-unknown`, which the checkers treat as evidence that the
+//! lease had ended. Any other `fail` means only that the operation had no effect.
 //!
 //! The `lease` model checks that an ended lease stays ended; the `lease-ttl` checker checks that no lease expires early. The
 //! lifecycle limits the load to about 25 operations per second per key, even if the rate allows more.
@@ -38,8 +38,8 @@ pub const NAME: &str = "lease";
 pub const LEASE_UNKNOWN: &str = "lease-unknown";
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// Minimum TTL, in failover times. TTLs range from one to three times the minimum: long enough for a new leader to renew a lease,
-/// and short enough for a fault on the old leader to outlast it.
+/// Minimum TTL, as a multiple of the time that a failover takes. TTLs range from one to three times this minimum. That is long enough
+/// to renew a lease through a new leader, but short enough that a fault on the old leader can last longer than the TTL.
 const MIN_TTL_FAILOVERS: u64 = 3;
 /// Bounds on the minimum TTL. With longer TTLs, few leases would expire during a run.
 const MIN_TTL_MS: (u64, u64) = (100, 1_000);
@@ -49,7 +49,8 @@ const MAX_RENEWAL_MS: u64 = 20_000;
 const READ_GAP_MS: (u64, u64) = (20, 80);
 /// Delay before a failed operation is retried.
 const RETRY_DELAY_MS: u64 = 20;
-/// How long a key is still read after its TTL if it has not disappeared. This is long enough for the checker to reach a verdict.
+/// How long a key that has not disappeared is still read after its lease should have expired. This is long enough for the `lease-ttl`
+/// checker to prove that the lease failed to expire.
 const WATCHED_MS: u64 = 15_000;
 /// Number of nil reads after which a key is abandoned.
 const FINAL_NIL_READS: u32 = 4;

@@ -26,7 +26,7 @@ use crate::register::read;
 pub const NAME: &str = "lock";
 /// Error for an `acquire` while another client holds the lock.
 pub const HELD: &str = "held";
-/// Error for an operation whose token does not hold the lock.
+/// Error for an operation whose token is not the current lock holder's.
 pub const NOT_HOLDER: &str = "not-holder";
 
 /// Range of a lock's TTL.
@@ -40,7 +40,7 @@ const RECENT_TOKENS: usize = 3;
 pub enum LockOp {
     /// Acquires the lock.
     Acquire { ttl_ms: u64 },
-    /// Writes the key if `token` holds the lock.
+    /// Writes the key if `token` is the current lock holder's token.
     Write { token: u64, value: Value },
     /// Releases the lock.
     Release { token: u64 },

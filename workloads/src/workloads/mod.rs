@@ -125,8 +125,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "enqueues and dequeues; no element may be dequeued twice or out of order",
         model: "queue",
         clients: additions::QUEUE,
-        // The weight is 0 because, if more workloads had a positive weight, ten runs would no longer cover every workload of weight 2
-        // or more.
+        // Ten runs should cover every workload of weight 2 or more. They would not if any more workloads had a positive weight, so this
+        // one has 0.
         weight: 0,
         build: additions::queue,
         weaker: Some(("total-queue", eventual::queue)),
@@ -192,7 +192,7 @@ pub struct Workload {
     /// The main phase, including rate and time limit. Uses only client threads; add nemesis operations with
     /// [`any`](crate::generator::any).
     pub generator: BoxGenerator,
-    /// The final phase, run after all faults are healed. Shares state with `generator`, so it must not be peeked before that is
+    /// The final phase, run after all faults are healed. Shares state with `generator`, so it must not be peeked until `generator` is
     /// exhausted.
     pub final_generator: Option<BoxGenerator>,
 }
@@ -236,7 +236,8 @@ pub struct WorkloadOptions {
     pub nodes: usize,
     /// How long the final phase may wait for the system, e.g. for its replicas to converge.
     pub recovery_ms: u64,
-    /// The model that will check the history, if it is not the workload's own. See [`WorkloadEntry::weaker`].
+    /// The model that will check the history. It matters only if it names the workload's weaker checker, which needs a different
+    /// variant of the workload. See [`WorkloadEntry::weaker`].
     pub model: String,
 }
 
@@ -278,8 +279,8 @@ impl WorkloadOptions {
         }
     }
 
-    /// Builds a workload over the independent keys 0, 1, 2, … Each key runs `operations` with its own seed, up to the per-key
-    /// limits. The final phase retries `last` on every used key until it is `ok`.
+    /// Builds a workload over the independent keys 0, 1, 2, … Each key runs `operations` with its own seed, up to the per-key limits.
+    /// The final phase runs `last` on every used key, and retries it until it is `ok`, for at most `MAX_FINAL_ATTEMPTS` attempts.
     pub(crate) fn per_key_workload(
         &self,
         name: &str,
@@ -290,7 +291,7 @@ impl WorkloadOptions {
         Workload { generator, final_generator: Some(final_phase(used, last)) }
     }
 
-    /// Returns the main phase of [`Self::per_key_workload`], and the number of keys that it has used.
+    /// Returns the main phase of [`Self::per_key_workload`], and a shared counter of the keys that it has used so far.
     pub(crate) fn on_keys(
         &self,
         name: &str,
@@ -355,7 +356,8 @@ impl WorkloadOptions {
     }
 }
 
-/// Returns a generator that retries `last` on each key in `0..used` until it is `ok`. `used` is read lazily.
+/// Returns a generator that retries `last` on each key in `0..used` until it is `ok`, for at most `MAX_FINAL_ATTEMPTS` attempts. `used`
+/// is read only when the generator runs, so it may still grow after this call.
 pub(crate) fn final_phase(
     used: Arc<AtomicI64>,
     last: impl Fn(&Value) -> Op + Send + 'static,
@@ -364,7 +366,7 @@ pub(crate) fn final_phase(
     on_clients(concurrent_keys(1, used_keys(used), until_ok)).boxed()
 }
 
-/// Iterates over the keys `0..used`. `used` is read lazily.
+/// Iterates over the keys `0..used`. `used` is read at each step, so it may still grow after this call.
 pub(crate) fn used_keys(used: Arc<AtomicI64>) -> impl Iterator<Item = Value> + Send {
     (0..).take_while(move |key| *key < used.load(Ordering::SeqCst)).map(Value::Int)
 }
@@ -399,11 +401,11 @@ pub struct WorkloadEntry {
     pub name: &'static str,
     /// One-line description for users.
     pub summary: &'static str,
-    /// The model that checks its histories, as given to `labrys check --model`, or the session-guarantee checker. The initial
-    /// state is empty.
+    /// The name of the model that checks the workload's histories, as given to `labrys check --model`. For `sessions`, it names the
+    /// session-guarantee checker instead. The model starts from an empty state.
     pub model: &'static str,
-    /// The workload whose operations a client must implement, usually this one. A system that supports that workload supports
-    /// this one too.
+    /// The name of the workload whose operations a client must implement. It is usually this workload's own name. But `sessions`, for
+    /// example, names `register`, so every system that supports `register` also supports `sessions`.
     pub clients: &'static str,
     /// Relative probability of being picked when `--workload` is not given. A workload of weight 0 is picked only if the system lists
     /// no other.
@@ -412,7 +414,7 @@ pub struct WorkloadEntry {
     pub build: fn(&WorkloadOptions) -> Workload,
     /// The name of a checker for a weaker guarantee, and the builder of the workload variant that this checker needs.
     pub weaker: Option<(&'static str, fn(&WorkloadOptions) -> Workload)>,
-    /// Returns an operation on the given key to which a healthy node responds.
+    /// Returns an operation on the given key. The harness sends it to find out whether a node is ready to serve clients.
     pub probe: fn(Value) -> Op,
 }
 

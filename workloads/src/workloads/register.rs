@@ -1,8 +1,8 @@
 //! The `register` workload: reads, writes and compare-and-set on independent keys.
 //!
-//! The generator follows Jepsen's linearizable register. Each group of threads works on its own key for a bounded number of
-//! operations and processes. Half of a group only reads, so that reads continue while writers wait for timeouts. The rest write
-//! (one in three) or compare-and-set (two in three).
+//! The generator follows Jepsen's linearizable register. Each group of threads works on its own key for a bounded number of operations
+//! and processes. Half of a group only reads, so that reads continue while writers wait for timeouts. In the other half, one operation
+//! in three is a write, and the rest are compare-and-sets.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -10,8 +10,8 @@
 //! | `write` | the value | the same |
 //! | `cas` | `[expected new]` | the same |
 //!
-//! A `cas` that finds a different value is `fail` with the error `:precondition-failed`, which the checker treats as an
-//! observation. Any other `fail` means only that the operation had no effect.
+//! A `cas` that finds a different value is `fail` with the error `:precondition-failed`, which the checker treats as evidence that the
+//! register did not hold the expected value. Any other `fail` means only that the operation had no effect.
 //!
 //! Keys are numbered in order of use. Each key has its own random stream, so its operations depend only on its own completions.
 
@@ -78,7 +78,8 @@ pub(crate) fn read() -> Op {
 fn operations(readers: usize, mut updates: Updates, seed: Seed) -> BoxGenerator {
     let updates = from_fn(seed.fork("updates"), move |rng| updates.next(rng)).boxed();
     if readers == 0 {
-        // A single thread has to do both: as many reads as writes, and twice as many compare-and-sets.
+        // The group has a single thread, which must both read and update. It issues reads, writes and compare-and-sets in the ratio
+        // 1:1:2.
         return mix_weighted(seed.fork("mix"), vec![(1, repeat(read()).boxed()), (3, updates)]).boxed();
     }
     reserve(vec![(readers, repeat(read()).boxed())], updates).boxed()
@@ -121,8 +122,8 @@ impl Updates {
         }
     }
 
-    /// Picks the expected value, or returns `None` if there is no candidate yet. Never expects nil: most systems need a different
-    /// command for that.
+    /// Picks the expected value, or returns `None` if values are unique and none has been generated yet. Never picks nil, because most
+    /// systems need a different command to write a key only if it does not exist.
     fn expected(&mut self, rng: &mut Rng) -> Option<Value> {
         let expected = match self.values {
             WrittenValues::Below(bound) => i64::from(rng.random_range(0..bound.max(1))),

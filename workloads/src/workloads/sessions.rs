@@ -1,7 +1,7 @@
 //! The `sessions` workload: reads and writes of a few shared keys, for systems whose reads may be stale.
 //!
-//! Every process is a session. With few keys, a session soon reads a key that it has written or read before. Half of the
-//! operations are writes. Keys are replaced after a number of operations, and each is read once more at the end.
+//! Every process is a session. With few keys, a session soon reads a key that it has written or read before. Half of the operations are
+//! writes. A key is replaced with a new one after `ops_per_key` operations. Every key is read once more at the end.
 //!
 //! The operations are the `read` and `write` of the `register` workload. Values are unique per key, so a read identifies the
 //! write that it saw.

@@ -1,10 +1,10 @@
 //! The `list-append` and `rw-register` workloads: transactions on a few shared keys.
 //!
-//! A transaction has one to four steps; one transaction in sixteen has up to sixteen steps. Each step picks an active key uniformly,
-//! so fewer keys mean more contention. One transaction in four is read-only; in the others, half of the steps are reads. Keys are
-//! replaced after a number of steps to keep lists short, and each is read once more at the end.
+//! A transaction has one to four steps; one transaction in sixteen has up to sixteen steps. Each step picks an active key uniformly, so
+//! fewer keys mean more contention. One transaction in four is read-only; in the others, half of the steps are reads. To keep lists
+//! short, a key is replaced with a new one after `ops_per_key` steps. Every key is read once more at the end.
 //!
-//! The function is `txn`. It is invoked with the steps, and completes with the same steps with the read values filled in:
+//! The function is `txn`. It is invoked with the steps, and returns the same steps, with the result of each read filled in:
 //!
 //! | step | what it does | workload |
 //! | --- | --- | --- |

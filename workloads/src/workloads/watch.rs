@@ -1,8 +1,8 @@
 //! The `watch` workload: clients observe writes through watches, which they resume repeatedly.
 //!
-//! Each group of threads works on its own key. Half of the operations write a new value. The others start a watch after a
-//! previously delivered change, usually the latest, and return all changes since. Every watch thus resumes another, often on a
-//! different node. At the end, each key is watched once more.
+//! Each group of threads works on its own key. Half of the operations write a new value. The others are watches. A watch starts just
+//! after a change that was already delivered, usually the latest, and returns all later changes. It thus resumes an earlier watch,
+//! often on a different node. Only the first watches of a key start from its first change. At the end, each key is watched once more.
 //!
 //! The history is that of a log:
 //!
@@ -29,7 +29,7 @@ use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assig
 /// The workload's name.
 pub const NAME: &str = "watch";
 
-/// Number of recent cursors that a watch may resume from.
+/// Number of recent cursors that a watch may resume from. A cursor is the argument of a `poll`: `[n position]`, or nil.
 const RECENT_CURSORS: usize = 3;
 
 /// An operation on a watched key.
@@ -109,7 +109,7 @@ impl Watchers {
     fn next_op(&mut self) -> Op {
         if self.rng.random() {
             self.sent += 1;
-            // The value is a string, because an integer that a completion echoes could be mistaken for an offset.
+            // The value is a string: the completion echoes it, and an integer there could be mistaken for an offset.
             return Op::new("send", Value::from(format!("#{}", self.sent)));
         }
         let is_behind = self.rng.random_range(0..4) == 0;

@@ -1,9 +1,9 @@
 //! The `write-skew` workload: several clients each insert a row under the same key, provided that the key has no row yet. At most one
 //! may succeed.
 //!
-//! Each group of threads makes two to four insertions in quick succession, and then moves to the next key. A client reads *all*
-//! rows under the key with a predicate, so the system must detect a phantom: a row that did not exist at the time of the read.
-//! Transactions on single keys, as in `list-append`, never exercise this.
+//! Each group of threads makes two to four insertions in quick succession, and then moves to the next key. Before it inserts, a client
+//! runs a predicate query for *all* rows under the key. To prevent a second insertion, the system must therefore detect a phantom: a
+//! row that did not exist at the time of the read. Transactions on single keys, as in `list-append`, never exercise this.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |

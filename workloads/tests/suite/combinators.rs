@@ -40,7 +40,7 @@ fn stagger_does_not_burst_after_a_stall() {
         .operation_limit(100)
         .run(clients(forever("read").stagger(MILLISECOND, Seed(1))));
     let times = times_ms(&simulated);
-    // The operation that was due, plus a backlog of at most ten milliseconds.
+    // When the stall ends, only the operation that was due and at most ten milliseconds' worth of backlog may run at once.
     let at_once = times.iter().skip(1).filter(|ms| **ms <= times[0] + 1_001).count();
     assert!((2..30).contains(&at_once), "{times:?}");
 }

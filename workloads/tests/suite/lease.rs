@@ -82,7 +82,7 @@ fn leases_are_revoked_or_left_to_expire_and_then_read() {
             .collect();
         if invoked(events, "revoke").is_empty() {
             left_alone += 1;
-            // Leases never expire in this map, so the key is read until the checker would be sure.
+            // Leases never expire in this map, so the key must be read for long enough that the checker could prove the missing expiry.
             let watched_ns = events.last().expect("events").time_ns - events[last].time_ns;
             assert!(watched_ns >= 15_000 * MILLISECOND_NS, "key {key}: {watched_ns} ns");
             assert!(reads.iter().all(|is_nil| !is_nil), "key {key}");

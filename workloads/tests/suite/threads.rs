@@ -165,7 +165,8 @@ fn a_group_takes_keys_in_order_and_skips_empty_ones() {
 
 #[test]
 fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
-    // Key 0 is exhausted after two invocations. They succeed while key 1 is active, and must not count as its success.
+    // Key 0 is exhausted after two invocations. They succeed after the group has moved on to key 1, and must not count as a success on
+    // key 1.
     let generator = concurrent_keys(usize::MAX, keys(2), |key| match key.as_int() {
         Some(0) => forever("read").limit(2).boxed(),
         _ => forever("read").until_ok().limit(3).boxed(),
@@ -173,7 +174,8 @@ fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
     let simulated = Simulation::new(3)
         .reply(|invocation| match invocation.op.key {
             Some(Value::Int(0)) => Reply::ok(&invocation.op, 10),
-            _ => Reply::fail(1),
+            // The first attempt on key 1 ends after key 0's successes have arrived.
+            _ => Reply::fail(20),
         })
         .run(clients(generator));
     assert_eq!(simulated.invocations().filter(|event| key_of(event) == 1).count(), 3);

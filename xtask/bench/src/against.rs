@@ -43,7 +43,7 @@ impl Run {
         Run { validity: None, note: note.into(), milliseconds: None, peak_bytes: None, ratio: None }
     }
 
-    /// Returns whether larger histories should be skipped.
+    /// Returns whether the command failed to decide this history, in which case it skips the larger histories of the series.
     pub fn gave_up(&self) -> bool {
         !matches!(self.validity, Some(Validity::Valid | Validity::Invalid))
     }

@@ -42,7 +42,8 @@ impl Ended {
     }
 }
 
-/// Returns a flag that a signal sets. A second signal exits at once, which closes the children's pipes and so ends them.
+/// Returns a flag that is set on SIGINT, SIGTERM or SIGHUP. On a second signal this process exits at once. That closes the children's
+/// standard input, so they exit too.
 pub(crate) fn interrupted() -> anyhow::Result<Arc<AtomicBool>> {
     let flag = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
@@ -81,7 +82,7 @@ struct Process {
     /// The child exits when this is closed.
     _stdin: ChildStdin,
     replies: Receiver<Reply>,
-    /// Once the child is reaped, its PID may be reused.
+    /// Whether the child has been reaped. After that its PID may be reused, so it must not be signalled.
     is_reaped: bool,
 }
 
@@ -135,7 +136,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Until the child is reaped, its PID names its group, even if only its descendants are left.
+        // Until the child is reaped, its PID still identifies its process group, even if the child has exited and only its descendants
+        // are left.
         if !self.is_reaped {
             let _ = killpg(Pid::from_raw(self.child.id() as i32), Signal::SIGKILL);
             let _ = self.child.wait();

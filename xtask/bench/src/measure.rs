@@ -38,7 +38,7 @@ impl Measurement {
         Measurement { row: *row, validity, note: note.into(), checked: None, against: Vec::new() }
     }
 
-    /// Returns whether the verdict contradicts how the history was generated.
+    /// Returns whether the verdict is wrong: valid for a history with a planted violation, or invalid for a history without one.
     pub fn is_wrong(&self) -> bool {
         let contradicted =
             if self.row.stale_at_per_cent.is_some() { Validity::Valid } else { Validity::Invalid };
@@ -90,7 +90,7 @@ pub struct Report {
     pub results: serde_json::Value,
     /// The printed table.
     pub table: String,
-    /// Whether any verdict contradicts how its history was generated.
+    /// Whether any verdict is wrong: valid for a history with a planted violation, or invalid for a history without one.
     pub is_wrong: bool,
 }
 
@@ -156,7 +156,7 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Measures a series. Each row gets its growth exponent relative to the previous one.
+    /// Measures a series. Each row also reports its slope: the exponent with which the time grew since the previous row.
     fn series(&mut self, series: &Series) -> anyhow::Result<Value> {
         self.table.begin_series(series);
         let (mut rows, mut before): (Vec<Value>, Option<Measurement>) = (Vec::new(), None);
@@ -257,7 +257,7 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns the growth exponent between two rows.
+/// Returns the exponent with which the time grows along the axis between two rows: 1 is linear, and 2 is quadratic.
 fn slope(along: Axis, before: &Measurement, after: &Measurement) -> Option<f64> {
     let (before_ms, after_ms) = (before.decided_ms()?, after.decided_ms()?);
     let growth = along.of(&after.row) / along.of(&before.row);

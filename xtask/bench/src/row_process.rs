@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::rows::Row;
 use crate::simulation::{self, Cost, Runs};
 
-/// A fast check is repeated for this long and the best round counts, because noise only ever adds time.
+/// A fast check is repeated for up to this long. The fastest round is reported, because noise only ever adds time.
 const REPEAT_FOR: Duration = Duration::from_millis(200);
 const ROUNDS_LIMIT: u32 = 20;
 
@@ -73,11 +73,11 @@ pub(crate) struct Checked {
     pub validity: Validity,
     pub reason: String,
     pub algorithm: String,
-    /// The best round.
+    /// Wall-clock time of the fastest round.
     pub milliseconds: f64,
-    /// The first round.
+    /// Wall-clock time of the first round.
     pub first_milliseconds: f64,
-    /// CPU time of the best round over all threads, which does not depend on the machine's load.
+    /// CPU time of the fastest round, summed over all threads. Unlike wall-clock time, it hardly depends on the machine's load.
     pub cpu_milliseconds: f64,
     pub rounds: u32,
     /// Resident memory before the first round: the program and the history.
@@ -146,7 +146,8 @@ fn check_row(
     // The checker enforces its own limit; this is a backstop for memory that it does not track.
     let data_bytes = status_bytes("VmData")?;
     limit_memory(data_bytes + memory_limit_bytes as u64 + memory_limit_bytes as u64 / 2 + (64 << 20))?;
-    // Resets the peak. If that fails, the peak includes generating the history, which needs no more than the history itself.
+    // Reset the kernel's record of peak memory. If that fails, the peak also covers the generation of the history. That is harmless,
+    // because generating needs no more memory than the history itself.
     let _ = std::fs::write("/proc/self/clear_refs", "5");
     let loaded_bytes = status_bytes("VmRSS")?;
     send(&Reply::Ready)?;
@@ -192,8 +193,8 @@ fn round(
     Ok((verdict, started.elapsed()))
 }
 
-/// Names the deciding algorithms, with the number of partitions of each if there are several. For a check without partitions, returns the
-/// checker's name.
+/// Returns the names of the algorithms that decided the partitions. If there are several algorithms, each name is followed by the
+/// number of partitions that it decided. For a check without partitions, returns the checker's name.
 fn algorithm(verdict: &Verdict) -> String {
     let mut names: Vec<&str> = Vec::new();
     for check in &verdict.checks {

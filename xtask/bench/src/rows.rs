@@ -99,7 +99,8 @@ impl Row {
         }
     }
 
-    /// Returns whether each word of `filter` matches: a word of the row's name, `stale`, or `transactions`.
+    /// Returns whether every word of `filter` matches this row. `stale` matches rows with a wrong result, and `transactions` matches
+    /// the transactional kinds. Any other word must occur in the row's name.
     pub fn matches(&self, filter: &str) -> bool {
         let name = self.to_string();
         filter.split_whitespace().all(|word| match word {
@@ -159,8 +160,9 @@ pub(crate) struct Series {
 const STALE: &[Option<u32>] = &[None, Some(50), Some(90)];
 const QUICK_STALE: &[Option<u32>] = &[None, Some(90)];
 
-/// The three series of one kind. After the kind come: the history lengths to try, and the fixed client count; the client counts to try, and
-/// the fixed length; the crash rates to try, per mille, and the fixed (length, client count).
+/// A kind, followed by two fields for each of its three series. The first series varies the history length: its fields are the lengths
+/// and the fixed client count. The second varies the client count: its fields are the counts and the fixed length. The third varies the
+/// crash rate: its fields are the rates, per mille, and the fixed (length, client count).
 type Sizes = (Kind, &'static [usize], usize, &'static [usize], usize, &'static [u32], (usize, usize));
 
 const FULL: &[Sizes] = &[
@@ -193,7 +195,7 @@ const QUICK: &[Sizes] = &[
 pub(crate) fn sweep(quick: bool) -> Vec<Series> {
     let (sizes, stale) = if quick { (QUICK, QUICK_STALE) } else { (FULL, STALE) };
     let of_kind = |sizes: &'static Sizes| {
-        // The last position is too slow for this kind.
+        // For this kind, a history with the wrong result at 90% takes too long to check.
         let stale = if sizes.0 == Kind::QueueOfFive { &stale[..2] } else { stale };
         stale.iter().flat_map(move |stale| series(sizes, *stale))
     };
@@ -248,13 +250,14 @@ fn series(sizes: &Sizes, stale_at_per_cent: Option<u32>) -> [Series; 3] {
 /// A performance requirement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Bound {
-    /// A verdict within this time, and the peak memory of the whole process below this many MB (10^6 bytes).
+    /// The check decides correctly within this time. If `megabytes` is set, the peak memory of the whole process stays below that many
+    /// MB (10^6 bytes).
     Decided { milliseconds: f64, megabytes: Option<f64> },
     /// Under this memory limit the verdict is unknown, and the check exceeds the limit by at most 20%.
     MemoryLimit { bytes: usize },
-    /// Under this time limit the verdict is unknown, at most 20% late.
+    /// Under this time limit the verdict is unknown, and the check overruns the limit by at most 20%.
     TimeLimit { milliseconds: u64 },
-    /// Under this time limit the check returns any correct verdict, at most 20% late.
+    /// Under this time limit the verdict is correct or unknown, and the check overruns the limit by at most 20%.
     DecidedOrTimeLimit { milliseconds: u64 },
 }
 
@@ -305,7 +308,7 @@ pub(crate) fn targets() -> Vec<Target> {
     add(Kind::Five, 2_000, 10, 50, &STALE[1..], within(200.0));
     add(Kind::Queue, 100_000, 10, 0, STALE, within(1_000.0));
     add(Kind::QueueSearch, 1_000, 5, 0, STALE, Bound::DecidedOrTimeLimit { milliseconds: 5_000 });
-    // Only valid histories, because a stale read would be found quickly.
+    // These two targets must reach their limits, so they use only valid histories. A stale read would be found too quickly.
     add(Kind::Hundred, 2_000, 40, 0, &STALE[..1], Bound::MemoryLimit { bytes: 64 << 20 });
     add(Kind::Hundred, 2_000, 40, 0, &STALE[..1], Bound::TimeLimit { milliseconds: 1_000 });
     add(Kind::ListAppend, 1_000_000, 20, 0, &STALE[..1], within_both(10_000.0, 2_000.0));

@@ -96,7 +96,7 @@ pub struct SimulationReport {
 }
 
 impl SimulationReport {
-    /// Returns whether any run was not valid, although no defect is enabled.
+    /// Returns whether any run was not valid. No defect is enabled, so every run should be valid.
     #[must_use]
     pub fn is_wrong(&self) -> bool {
         self.rows.iter().any(|row| row.not_valid > 0)

@@ -31,7 +31,8 @@ enum Bench {
     Sim(SimulationOptions),
 }
 
-/// Returns 1 if a verdict was wrong, otherwise 0.
+/// Runs the chosen benchmark and returns the exit code: 0, or 1 if a verdict was wrong. For `store`, the exit code of the process
+/// inside the namespaces is passed on.
 pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     let write = |bench: &str, table: &str| match &arguments.markdown {
         Some(file) => docs::replace(file, &format!("cargo xtask bench {bench}"), table),

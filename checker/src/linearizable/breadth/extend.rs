@@ -11,8 +11,10 @@ use super::{Breadth, Item, Move, Options};
 use crate::budget::{Account, Exhausted};
 
 impl<const W: usize> Breadth<'_, W> {
-    /// Records a configuration that is closed under pure operations. It survives if the completing operation, in
-    /// `slot`, has just become done. It is queued for extension if it is new and that operation can still be used.
+    /// Records a configuration in which all legal pure operations are done. `slot` holds the operation that completes at this level,
+    /// and `was_done` says whether it was done before the last step. The configuration survives the level if that operation is done,
+    /// unless it was done before and is still available, in which case an ancestor has already survived. The configuration is queued
+    /// for extension if it is new and that operation is not yet done or is still available.
     pub(super) fn reach(
         &mut self,
         configuration: Configuration<W>,
@@ -222,7 +224,7 @@ impl<const W: usize> Breadth<'_, W> {
         if next == REFUSED || next == state {
             return;
         }
-        // Stop at the first hit: each test may create a new state.
+        // Stop at the first group that this step enables, because each call of `is_enabled` may create a new state.
         let compiled = &mut self.compiled;
         let mut invoked_groups =
             self.problem.groups.iter().take_while(|group| group.arrivals[0] <= self.level);

@@ -1,40 +1,42 @@
 //! The breadth-first search, level by level.
 //!
 //! This is Lowe's just-in-time linearization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29,
-//! 2017, section 3), as in Knossos's `linear`. Only a completion forces work: configurations in which its operation is
-//! done survive, and the others are extended by sequences of operations in flight that end in it. Any linearization
-//! splits into such sequences when it is cut after the operations of completions 0, 1, …, because whatever precedes an
-//! operation was invoked before that operation completed. The first completion that no configuration survives ends the
-//! shortest non-linearizable prefix.
+//! 2017, section 3), as in Knossos's `linear`. The search keeps a set of configurations, the *frontier*, and changes it only when an
+//! operation completes. Configurations that have already linearized that operation survive. The others are extended by sequences of
+//! operations in flight that end with that operation. Any linearization splits into such sequences when it is cut after the operations
+//! of completions 0, 1, …, because whatever precedes an operation was invoked before that operation completed. The first completion
+//! that no configuration survives ends the shortest non-linearizable prefix.
 //!
 //! # Pruning rules and their proof
 //!
-//! Fix an order up to some level that uses the fewest crashed operations and places them as late as possible. Claim: after each level,
-//! some configuration *follows* this order. That is, it has the state of the order cut at that level, has at least its
-//! bits (operations before the cut are done, the others available), and has used no more crashed operations. By
-//! induction over the steps, each rule keeps such a configuration.
+//! The module `frontier` defines the two bits, *done* and *available*, that a configuration has for each operation in flight. Among the
+//! legal orders up to some level, fix one that uses the fewest crashed operations and places them as late as possible. Claim: after
+//! each level, some configuration *follows* this order. That is, it has the state of the order cut at that level, has at least its bits
+//! (operations before the cut are done, the others available), and has used no more crashed operations. By induction over the steps,
+//! each rule keeps such a configuration.
 //!
-//! - **Dominance** ([`super::frontier`]). A configuration that dominates a follower is a follower.
+//! - **Dominance** ([`super::frontier`]). If a configuration follows the order, then so does any configuration that dominates it.
 //! - **Pure operations** in flight are marked done as soon as they are legal. This only adds a bit.
-//! - **Equal calls in flight.** Of available operations with equal calls, the one that completes first is taken, unless
-//!   it is done and the other is not. Swapping them preserves the order's validity, as in the depth-first search.
+//! - **Equal calls in flight.** Of available operations with equal calls, only the one that completes first is tried. If that one is
+//!   already done, the first that is not yet done is tried too, unless it is a blind write (see below). Swapping two equal operations
+//!   preserves the order's validity, as in the depth-first search.
 //! - **Crashed operations** are used only after equal ones in flight, only if they change the state, and only if they
 //!   enable a step. An order with the fewest crashed operations uses no others. Crashed updates of a set are used only if an
 //!   operation in flight can observe them, which is the case in an order that places them as late as possible.
-//! - **Hidden writes.** Let w be a blind write ([`super::domain`]) that is taken now. Any other blind write in flight
-//!   can be placed directly before w without affecting any later state. So all of them become done and stay available:
-//!   one that is used later for its effect is simply not placed here, which does not affect the others. In addition,
-//!   one operation y of any kind that is legal in the state before w can be placed before all of them, and also becomes
-//!   done and stays available. (Only one, because a second might be legal only after the first.) Subsets of hidden
-//!   writes are therefore never enumerated. The rule only adds bits, so it loses nothing, and [`super::path`]
-//!   constructs the order that justifies them.
+//! - **Hidden writes.** A *blind write* is legal in every state and always leads to the same state ([`super::domain`]). Let w be a
+//!   blind write that is taken now. Any other blind write in flight can be placed directly before w without affecting any later state.
+//!   So all these *hidden* writes become done and stay available. If one of them is later used for its effect, it is placed there
+//!   instead of before w, which does not affect the others. In addition, one operation y of any kind that is legal in the state before
+//!   w can be placed before all hidden writes, and also becomes done and stays available. (Only one, because a second might be legal only
+//!   after the first.) Subsets of hidden writes are therefore never enumerated. The rule only adds bits, so it loses nothing, and
+//!   [`super::path`] constructs the order that justifies them.
 //!
 //! # Beam width
 //!
 //! After each level the search keeps at most `width` configurations, those with the most bits. A linearizable history
 //! usually needs few. If the search reaches the end, it has a linearization. If the frontier becomes empty although nothing was
-//! discarded, no linearization exists. Otherwise it returns to the first level at which it discarded something, with four times
-//! the width.
+//! discarded, no linearization exists. If it becomes empty after something was discarded, the search returns to the first level at
+//! which it discarded something, with four times the width.
 
 mod extend;
 
@@ -102,7 +104,8 @@ struct Move<const W: usize> {
     slot: u32,
     /// Always `false` for a crashed operation.
     is_blind_write: bool,
-    /// Operations in flight with an equal call that complete earlier; for a crashed operation, all of them.
+    /// The operations in flight that have an equal call and complete earlier. A crashed operation never completes, so for it these are
+    /// all equal operations in flight.
     equal: Bits<W>,
     /// For a crashed operation: the operations in flight that it enables.
     enables: Bits<W>,
@@ -125,7 +128,7 @@ struct Options<const W: usize> {
 #[derive(Clone, Copy, Debug)]
 struct Item {
     number: u32,
-    /// If the last step was a crashed operation that set no bit, the state before it.
+    /// The state before the last step, if that step used a crashed operation and made no operation done.
     before: Option<StateId>,
 }
 
@@ -182,8 +185,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         Breadth { width, ..self }
     }
 
-    /// Sets the initial frontier. It already accounts for the slots in `known`, and its crash sets are interned in
-    /// `sets`.
+    /// Sets the initial frontier. The bits of the slots in `known` are already up to date in its configurations, and their crash sets
+    /// are interned in `sets`.
     pub fn begin(&mut self, frontier: Vec<Configuration<W>>, known: Bits<W>, sets: CrashSets) {
         let entries = (0..self.problem.arrivals[1]).zip(&self.problem.entries);
         let done = entries.filter(|(_, entry)| has(&known, entry.slot)).map(|(number, _)| number).collect();

@@ -21,7 +21,7 @@ pub(super) fn stores_vector(operation: &Operation) -> bool {
     }
 }
 
-/// Returns the steps of a transaction, from its completion if it succeeded.
+/// Returns the steps of a transaction: from its completion if it succeeded, and otherwise from its invocation.
 pub(super) fn steps<'h>(operation: &Operation<'h>) -> &'h [Value] {
     let steps = match operation.completion() {
         Completion::Ok { value, .. } => value,

@@ -13,13 +13,13 @@
 //! | any | any other `fail` | no effect |
 //! | any | `info` | its writes may take effect at any later time; its reads are ignored |
 //!
-//! `read`, `write` and `remove` are aliases of `get`, `put` and `delete`. The initial value is a map, or else the value
-//! of every key. It defaults to nil.
+//! `read`, `write` and `remove` are aliases of `get`, `put` and `delete`. If the initial value is a map, it gives the value of
+//! each key. Any other initial value is the value of every key. It defaults to nil.
 //!
 //! # Keys
 //!
-//! If an operation has a key field, its value is `v` or `[a b]`. Otherwise the value includes the key: `[k v]` or `[k
-//! [a b]]`, and `[k nil]` or `k` for `get` and `delete`. A `get` may return `v` or `[k v]`; but if the history stores
+//! If an operation has a key field, its argument is just `v` or `[a b]`. Otherwise the argument includes the key: `[k v]` or
+//! `[k [a b]]`, and `[k nil]` or `k` for `get` and `delete`. A `get` may return `v` or `[k v]`; but if the history stores
 //! vectors, the result of `get k` is always `v`. Transactions carry their keys in their steps.
 //!
 //! # Partitions
@@ -58,7 +58,7 @@ pub struct Map {
     initial: Entries<Value, Value>,
     /// The initial value of all other keys.
     default_value: Value,
-    /// Whether some operation stores a vector, so that a result `[k v]` may be a value.
+    /// Whether some operation stores a vector. If so, a result `[k v]` may be a stored vector rather than a key and its value.
     has_vectors: bool,
     parts: Parts,
 }
@@ -146,7 +146,7 @@ impl Model for Map {
         call.iter().all(|step| step.action.role().is_pure())
     }
 
-    /// Without appends, a key holds its initial value or a written one.
+    /// Without appends, there are finitely many states: a key holds either its initial value or a value that was written.
     fn is_finite(&self) -> bool {
         self.parts.are_finite()
     }
@@ -161,7 +161,8 @@ impl Model for Map {
     }
 
     fn heap_bytes(&self, state: &Self::State) -> usize {
-        // Only the last changed value is unshared, and it can be identified only if the state has a single entry.
+        // Only the value that changed last is not shared with other states. The state does not record which value that is, so it
+        // is counted only if the state has a single entry.
         let text = match state.first() {
             Some((_, Value::String(text))) if state.len() == 1 => text.len(),
             Some((_, Value::Vector(elements))) if state.len() == 1 => size_of_val(&**elements),

@@ -96,7 +96,7 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
 }
 
 /// Key 0 holds a map, and key 1 a list whose elements may equal keys, so `[1 2]` is a value and not a `[key value]`
-/// pair. Reads may return them in another representation.
+/// pair. A read may return the map with its entries reversed, and the list as either a vector or a list.
 struct Collections;
 
 impl Object for Collections {
@@ -203,7 +203,7 @@ impl Object for Registers {
         Called { process, key: None, f: "txn", argument: Value::vector(steps) }
     }
 
-    /// An empty transaction reveals its steps only in its completion.
+    /// A transaction that is invoked with no steps reveals its actual steps in its completion.
     fn answers(state: &State, call: &Called) -> Vec<(Answer, State)> {
         let [x, y] = ["x", "y"].map(Value::keyword);
         match call.argument.as_sequence().unwrap() {

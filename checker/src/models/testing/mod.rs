@@ -1,7 +1,7 @@
-//! The test that every model runs: it must agree with brute force over an independent [`Object`], and the properties
-//! that it declares must hold.
+//! The test that every model runs: the model must agree with a brute-force check that uses an independent [`Object`], and the
+//! properties that the model declares must hold.
 //!
-//! For a longer run with counts:
+//! For a longer run that prints how many histories of each kind were tested:
 //!
 //! ```sh
 //! LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker --lib models:: -- --nocapture
@@ -130,7 +130,7 @@ struct Coverage {
     valid: u64,
     invalid: u64,
     ties: u64,
-    /// The number of removals from linearizable histories that were tested.
+    /// How often the test dropped operations from a linearizable history and checked that the rest is still linearizable.
     reduced: u64,
     /// The functions and outcomes in valid histories.
     outcomes: BTreeSet<String>,
@@ -151,8 +151,9 @@ impl Coverage {
     }
 }
 
-/// Checks random histories of `O` against brute force. `outcomes` lists what valid histories must cover, apart from
-/// timeouts: `f` for both `ok` and `info`, or `f error`.
+/// Checks random histories of `O` against brute force. `outcomes` is a comma-separated list of exactly the outcomes that the
+/// valid histories must contain, apart from timeouts. An entry `f` stands for the function `f` ending in both `ok` and `info`,
+/// and an entry `f error` for `f` failing with that error.
 pub fn agrees_with_brute_force<O: Object>(outcomes: &str) {
     let mut coverage = Coverage::default();
     let histories = histories(HISTORIES);

@@ -1,7 +1,7 @@
 //! Sequential objects that are implemented independently of the checker's models.
 //!
-//! A model decides whether a call *with its result* is legal; an [`Object`] lists the possible responses to a call. It
-//! generates random histories, and is the oracle that checks them by trying every order. The oracle reads whole
+//! A model decides whether a call *with its result* is legal; an [`Object`] lists the possible responses to a call. This module
+//! uses an object to generate random histories, and as the oracle that checks them by trying every order. The oracle reads whole
 //! operations and never partitions, so it also tests [`crate::Model::meaning`] and [`crate::Model::partition`].
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use rand::Rng as _;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answer {
     Ok(Value),
-    /// A failure with this error, or without one if it is empty.
+    /// A failure with this error. The empty string stands for a failure without an error.
     Fail(&'static str),
 }
 
@@ -68,7 +68,7 @@ pub struct Op {
     pub call: Called,
     pub outcome: Outcome,
     pub invoked: u64,
-    /// `u64::MAX` if the operation is pending at the end of the history: it is optional, but its result is known.
+    /// `u64::MAX` if the operation is pending at the end of the history: it need not take effect, but its result is known.
     pub completed: u64,
 }
 

@@ -135,9 +135,9 @@ impl Clauses {
         conflict.map_or(Ok(()), Err)
     }
 
-    /// Learns a clause from `conflict`, backjumps, and assigns the literal that the clause implies, which is then last
-    /// on the trail. All literals of `conflict` are false, at least one of them at the current decision level, which
-    /// must not be 0.
+    /// Learns a clause from `conflict`, backjumps, and assigns the literal that the clause implies, which is then last on the
+    /// trail. All literals of `conflict` must be false, and at least one must have been assigned at the current decision level.
+    /// That level must not be 0.
     pub fn learn(&mut self, conflict: &[Literal]) {
         let mut learned = self.analyze(conflict);
         learned[1..].sort_by_key(|literal| std::cmp::Reverse(self.level(*literal)));

@@ -80,8 +80,8 @@ impl Dag {
         }
     }
 
-    /// Adds an edge from each of `sources` to `target`. If necessary, moves `target` and its descendants to just after
-    /// the last source; nodes before `target` keep their positions. Linear in the nodes and edges between the two.
+    /// Adds an edge from each of `sources` to `target`. If necessary, moves `target` and its descendants to just after the last
+    /// source; nodes before `target` keep their positions. Linear in the nodes and edges between `target` and the last source.
     ///
     /// # Errors
     /// If that would close a cycle, changes nothing and returns the literals on a path from `target` to a source.

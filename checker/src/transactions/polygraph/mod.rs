@@ -1,22 +1,22 @@
 //! A conflict-driven solver for the orders that the greedy search in [`super::sequence`] does not find quickly.
 //!
-//! For any two writers `a` and `b` of a key, either `a` and all readers of its value precede `b`, or the reverse. Under
-//! snapshot isolation, `a` must also commit before `b` starts. An order exists if and only if these choices can be made
-//! without closing a cycle: the polygraph is acyclic (Papadimitriou, "The serializability of concurrent database
-//! updates", JACM 1979). Cobra (OSDI 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. There are
-//! quadratically many, so this solver creates them lazily:
+//! For any two writers `a` and `b` of a key, either `a` and all readers of its value precede `b`, or the reverse. Under snapshot
+//! isolation, `a` must also commit before `b` starts. An order exists if and only if these choices can be made without closing a
+//! cycle: the polygraph is acyclic (Papadimitriou, "The serializability of concurrent database updates", JACM 1979). Cobra (OSDI
+//! 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. The number of choices is quadratic, so this solver creates them
+//! lazily:
 //!
 //! 1. Replay a topological order of the known edges, up to the first write that overwrites a value too early.
 //! 2. Decide the order of the two writers, and add the edges of that choice, which repairs the topological order.
 //! 3. If they close a cycle, learn a clause from the choices on it and backjump.
 //!
-//! A replay that reaches the end is a witness, and a cycle that depends on no decision is a refutation. Every step
-//! assigns a new variable or learns a new clause, so the solver terminates. Chronological backtracking retries all
-//! unrelated choices made since a wrong one; clause learning does not.
+//! If a replay reaches the end, its order is a solution. If a cycle depends on no decision, there is no solution. Every step
+//! assigns a new variable or learns a new clause, so the solver terminates. Clause learning matters because chronological
+//! backtracking would retry all the unrelated choices made since the wrong choice.
 //!
-//! The running time depends on the initial order, so two solvers alternate: one starts from the timestamps, and one
-//! from the shape of the graph, because many histories have no meaningful timestamps. They are scheduled by work done,
-//! so the result is deterministic.
+//! The running time depends on the initial order, so two solvers alternate: one starts from the timestamps, and one from the shape
+//! of the graph, because many histories have no meaningful timestamps. The solver that has done less work runs next. No clock is
+//! involved, so the result is deterministic.
 
 mod clauses;
 mod dag;
@@ -60,7 +60,7 @@ pub(super) fn solve(
                 Some((earlier, later)) => solver.decide(earlier, later),
                 None => {
                     let operations =
-                        solver.dag.order.iter().copied().filter(|node| *node < accesses.number());
+                        solver.dag.order.iter().copied().filter(|node| *node < accesses.operation_count());
                     return Ok(Some(operations.collect()));
                 }
             },
@@ -75,10 +75,10 @@ pub(super) fn solve(
 const BYTES_PER_EDGE: usize = 24;
 const BYTES_PER_NODE: usize = 64;
 
-/// Returns the edges that need no choice: `known`, and those from each reader of an initial value to the writers of
-/// that key. The latter pass through one extra node for each key, so their number is linear.
+/// Returns the edges that need no choice: `known`, and those from each reader of an initial value to the writers of that key. The
+/// edges from readers pass through one extra node for each key, which keeps their number linear.
 fn successors(accesses: &Accesses, known: impl Iterator<Item = (u32, u32)>) -> Vec<Vec<u32>> {
-    let number = accesses.number();
+    let number = accesses.operation_count();
     let mut successors = vec![Vec::new(); number as usize + accesses.keys];
     known.for_each(|(from, to)| successors[from as usize].push(to));
     for operation in 0..number {
@@ -110,10 +110,11 @@ struct Solver<'a> {
     readers: Vec<Vec<u32>>,
     dag: Dag,
     clauses: Clauses,
-    /// The two writers of each variable, lower number first. The positive literal says that they commit in this order.
+    /// For each variable, the two writers whose order it stands for, lower ID first. The positive literal says that they commit in
+    /// this order.
     pairs: Vec<(u32, u32)>,
     literals: FxHashMap<(u32, u32), Literal>,
-    /// For each literal of the trail that has been propagated, [`Dag::added`] before its edges.
+    /// For each propagated literal of the trail, the value of [`Dag::added`] before that literal's edges were added.
     propagated: Vec<usize>,
     /// For each replayed node, the length of `overwritten` before it.
     replayed: Vec<usize>,
@@ -128,7 +129,7 @@ struct Solver<'a> {
 impl<'a> Solver<'a> {
     fn new(accesses: &'a Accesses, dag: Dag, is_exclusive: bool) -> Solver<'a> {
         let mut readers = vec![Vec::new(); accesses.number_of_writes()];
-        for reader in 0..accesses.number() {
+        for reader in 0..accesses.operation_count() {
             let reads = accesses.reads(reader).iter().filter(|read| read.writer != INITIAL);
             for write in reads.filter_map(|read| accesses.write(read.writer, read.key)) {
                 readers[write].push(reader);
@@ -155,17 +156,19 @@ impl<'a> Solver<'a> {
         self.clauses.bytes() + (self.dag.added() + self.pairs.len()) * BYTES_PER_EDGE
     }
 
-    /// Returns the operation of `writer`'s transaction that must follow the previous writer of each of its keys.
+    /// Returns the operation that must come after the previous writer of each key that `writer` writes. If `is_exclusive`, that is
+    /// the start of `writer`'s transaction; otherwise it is `writer` itself.
     fn start(&self, writer: u32) -> u32 {
         writer - u32::from(self.is_exclusive && self.accesses.is_known(writer))
     }
 
-    /// Continues the replay of the current order. Returns the first two consecutive writers of a key of which the later
-    /// one comes too early, or `None` if the order is a solution.
+    /// Continues the replay of the current order. Stops at the first write that comes too early: the value that it overwrites still
+    /// has readers or, if `is_exclusive`, the two transactions overlap. Returns the previous writer and the early one, or `None` if
+    /// the order is a solution.
     fn replay(&mut self) -> Option<(u32, u32)> {
         while let Some(&node) = self.dag.order.get(self.replayed.len()) {
             let undo = self.overwritten.len();
-            if node < self.accesses.number() {
+            if node < self.accesses.operation_count() {
                 let writes = self.accesses.writes(node);
                 self.work += 1 + writes.len();
                 let position = |node: u32| self.dag.positions[node as usize];
@@ -196,7 +199,8 @@ impl<'a> Solver<'a> {
         self.replayed.truncate(position);
     }
 
-    /// Returns the operations other than `later` that read a value of `earlier` under a key that `later` writes too.
+    /// Returns the operations, other than `later`, that read `earlier`'s write to a key that `later` also writes. If `earlier`
+    /// comes first, they must come between the two.
     fn readers_between(&self, earlier: u32, later: u32) -> impl Iterator<Item = u32> {
         let writes = self.accesses.numbered_writes(earlier);
         let shared = writes.filter(move |(_, key)| self.accesses.writes(later).contains(key));
@@ -211,7 +215,7 @@ impl<'a> Solver<'a> {
         of_start.max(last_reader.saturating_sub(position(later)))
     }
 
-    /// Decides the order of two writers, choosing the one that changes the current topological order least.
+    /// Decides the order of two writers, choosing the direction that changes the current topological order least.
     fn decide(&mut self, one: u32, other: u32) {
         let is_kept = self.displacement(one, other) <= self.displacement(other, one);
         let (earlier, later) = if is_kept { (one, other) } else { (other, one) };

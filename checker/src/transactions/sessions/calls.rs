@@ -11,7 +11,7 @@ use crate::model::{Model, ModelError};
 use crate::models::{Map, MapStep, Register, RegisterCall, wrong_argument};
 use crate::verdict::InvolvedTransaction;
 
-/// The map models. All others are single registers, possibly under independent keys.
+/// The models whose state is a map of keys. Every other model is a single register, of which there may be one per independent key.
 const MAPS: [&str; 2] = ["kv", "multi-register"];
 
 /// An operation's access to a key.
@@ -54,8 +54,8 @@ impl<'h> Calls<'h> {
             true => initial_value(initial, key),
             false => initial.of(Some(key)),
         };
-        // The invocation time of the first failed write of each key and value. An unknown initial value may coincide
-        // with it.
+        // For each key and value, the invocation time of the first failed write. A read of that value that completed earlier cannot
+        // have seen the write, so it may show the initial value.
         let mut failed: FxHashMap<(&Value, &Value), u64> = FxHashMap::default();
         for (position, step) in (0..).zip(steps) {
             let operation = &calls.operations[position as usize];
@@ -107,8 +107,9 @@ impl<'h> Calls<'h> {
         Ok(calls)
     }
 
-    /// Resolves the writer of each read. `given` holds the initial values, if they are given. Otherwise a key's initial
-    /// value is the first unwritten value read, unless it comes from a `failed` write.
+    /// Resolves the writer of each read. `given` holds the initial values, if they are given. Otherwise, a key's initial value is
+    /// the first value read from it that has no writer. A read that may have got its value from a `failed` write is still reported
+    /// as unwritten.
     fn find_sources(
         &mut self,
         writers: &FxHashMap<(u32, Value), u32>,
@@ -132,7 +133,7 @@ impl<'h> Calls<'h> {
             }
             let is_failed = matches!(operation.completion(), Completion::Fail { .. });
             if is_failed && held[*key as usize].as_ref() != Some(&*value) {
-                // The value of a failed operation need not be an observation.
+                // The value in a failed operation's completion may not be one that it read, e.g. `false`, so ignore it.
                 *source = NONE;
                 continue;
             }

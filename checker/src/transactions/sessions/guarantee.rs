@@ -22,13 +22,13 @@ use super::super::seen::SessionOrders;
 /// A consistency model for single reads and writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {
-    /// A process never returns to a value that it has seen overwritten, under some order of the writes.
+    /// The writes can be ordered so that a process never reads an older value after a newer one.
     MonotonicReads,
     /// A process reads its own last write or a later one.
     ReadYourWrites,
-    /// A process that sees a write sees the earlier writes of the same process.
+    /// A process that sees a write also sees its writer's earlier writes.
     MonotonicWrites,
-    /// A process that sees a write sees what its writer had read before.
+    /// A process that sees a write also sees the writes that its writer had read before making it.
     WritesFollowReads,
     /// Monotonic reads, read-your-writes and monotonic writes.
     Pram,

@@ -4,12 +4,12 @@
 //! consistency are then decided in polynomial time (`seen`): either some order of the writes explains every read, or a
 //! cycle refutes it. For sequential consistency, an order is searched for within the budget (`sequence`).
 //!
-//! A replica may order a new write before one that it has already seen, as under last-writer-wins, and each process may
-//! see the writes in its own order. So [`Guarantee::Causal`] holds both for causal memory and for causally convergent
-//! stores.
+//! The checks allow two behaviours. A replica may order a new write before a write that it has already seen, as under
+//! last-writer-wins. And each process may see the writes in its own order. So [`Guarantee::Causal`] holds both for causal memory
+//! and for causally convergent stores.
 //!
-//! All keys belong to one store, even independent ones: a process's view of one key may depend on what it saw of
-//! others.
+//! All keys are checked together as one store, even if the history marks them as independent: a process's view of one key may
+//! depend on what it saw of others.
 
 mod calls;
 mod guarantee;
@@ -61,7 +61,8 @@ impl Sessions {
     pub const MODELS: [&'static str; 5] =
         ["cas-register", "kv", "multi-register", "register", "session-register"];
 
-    /// Decides all guarantees; sequential consistency only if it is the required one.
+    /// Decides every guarantee, except that sequential consistency, which needs a search, is decided only if it is the required
+    /// one.
     fn decide(&self, calls: &Calls<'_>, accesses: &Accesses, meter: &Meter<'_>) -> Findings {
         let mut findings = Findings::default();
         // Try causal convergence first: it implies all other guarantees that need no search.
@@ -97,8 +98,8 @@ fn contradiction_of(
     accesses: &Accesses,
     meter: &Meter<'_>,
 ) -> Result<Option<Contradiction>, Exhausted> {
-    // No guarantee lets a read depend on a write that is issued only after it. The checks of the causal guarantees find such a
-    // cycle anyway.
+    // Every guarantee forbids a cycle of session order and reads-from, in which a read returns a write that is issued only after
+    // that read. The causal guarantees need no separate test, because the check below finds these cycles for them.
     if !guarantee.implies(Guarantee::Causal)
         && let Some(cycle) = contradiction::find(accesses, seen::SessionOrders::ALL, &[], Orders::One, meter)?
     {
@@ -146,7 +147,7 @@ impl Findings {
     }
 
     /// Returns the verdict on `required`.
-    fn verdict(&self, required: Guarantee, are_related: bool) -> CheckVerdict {
+    fn verdict(&self, required: Guarantee, any_read_saw_a_write: bool) -> CheckVerdict {
         let (weakest, strongest) = (self.weakest(), self.strongest());
         let names: Vec<&str> = weakest.iter().map(|(guarantee, _)| guarantee.name()).collect();
         let is_violated = weakest.iter().any(|(guarantee, _)| required.implies(*guarantee));
@@ -156,7 +157,7 @@ impl Findings {
             Some((_, exhausted)) => {
                 (Validity::Unknown, format!("no violation of {required} was found, but {exhausted}"))
             }
-            None if !are_related => {
+            None if !any_read_saw_a_write => {
                 let reason = "nothing was checked: no read observed a write";
                 (Validity::Unknown, reason.to_owned())
             }
@@ -212,6 +213,6 @@ impl Checker for Sessions {
                 Findings { violated: violated.into(), ..Findings::default() }
             }
         };
-        Ok(findings.verdict(self.guarantee, accesses.are_related()))
+        Ok(findings.verdict(self.guarantee, accesses.any_read_saw_a_write()))
     }
 }

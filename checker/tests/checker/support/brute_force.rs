@@ -44,7 +44,8 @@ pub fn is_write(call: Call) -> bool {
     }
 }
 
-/// Returns whether some order of all non-optional operations is legal and respects real time.
+/// Returns whether some order is legal and respects real time. It must contain all non-optional operations, and may contain
+/// optional ones.
 pub fn is_linearizable(ops: &[Timed], initial: i64) -> bool {
     is_linearizable_by(step, ops, initial)
 }
@@ -59,8 +60,8 @@ pub fn is_linearizable_by<C: Copy, S: Clone>(step: Step<C, S>, ops: &[Timed<C>],
 /// Returns the state after a call, if it is legal.
 pub type Step<C, S = i64> = fn(S, C) -> Option<S>;
 
-/// Returns the maximum number of operations that satisfy `counts` in any legal order that contains the `required`
-/// positions.
+/// Returns the length of the longest legal order that contains the operations at the `required` positions. Only operations that
+/// satisfy `counts` add to the length.
 pub fn longest(
     ops: &[Timed],
     initial: i64,

@@ -9,11 +9,11 @@ use super::{Call, Op};
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     pub operations: usize,
-    /// Values are in `0..values`, and 0 is the initial one. If this is 0, every write is unique.
+    /// Values are in `0..values`, and 0 is the initial one. If `values` is 0, every write has a unique value instead.
     pub values: i64,
     /// Approximate maximum concurrency.
     pub clients: usize,
-    /// Crash rate of writes, per mille.
+    /// The share of operations that crash, per mille.
     pub crashed_per_mille: u32,
     pub with_cas: bool,
     pub keys: i64,
@@ -88,7 +88,7 @@ pub fn linearizable(shape: Shape, rng: &mut Rng) -> Vec<Op> {
             let crashes = rng.random_range(0..1000) < shape.crashed_per_mille;
             let completed = (!crashes).then_some(completed / shape.coarseness);
             let call = match (crashes, call) {
-                // The failure was not reported.
+                // A crashed cas never reports that its comparison failed.
                 (true, Call::CasUnequal(expected, new)) => Call::Cas(expected, new),
                 (_, call) => call,
             };
@@ -103,8 +103,7 @@ pub fn linearizable(shape: Shape, rng: &mut Rng) -> Vec<Op> {
         .collect()
 }
 
-/// Corrupts the result, interval or crash status of one operation. The history may remain linearizable. Unique writes
-/// stay unique.
+/// Corrupts the call, result or interval of one operation. The history may remain linearizable. Unique writes stay unique.
 pub fn corrupt(ops: &mut [Op], values: i64, rng: &mut Rng) {
     let Some(position) = (!ops.is_empty()).then(|| rng.random_range(0..ops.len())) else { return };
     let value = rng.random_range(0..if values == 0 { 2 * ops.len() as i64 } else { values.max(2) });

@@ -1,20 +1,20 @@
-//! A model wrapper that reports each call to an observer.
+//! A model wrapper that reports some of the checker's uses of the model to a callback.
 
 use labrys_checker::{Meaning, Model, ModelError, Role};
 use labrys_history::Operation;
 
-/// A call to the model.
+/// A request that the checker made to the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelCall {
-    /// A step or a description, for a state of this many bytes.
+    /// `step` or `describe_state`, with the heap size of the state in bytes.
     State(usize),
-    /// A description of a call.
+    /// `describe_call`.
     Call,
-    /// The role of a call. The wrapper always returns `None`.
+    /// `role`, for which the wrapper always returns `None`.
     Role,
 }
 
-/// A model with an observer, which may count calls or panic.
+/// A model with a callback, `watch`, which may count the requests or panic.
 pub struct Watched<M, W> {
     pub model: M,
     pub watch: W,

@@ -79,7 +79,8 @@ fn lists_show_each_anomaly() {
         // An indeterminate transaction counts if another one read from it.
         ("ax1 ay1 info, rx1 ry", &["G-single-item"], &["consistent-view", "repeatable-read"]),
         ("ax1 info, ax2, rx21, rx12", &["incompatible-order"], &["read-committed"]),
-        // Under read uncommitted, it may have been read and then failed. The appends around it keep their order.
+        // Under read uncommitted, an indeterminate transaction may be read and then fail, so a cycle through it is not G0. The
+        // committed appends before and after it still keep their order.
         ("ax1 ay1 info, rx1, ax2 ay2, ry2", &["G1c"], &["read-committed"]),
         ("ax1 ay1 info, ax2 ay2, rx12 ry21", &["G1c"], &["read-committed"]),
         ("ax1 ax2 info, rx2", &["G-single-item", "G1a"], &["read-committed"]),

@@ -7,7 +7,7 @@ use labrys_history::{Completion, History};
 
 use super::{check_operations, mini};
 
-/// Returns the first violation.
+/// Returns the name of the first anomaly in the evidence.
 fn reason(verdict: &CheckVerdict) -> &str {
     match &verdict.evidence[0] {
         Evidence::Anomaly(anomaly) => &anomaly.name,

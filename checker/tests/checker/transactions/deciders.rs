@@ -74,7 +74,7 @@ fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
     assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &weak, &["prefix", "snapshot-isolation"], &[]);
     assert_levels(REGISTERS, "wx9, rx9 wx1, rx9 wx2", &["prefix"], &["snapshot-isolation"], &[]);
     let skew = "wx9 wy9, rx9 ry9 wx1, rx9 ry9 wy1";
-    // A level without a decider is unknown if only stronger ones are violated.
+    // A level without a decider is unknown if all stronger levels are violated, but no weaker one is.
     assert_levels(REGISTERS, skew, &["snapshot-isolation"], &["serializable"], &["update-serializable"]);
     let weak = ["snapshot-isolation", "read-atomic", "cursor-stability"];
     assert_levels(LISTS, "ax1 ry, ay1 rx", &weak, &["serializable"], &["update-serializable"]);
@@ -93,7 +93,7 @@ fn a_level_without_a_decider_is_violated_if_a_weaker_one_is() {
 
 #[test]
 fn unobserved_appends_conflict_too() {
-    // Each missed an append of the other, and both appended to x, so they cannot have overlapped.
+    // Each transaction missed an append of the other, and both appended to x, so they cannot have overlapped.
     assert_levels(LISTS, "ry ax1 az1, rz ax2 ay1", &["prefix"], &["snapshot-isolation"], &[]);
     assert_levels(LISTS, "ry az1, rz ay1", &["snapshot-isolation"], &["serializable"], &[]);
 }

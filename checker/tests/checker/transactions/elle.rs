@@ -79,7 +79,7 @@ fn external_corpus_has_its_transactional_verdicts() {
     }
 }
 
-/// Levels that Elle has only without session order.
+/// Levels that Elle lacks: it has only their variants without session order.
 const SESSIONS: [&str; 3] = ["strong-session-read-atomic", "strong-session-causal", "strong-session-prefix"];
 
 /// The options and the results of a unit test.
@@ -165,7 +165,7 @@ impl UnitTest {
         })
     }
 
-    /// Returns the verdict's anomalies that the test requests.
+    /// Returns those of the verdict's anomalies that the unit test asks about, either by name or through a level that they violate.
     fn requested(&self, verdict: &CheckVerdict) -> BTreeSet<String> {
         let mut requested = BTreeSet::new();
         for evidence in &verdict.evidence {

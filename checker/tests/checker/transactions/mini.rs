@@ -1,8 +1,8 @@
 //! A mini language for transactions, as in Elle's tests: `ax1 ry12` appends 1 to x and reads `[1 2]` from y; `wx1`
 //! writes 1 to x; `ry` reads nil.
 //!
-//! `,` separates concurrent transactions, and `;` is a real-time barrier. Each transaction has its own process unless
-//! it names one: `0: ax1`. It may end in `fail` or `info`.
+//! `,` separates concurrent transactions, and `;` is a real-time barrier: all transactions before it complete before any after it
+//! is invoked. Each transaction has its own process unless it names one: `0: ax1`. A transaction may end in `fail` or `info`.
 
 use labrys_checker::transactions::DataModel;
 use labrys_history::{Event, EventKind, History, Process, Value};

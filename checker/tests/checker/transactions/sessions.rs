@@ -93,9 +93,9 @@ fn reports_the_weakest_violated_and_strongest_satisfied_guarantees() {
         // A non-monotonic read.
         ("1wx1 0rx1 0rx", "monotonic-reads", "read-your-writes"),
         ("1wx1 1wx2 0rx1 0rx2 0rx1", "monotonic-reads", "read-your-writes"),
-        // A write is visible without an earlier one of its process.
+        // A write is visible, but an earlier write of the same process is not.
         ("1wx1 1wy1 0ry1 0rx", "monotonic-writes", "read-your-writes writes-follow-reads"),
-        // A write is visible without one that its process had read.
+        // A write is visible, but a write that its process had read before is not.
         ("1wx1 2rx1 2wy1 0ry1 0rx", "writes-follow-reads", "pram"),
         // A read from the future, directly or through another process.
         ("0rx1 0wx1", "monotonic-reads read-your-writes", ""),
@@ -105,14 +105,14 @@ fn reports_the_weakest_violated_and_strongest_satisfied_guarantees() {
         // A cas of unknown outcome may take effect late, but not early.
         ("0cx12? 0wx1 1rx2", "", "sequential"),
         ("0wx1 0wx2 0cx13? 1rx3", "read-your-writes", "monotonic-writes writes-follow-reads"),
-        // No single guarantee is violated.
+        // Each of the four session guarantees holds by itself, but their combination does not.
         ("1wx2 0wx1 0rx2 0rx1", "pram", "monotonic-writes read-your-writes writes-follow-reads"),
         ("0wx1 2rx1 2wx2 2rx1", "causal", "pram writes-follow-reads"),
         // Processes see the writes in different orders.
         ("1wx1 2wx2 3rx1 3rx2 4rx2 4rx1", "causal-convergence", "causal"),
         // Under last-writer-wins, a write can be ordered before one that its process had seen.
         ("1wz1 1wx1 1wy1 2wx2 2rz 2ry1 2rx2", "sequential", "causal-convergence"),
-        // Two processes miss the write of the other.
+        // Each of two processes misses the other's write.
         ("0wx1 0ry 1wy2 1rx", "sequential", "causal-convergence"),
         ("0wx1 1rx 1rx1 0rx1", "", "sequential"),
         // A write of unknown outcome counts only if it was read.

@@ -167,8 +167,9 @@ fn size(rng: &mut Rng) -> Size {
 /// No search of so few transactions should need more.
 const MEMORY_LIMIT_BYTES: usize = 16 << 20;
 
-/// Returns how many of `number` histories violate the level `required`. Asserts that none violates the store's own level,
-/// and that all are decided, except for `cursor-stability`, which has no decider.
+/// Returns how many of `number` histories violate the level `required`. If `required` is the store's own level, asserts that no
+/// history violates it. Also asserts that every history with dependencies is decided, unless `required` is `cursor-stability`,
+/// which has no decider.
 fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64 {
     let isolation = Isolation { level: level(required), ..Isolation::of(data) };
     let mut invalid = 0;
@@ -247,7 +248,8 @@ fn without_times(history: History) -> History {
     History::new(renumbered.collect()).expect("a valid history")
 }
 
-/// Blind writes to many keys leave the commit order wide open. A backtracking search exceeds the memory limit on these.
+/// Blind writes to many keys put few constraints on the commit order. A backtracking search exceeds the memory limit on these
+/// histories.
 #[test]
 fn snapshot_isolation_is_decided_for_many_sessions_without_times() {
     let mut not_serializable = 0;

@@ -36,13 +36,13 @@ impl Action {
 /// Returns the cluster state that triggers depend on.
 pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 
-/// Generates an `apply` at each fault's start time and an `undo` after its duration. If the nemesis falls behind,
-/// overdue operations follow in order as soon as it is free; but see [`PlannedFaults::preserve_spacing`] and the outage
-/// budget of real runs.
+/// Generates an `apply` at each fault's start time and an `undo` after its duration. If the nemesis falls behind, overdue operations
+/// follow in order as soon as it is free. Two settings change this timing: [`PlannedFaults::preserve_spacing`] delays later operations,
+/// and a spent outage budget ends or skips faults.
 ///
-/// Triggers are polled every 10 ms. A triggered fault is applied when its trigger fires, and undone after its duration,
-/// when its `while` condition stops holding, or at the end of the run. It is skipped if the end of the run would cut it
-/// to less than a second, because it would affect no operations.
+/// Triggers are polled every 10 ms. A triggered fault is applied when its trigger fires, and undone after its duration, when its `while`
+/// condition stops holding, or at the end of the run. A triggered fault is skipped if the end of the run would shorten it to less than a
+/// second, because so brief a fault would affect no operations.
 ///
 /// A failed undo is retried until the run ends, with exponential backoff from 0.5 s.
 pub struct PlannedFaults {
@@ -72,8 +72,8 @@ const POLL_INTERVAL_NS: u64 = 10 * NANOSECONDS_PER_MILLISECOND;
 /// A triggered fault is skipped if the end of the run would cut it shorter than this.
 const MIN_DURATION_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
 
-/// A step may be this late without delaying later ones. Most steps take less, and several may be planned for the same
-/// time.
+/// A step (an apply or an undo) may start this late without delaying later steps. Some lateness is normal, because several steps may be
+/// planned for the same time and run one after another. Most take less time than this.
 const MAX_LATENESS_NS: u64 = 50 * NANOSECONDS_PER_MILLISECOND;
 
 const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
@@ -157,17 +157,18 @@ impl PlannedFaults {
         }
     }
 
-    /// Sets whether a late step delays all later ones. Otherwise overdue steps run back to back, so a fault may be
-    /// undone before the cluster notices it, and sequences lose their meaning.
+    /// Sets whether a late step delays all later ones. If it does not, overdue steps run back to back. A fault may then be undone before
+    /// the cluster notices it, and a sequence of related faults loses the timing that it relies on.
     ///
-    /// No step moves past the last planned one, so the run still ends without faults. A fault that would start then is
-    /// skipped.
+    /// No step is delayed beyond the planned time of the last step, so the end of the run is still free of faults. A fault whose start
+    /// would be delayed that far is skipped.
     pub fn preserve_spacing(self, preserves_spacing: bool) -> PlannedFaults {
         let last_step_ns = self.steps.back().map(|(at_ns, _)| *at_ns).filter(|_| preserves_spacing);
         PlannedFaults { last_step_ns, ..self }
     }
 
-    /// If the next step is late, delays the remaining steps by its lateness. O(steps) if it is late, else O(1).
+    /// If the next step is late, delays the remaining steps by as much as its lateness exceeds `MAX_LATENESS_NS`. O(steps) if it is late,
+    /// else O(1).
     fn postpone(&mut self, now_ns: u64) {
         let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
         let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else { return };
@@ -233,7 +234,8 @@ impl PlannedFaults {
         !self.waiting.is_empty() || !self.held.is_empty()
     }
 
-    /// Schedules the faults whose trigger has fired, and the undo of those whose condition no longer holds.
+    /// Schedules the faults whose trigger has fired, and the undo of each `while` fault whose condition no longer holds or whose duration
+    /// is over.
     fn check_triggers(&mut self, now_ns: u64) {
         if !self.is_watching() || now_ns < self.checks_at_ns {
             return;
@@ -314,7 +316,8 @@ fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) 
     }
 }
 
-/// Returns `None` for a state in the log, of which only the beginning is known. A system's own state takes precedence over a built-in one.
+/// Returns whether `condition` holds now. Returns `None` for a state that is recognized by a log line, because the log shows only when it
+/// begins. A state in the system's description takes precedence over a built-in condition of the same name.
 fn holds(condition: &Condition, signals: &ClusterSignals) -> Option<bool> {
     match (signals.states.get(&condition.to_string()), condition) {
         (Some(state), _) => state.holds,

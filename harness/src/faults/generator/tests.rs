@@ -251,7 +251,7 @@ fn a_triggered_fault_starts_at_the_next_poll() {
         steps(after_leader.clone(), &[(10, Leader(Some(2))), (83, Leader(Some(3)))]),
         applied_and_undone(90, 190)
     );
-    // Nor does a leader that was only unreachable for a while.
+    // A leader that was only unreachable for a while does not count as a new leader.
     let hidden = [(10, Leader(None)), (40, Leader(Some(1))), (60, Leader(None)), (70, Leader(Some(1)))];
     assert_eq!(steps(after_leader.clone(), &hidden), (vec![], 1));
     let failed = Trigger::After(TriggerEvent::OperationsFailed(2));

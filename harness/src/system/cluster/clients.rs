@@ -29,8 +29,8 @@ impl Cluster {
         clients_of(&self.system, &endpoints, &self.settings)
     }
 
-    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the
-    /// probe, if there is one.
+    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the workload's probe,
+    /// an operation that is not recorded. Does nothing if the workload has no probe.
     ///
     /// Programs start a few at a time, so this can be slow. If the call is cancelled, the programs that have already responded keep
     /// running.

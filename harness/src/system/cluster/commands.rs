@@ -14,11 +14,11 @@ use crate::system::{NodeStatus, StatusSource};
 /// Timeout for the commands that prepare a node or form the cluster.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs a command in a directory, if it exists, with additional directories in `PATH`.
+/// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and runs the remaining arguments.
 const START: &str = "cd \"$1\" 2> /dev/null; PATH=\"$2$PATH\"; shift 2; exec \"$@\"";
 
-/// Error texts that indicate a missing program or script. Any other missing file may be one that the node has not
-/// written yet.
+/// Error texts that indicate a missing program or script. A general "no such file" is not among them, because it may refer to a file that
+/// the node has not written yet.
 const MISSING: [&str; 4] = ["exit status: 126", "exit status: 127", "can't open file", "Cannot find module"];
 
 /// A description's command, expanded for one node.
@@ -50,7 +50,7 @@ impl Cluster {
 }
 
 impl CommandLine {
-    /// Runs the command to completion. An error shows it without the shell wrapper.
+    /// Runs the command to completion. An error message quotes the command without the shell wrapper.
     pub fn run(&self, host: &dyn Host, within: Duration) -> Result<(), HostError> {
         let start = ["-c", START, "sh", &self.directory, &self.programs];
         let args: Vec<&str> = start.into_iter().chain(self.words.iter().map(String::as_str)).collect();

@@ -50,9 +50,9 @@ impl Cluster {
         }
     }
 
-    /// Checks whether the cluster has recovered from the faults: all nodes are alive, agree on the leader and have
-    /// caught up. Nodes without a status only have to be ready. This says nothing about correctness. Fails like
-    /// [`Cluster::readiness`].
+    /// Checks whether the cluster has recovered from the faults: all nodes are alive, agree on the leader and have caught up. If the
+    /// protocol has no status request, the nodes only have to be ready and, if there is a `leads` command, to have one leader per group.
+    /// This says nothing about correctness. Fails like [`Cluster::readiness`].
     pub async fn recovery(&self) -> Result<Readiness> {
         self.blocking(Processes::restart_after_faults).await?;
         self.ensure_not_crashed().await?;
@@ -109,7 +109,7 @@ impl Cluster {
                 let age_ms =
                     |line| followed[node].first_seen(line).map_or(0, |at| at.elapsed().as_millis() as u64);
                 findings.extend(patterns.scan(name, &log, circumstances, age_ms)?);
-                // The follower has missed the first and last lines of the log.
+                // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
                 let mut counts: BTreeMap<&String, u64> =
                     followed[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
                 counts.extend(
@@ -184,7 +184,7 @@ impl Cluster {
         Ok(Ok(()))
     }
 
-    /// Checks that the `ready` command succeeds on `node` or, without one, that the node accepts connections.
+    /// Checks that the `ready` command succeeds on `node`. If there is no such command, checks that the node accepts connections.
     pub(crate) async fn is_up(&self, node: usize) -> Result<Readiness> {
         self.ensure_not_crashed().await?;
         match &self.members[node].description.ready {
@@ -209,8 +209,8 @@ impl Cluster {
         })
     }
 
-    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a partition, a deposed leader may
-    /// not have noticed yet.
+    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a partition, it may succeed on two for
+    /// a while, until the deposed leader notices its replacement.
     async fn has_one_leader(&self) -> Result<Readiness> {
         let (names, nodes) = (self.node_names(), Vec::from_iter(self.members.iter().enumerate()));
         for group in nodes.chunk_by(|(_, a), (_, b)| a.group == b.group) {
@@ -277,7 +277,7 @@ impl Cluster {
     }
 
     fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
-        // A protocol's terms and digests are those of a single group.
+        // Terms and digests can be compared only within one replication group, so a system with roles does not use the protocol's status.
         let protocol: &dyn Protocol =
             &**self.system.protocol.as_ref().filter(|_| self.system.description.roles.is_empty())?;
         protocol.status(&self.addresses[node], self.observer_address)
@@ -307,7 +307,8 @@ impl Cluster {
         .await
     }
 
-    /// Removes observations that were already reported. Exits can look identical, so the watcher deduplicates those.
+    /// Removes observations that were already reported. Exits are always kept, because two different exits can look identical. The
+    /// watcher already reports each exit only once.
     fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {

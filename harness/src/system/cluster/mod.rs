@@ -31,7 +31,8 @@ pub use health::{ClusterSignals, Readiness};
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
 ///
-/// An unexpected exit counts against the system, unless its exit code or signal points to the environment.
+/// An unexpected exit of a node is treated as a bug in the system, unless the exit code or signal indicates a problem with the
+/// environment.
 pub struct Cluster {
     pub(super) system: System,
     processes: Arc<Processes>,
@@ -43,7 +44,7 @@ pub struct Cluster {
     pub(super) settings: ClusterSettings,
     addresses: Vec<String>,
     clients: Arc<dyn ClientFactory>,
-    /// Whether the cluster is attached, so that Labrys neither starts nor stops it.
+    /// Whether the cluster was already running (`--attach`), so that Labrys neither starts nor stops it.
     pub(super) is_attached: bool,
     observer_address: Option<IpAddr>,
     observes_clocks: bool,

@@ -53,7 +53,7 @@ pub struct Trial<'a> {
     key: i64,
     /// The workload whose operations the steps use, unless it is `register`.
     workload: Option<&'a Source>,
-    /// One successful operation of the workload for each function.
+    /// One successful operation of the workload for each value of `f`, such as `read`.
     samples: Vec<Op>,
 }
 
@@ -125,7 +125,7 @@ impl<'a> Trial<'a> {
         works(format!("ready after {:.1} s: {names}", began.elapsed().as_secs_f64()))
     }
 
-    /// Each step uses a new key, so that the steps are independent.
+    /// Returns an unused key. Each step takes one, so that the steps are independent.
     fn next_key(&mut self) -> Value {
         self.key += 1;
         Value::Int(1_000_000 + self.key)
@@ -396,7 +396,7 @@ async fn forward(mut client: TcpStream, target: String, state: Arc<ProxyState>) 
     let Ok(mut node) = TcpStream::connect(target).await else { return };
     let (mut from_client, mut to_client) = client.split();
     let (mut from_node, mut to_node) = node.split();
-    // A server greeting on a new connection is not a reply.
+    // Drop data from the node only after the client has sent a request, because a server's greeting on a new connection is not a reply.
     let drops_next_reply = AtomicBool::new(false);
     let requests = async {
         let mut buffer = vec![0; 1 << 16];

@@ -1,4 +1,5 @@
-//! The steps that try the operations of any workload. They do not know what an operation means, so they check less than the register steps.
+//! The steps of a trial that work for any workload. They do not know what an operation means, so they check less than the steps that
+//! are specific to registers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ const TIME_LIMIT_MS: u64 = 5_000;
 const READS: [&str; 4] = ["fetch", "get", "poll", "read"];
 
 impl Trial<'_> {
-    /// Runs the set-up and the first operations through all nodes. Every function must succeed at least once.
+    /// Runs the workload's set-up and its first operations, with clients on all nodes. The step passes if each function of the workload
+    /// (such as `read` or `write`) succeeds at least once.
     pub(super) async fn run_workload(&mut self) -> StepResult {
         let history = self.record_sample().await?;
         let mut by_function: BTreeMap<&str, Vec<Operation<'_>>> = BTreeMap::new();
@@ -88,7 +90,8 @@ impl Trial<'_> {
         Ok(History::from_validated(sink.events()))
     }
 
-    /// Repeats an operation of each function that may change something, and drops the connection before the reply.
+    /// Checks that the client reports a lost reply as `info`. For each function that may change data, repeats an operation that
+    /// succeeded earlier, and drops the connection before the reply arrives.
     pub(super) async fn lose_replies(&mut self) -> StepResult {
         let probe = self.cluster.settings.probe.as_ref().filter(|_| self.cluster.settings.has_own_workload);
         let is_read = |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
@@ -113,7 +116,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Returns the outcome of `op` if its reply was lost. A first attempt completes any handshake and login.
+    /// Sends `op` through a proxy that loses the reply, and returns the client's outcome; `None` if the proxy lost no reply. `op` is
+    /// first sent once without a loss, so that any handshake and login are complete.
     async fn without_reply(&self, op: &Op) -> Result<Option<Outcome>> {
         let proxy = Proxy::before(&self.cluster.client_nodes()[0].1).await.context("a proxy for replies")?;
         let mut client = self.cluster.clients_at(proxy.address)?.open(0, 0).await?;

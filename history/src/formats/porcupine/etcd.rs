@@ -1,9 +1,10 @@
 //! Requests to etcd, as in the `operations.json` of its robustness tests.
 //!
 //! The types are in `tests/robustness/model/types.go` of <https://github.com/etcd-io/etcd>: an `Input` is an `EtcdRequest`, an `Output` a
-//! `MaybeEtcdResponse`. They become operations on a map:
+//! `MaybeEtcdResponse`. Requests are translated to operations on a key-value map:
 //!
-//! - A request with one micro-operation is a `get`, `put` or `delete`; any other is a `txn`. A range reads the keys that it returned.
+//! - A request with one micro-operation is a `get`, `put` or `delete`; any other request is a `txn`. A range request becomes a read of each
+//!   key that it returned.
 //! - `Error` means an unknown outcome, `ClientError` a failure.
 //! - Revoking a lease may delete each key that was ever put under it.
 //!
@@ -29,7 +30,7 @@ pub(super) struct Requests {
     leased: BTreeMap<Value, Vec<Value>>,
     /// The offset, call time and lease of each revocation.
     revoked: Vec<(usize, u64, Value)>,
-    /// Whether some request or response says more than a map can express.
+    /// Whether some request or response has information that is lost in the translation to a key-value map.
     is_lossy: bool,
 }
 
@@ -140,7 +141,8 @@ impl Requests {
         }
     }
 
-    /// Returns the reads of a range: of the keys that it returned, or of its only key.
+    /// Returns a read for each key that a range request returned. A request for a single key always gives one read, of nil if the key is
+    /// absent.
     fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<Step> {
         let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
         let (found, is_single) = (elements(response, "KVs"), text(range, "End").is_empty());
@@ -216,7 +218,7 @@ fn record(
     Interpreted { content: Some(Content::Operation(operation)), notes: Vec::new() }
 }
 
-/// Returns a key's value: its text or, if that is long, its hash.
+/// Returns a key's value: its text, or its hash if the file has only the hash. etcd's tests hash long values.
 fn contents(value: &Value) -> Value {
     match (text(value, "Value"), field(value, "Hash")) {
         ("", hash) if !is_zero(hash) => hash.clone(),

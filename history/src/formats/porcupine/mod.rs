@@ -4,7 +4,7 @@
 //! fields are interpreted as those of a [record](crate::record), under names such as `Input.Key`. The conventions of Porcupine's own
 //! examples apply:
 //!
-//! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without one, `true` is a read and `false` a write.
+//! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without a key, an `Op` of `true` is a read and `false` is a write.
 //! - With `Arg1` and `Arg2`, `Op` 0 is read, 1 is write and 2 is cas.
 //! - Go's zero value in a read's input or in an update's output is ignored. As the value of a key, `""` means that the key is absent.
 //! - `Unknown: true` marks an unknown outcome.
@@ -35,7 +35,7 @@ pub(super) static SPEC: FormatSpec = FormatSpec {
     read,
 };
 
-/// Levels of nesting that our own `Metadata` puts around a value.
+/// The levels of nesting that the `Metadata` written by Labrys puts around a value. They are allowed in addition to the depth limit.
 const WRAPPERS: usize = 4;
 
 /// A `porcupine.Operation`.
@@ -132,7 +132,7 @@ impl Operation {
         match (op, field(&self.input, "key").is_some()) {
             (Value::Int(0), true) => Some("get"),
             (Value::Int(1), true) => Some("put"),
-            // Many programs use 2 for a delete, which has no value.
+            // Many programs use 2 for a delete instead. A delete has no value, so 2 means append only if there is a value.
             (Value::Int(2), true) if field(&self.input, "value").is_some_and(|value| !is_zero(value)) => {
                 Some("append")
             }
@@ -163,7 +163,7 @@ impl Operation {
         Some((Value::fields(input), Value::fields(output.into_iter().chain([("unknown", unknown?)]))))
     }
 
-    /// Flattens the operation into the fields of a record, without Go's zero values.
+    /// Flattens the operation into the fields of a record, omitting Go's zero values in fields that the operation's function does not use.
     fn into_fields(mut self, options: &ReadOptions) -> Vec<(Text, Value)> {
         if let Some((input, output)) =
             self.as_cas_register().filter(|_| options.functions.is_empty() && options.fields.is_empty())
@@ -215,7 +215,8 @@ struct Events {
 }
 
 impl Events {
-    /// Returns the operation that this object is or completes, with its offset.
+    /// Accepts the next JSON object. If it is a whole operation, or the return that completes an earlier call, returns that operation and
+    /// its offset. For a call, returns `None`.
     fn accept(
         &mut self,
         fields: Vec<(Text, Value)>,

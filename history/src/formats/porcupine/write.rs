@@ -56,8 +56,8 @@ fn check_fits_int64(client: u64, time_ns: u64, index: u64) -> Result<(), WriteEr
     Ok(())
 }
 
-/// Returns the timestamp to write for each event. Porcupine orders by time alone, so an invocation is delayed if a tie
-/// would hide that it followed a completion.
+/// Returns the timestamp to write for each event. Porcupine orders by time alone, so if an invocation has the same time as a completion
+/// before it, the invocation is moved one nanosecond later to preserve their order.
 fn output_times(history: &History) -> Vec<u64> {
     let events = history.events();
     if history.order_by() == OrderBy::Time {
@@ -161,7 +161,7 @@ struct LabrysMetadata<'a> {
     /// The completion's time, if it differs from `Return`, e.g. when a client gave up.
     #[serde(skip_serializing_if = "Option::is_none")]
     completed_time_ns: Option<u64>,
-    /// The completion's key as zero or one element, if it differs from the invocation's.
+    /// The completion's key, if it differs from the invocation's: `[key]`, or `[]` if the completion has no key.
     #[serde(skip_serializing_if = "Option::is_none")]
     completed_key: Option<&'a [Value]>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -169,8 +169,8 @@ struct LabrysMetadata<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// Builds an operation from its events and their output timestamps. `end_ns` is after the last event. With
-    /// `is_recorded`, the indexes are kept so that the event order round-trips.
+    /// Builds an operation from its events and their output timestamps. `end_ns` is after the last event. If
+    /// `is_recorded`, the history is ordered by its list of events and not by time, so the indexes are kept to restore that order.
     fn of(
         client_id: u64,
         (invocation, called_ns): (&'a Event, u64),

@@ -107,7 +107,8 @@ proptest! {
                 bench.outstanding(),
                 bench.engine.active().map(|fault| fault.report.fault_id).collect::<Vec<_>>()
             );
-            // A failure may leave a fault half undone, and a new nemesis does not know about it.
+            // A failed step may leave a fault half undone. Remember such faults here, because a nemesis that takes over does not know
+            // about the failure.
             let half_done = bench.engine.active().filter(|fault| !fault.report.failures.is_empty());
             possibly_partial.extend(half_done.map(|fault| fault.report.fault_id));
             let is_fully_applied = bench.engine.active().all(|fault| !possibly_partial.contains(&fault.report.fault_id));

@@ -2,8 +2,8 @@
 //!
 //! Verification checks that the daemon has mapped the library and that its environment names the timestamp file. It then runs `date`
 //! under the same library and file, so that `date` sees the same clock as the daemon. Each reading is bracketed by two readings of the
-//! machine's clock, and must match the expected fake time (the `Course`) at some moment in between. A rate is measured until it is
-//! distinguishable from the normal rate.
+//! machine's clock, and must match the expected fake time (the `Course`) at some moment in between. To verify a rate, readings are
+//! taken until the drift between two of them exceeds their uncertainty.
 //!
 //! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier jumps.
 
@@ -19,8 +19,8 @@ const MEASUREMENT_NS: i64 = 100_000_000;
 /// Tolerance for the library's floating-point arithmetic.
 const PRECISION_NS: i64 = 1_000;
 
-/// Reads the machine's clock, the fake clock, and the machine's clock again. It does so three times, and the narrowest bracket is
-/// used, because a busy machine may delay a reading.
+/// Reads the machine's clock, the fake clock, and the machine's clock again. A busy machine may delay a reading, so the script does
+/// this three times. The round in which the two readings of the machine's clock are closest together is used.
 const SAMPLE_SCRIPT: &str =
     "for again in 1 2 3; do date +%s%N && env \"$@\" date +%s%N && date +%s%N || exit; done";
 
@@ -123,7 +123,8 @@ impl DaemonClock for Clock<'_> {
             samples.push(later);
             Ok::<_, StepError>(pair)
         })?;
-        // Without such a pair, the samples match the course but are too imprecise to show a drift.
+        // If no pair of samples was far enough apart, the result is `None`: the samples match the course, but are too imprecise to show
+        // a drift.
         Ok(watched.map(|(first, later)| Measurement {
             from_ns: course.ahead_ns(first.after_ns),
             to_ns: course.ahead_ns(later.before_ns),

@@ -1,8 +1,8 @@
 //! Clock faults for the reference store, which reads clock commands from a file (`labrys-store --clock-file`).
 //!
-//! `store/server/src/server/clock/injected.rs` defines the protocol. A command has a serial number, a rate and jumps, and is
-//! replaced atomically. The node responds in `FILE.reading` with the machine's time, and with the time of its lease clock before
-//! and after the command.
+//! `store/server/src/server/clock/injected.rs` defines the protocol. The file holds one command, with a serial number, a rate and the
+//! jumps to make. It is replaced atomically. The node responds in `FILE.reading` with the machine's time, and with the time of its
+//! lease clock before and after the command.
 //!
 //! Verification uses those readings, not the command file. A jump must have exactly the requested size, and the drift over at
 //! least [`MEASUREMENT_NS`] must match the rate to a microsecond. Both checks are arithmetic on the responses and do not depend on

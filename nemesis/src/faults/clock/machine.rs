@@ -2,10 +2,10 @@
 //! clock program.
 //!
 //! When faults overlap, jumps add up and the largest drift wins, so the clock's state is a function of the set of active faults.
-//! Undoing the last one restores both rate and offset.
+//! Undoing the last active fault restores both the clock's rate and its offset.
 //!
-//! Verification compares the clock with `CLOCK_MONOTONIC_RAW`: a jump to within a millisecond, and the rate over [`MEASUREMENT_NS`]
-//! to within [`RATE_PRECISION_PPM`].
+//! Verification compares the clock with `CLOCK_MONOTONIC_RAW`. A jump must have the requested size to within about a millisecond. The
+//! rate is measured over [`MEASUREMENT_NS`], and must be right to within [`RATE_PRECISION_PPM`].
 
 use serde::de::DeserializeOwned;
 
@@ -18,7 +18,8 @@ use crate::machine_clock::{ClockCommand, ClockStatus, MAX_DRIFT_PERCENT};
 /// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 0.5 ms over that time.
 const MEASUREMENT_NS: i64 = 50_000_000;
 
-/// Tolerance of the rate. `adjtimex` can adjust the frequency by 500 ppm; the smallest drift is 10 000 ppm.
+/// Tolerance of the rate. It is above the 500 ppm by which a time service can adjust the frequency with `adjtimex`, and well below the
+/// smallest drift, 10 000 ppm.
 const RATE_PRECISION_PPM: i64 = 2_000;
 const READING_PRECISION_NS: i64 = 50_000;
 const JUMP_PRECISION_NS: i64 = 1_000_000;

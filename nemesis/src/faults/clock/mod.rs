@@ -2,8 +2,8 @@
 //! machine's own clock ([`machine`]).
 //!
 //! When faults overlap on a node, the largest deviation from the normal rate wins, so the rate is a function of the set of active
-//! faults. A jump is instantaneous; undoing it only removes its record. A daemon's clock never steps back: undo restores the rate
-//! and keeps the offset.
+//! faults. With the first two mechanisms, the clock never steps back: undoing a drift restores the rate but keeps the offset that has
+//! built up, and undoing a jump only removes the record of that jump from the clock file.
 //!
 //! A dead or paused process reads no clock, so the fault has no effect on it yet. In that case only the clock file is verified; the
 //! file takes effect when the process runs again.
@@ -235,7 +235,8 @@ fn others(node: &Node<'_>) -> impl Iterator<Item = ClockChange> {
     node.others().filter_map(|other| change(&other.resolved))
 }
 
-/// Returns the largest deviation from the normal rate. A tie goes to the slower clock; any order-independent rule would do.
+/// Returns the largest deviation from the normal rate. If two deviations are equally large, the one that slows the clock wins. That
+/// choice is arbitrary; it only must not depend on the order of the faults.
 fn max_deviation_permille(changes: impl Iterator<Item = ClockChange>) -> i64 {
     let deviations = changes.map(ClockChange::deviation_permille);
     deviations.max_by_key(|deviation| (deviation.abs(), -deviation)).unwrap_or(0)

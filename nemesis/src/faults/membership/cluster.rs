@@ -26,7 +26,7 @@ pub(super) struct Cluster<'a> {
     timeouts: Timeouts,
     /// The member lists that leaders have reported, oldest first.
     reported: RefCell<Vec<Members>>,
-    /// Member ids of the processes that this object has started, by node.
+    /// Member ids of the processes that `start_as_member` has started, by node.
     started: RefCell<BTreeMap<String, u64>>,
 }
 
@@ -38,7 +38,7 @@ pub(super) enum ChangeMode {
     SingleStep,
     /// Always use joint configurations.
     Joint,
-    /// Send the first changes concurrently to every node that claims to be leader.
+    /// Send the first removals concurrently to every node that claims to be leader, and then continue as in `SingleStep`.
     Concurrent,
 }
 
@@ -53,7 +53,8 @@ impl<'a> Cluster<'a> {
         let nodes = daemons.filter_map(|(name, daemon)| {
             Some((name.as_str(), daemon.commands.as_ref()?.membership.as_deref()?))
         });
-        // Wait less while other faults are active: waiting delays their end, and they may be what blocks the change.
+        // Use a shorter timeout while faults of other families are active. Those faults may be what blocks the change, and they cannot
+        // be undone until this wait is over.
         let mut others = node.engine.active_except(node.fault_id());
         let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
         let settle_ms = node.engine.timeouts.settle_ms / if has_other_faults { 10 } else { 2 };
@@ -154,7 +155,7 @@ impl<'a> Cluster<'a> {
         };
         let line = self.commands(&from)?.transfer.filled(&[("id", &next.id.to_string())]);
         let transferred = run_on(self.node.engine, &from, &line);
-        // Whatever the command returned, look for a new leader. Deposed leaders may still claim the role.
+        // Look for a new leader even if the command failed. Deposed leaders may still claim to lead, so only a new claim counts.
         let seen_leader = || {
             let leaders = self.leaders(&self.lists()).into_iter().map(|(leader, _)| leader).collect();
             Ok::<_, StepError>(steps::new_among(&mut leading, leaders))
@@ -182,7 +183,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns the nodes that claim to be leader, with their member lists. Committed lists come first, and among those the newest.
     fn leaders(&self, lists: &[Members]) -> Vec<(String, Members)> {
-        // A node may forward its leader's response.
+        // A follower may forward its leader's response, so the same leader can appear several times. Duplicates are removed below.
         let leader_lists = lists.iter().filter(|members| members.leader == Some(members.node));
         let named = leader_lists.filter_map(|members| Some((self.name_of(members)?, members.clone())));
         let mut leaders: Vec<(String, Members)> = named.collect();
@@ -199,7 +200,8 @@ impl<'a> Cluster<'a> {
         node.map(|(name, _)| (*name).to_owned())
     }
 
-    /// Returns the planner's view of the nodes in `wanted`. Those that must be added or promoted are asked for their member id.
+    /// Describes the nodes in `wanted` in the form that `steps::next` needs. The nodes that must be added or promoted are asked for
+    /// their member id.
     fn seen(&self, members: &Members, wanted: &BTreeMap<String, Role>) -> BTreeMap<String, steps::Node> {
         let node = |(name, commands): (&&str, &&MembershipCommands)| {
             let wanted = *wanted.get(*name)?;

@@ -14,7 +14,7 @@
 //! the other active membership faults, it would leave fewer voters than a majority of all nodes.
 //!
 //! Each node is queried on its own machine, so partitions do not interfere. Of the member lists that leaders report, the newest
-//! committed one is trusted. A change is complete only when no member on that list reports a newer list.
+//! committed one is trusted. A change counts as complete only if none of the members on the trusted list reports a newer list.
 
 mod cluster;
 mod steps;

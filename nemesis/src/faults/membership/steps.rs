@@ -71,8 +71,9 @@ pub(super) enum Step {
 }
 
 impl Step {
-    /// Turns `Settled` into `Wait` if a member of `believed` has a newer list: `believed` may come from a deposed leader, and the
-    /// newer change may still commit. Non-members are ignored, because no leader will correct their lists.
+    /// Turns `Settled` into `Wait` if a member on the trusted list `believed` reports a newer list. In that case `believed` may come
+    /// from a deposed leader, and the newer change may still commit. The lists of non-members are ignored, because no leader will ever
+    /// correct them.
     pub fn unless_newer(self, believed: &Members, lists: &[Members]) -> Step {
         let is_of_member = |list: &&Members| believed.members.iter().any(|member| member.id == list.node);
         // A snapshot can give an unchanged list a higher index.

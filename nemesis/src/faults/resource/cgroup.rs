@@ -1,8 +1,9 @@
 //! Creates, populates and removes the memory cgroups (cgroups(7)) of single processes.
 //!
 //! Each cgroup's name contains the run tag and the process identity, so cgroups that are not ours are never touched. With cgroup v1,
-//! the new cgroup is a child of the process's current cgroup, whose limits still apply. With v2 it is a sibling, because a cgroup
-//! with processes cannot delegate controllers, and it is created only if the parent already delegates the memory controller.
+//! the new cgroup is a child of the process's current cgroup, whose limits still apply. With v2 the new cgroup is a sibling of the
+//! current one, because a cgroup that contains processes cannot delegate controllers to children. The sibling is created only if the
+//! parent already delegates the memory controller.
 //!
 //! Control files are written through a shell, because they must be written in place rather than replaced.
 
@@ -106,8 +107,8 @@ pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> StepResult {
 const REMOVE: &str = "[ -d \"$1\" ] || exit 0; \
     while read -r process; do echo \"$process\" > \"$2/cgroup.procs\" || :; done < \"$1/cgroup.procs\"; rmdir -- \"$1\"";
 
-/// Removes the journal's outstanding cgroups after the run's processes have died, and returns those that existed. Idempotent.
-/// Ignores paths whose name lacks the run tag.
+/// Removes the cgroups of the faults that the journal lists as outstanding, and returns those that existed. Call it after the run's
+/// processes have died. Idempotent. Ignores paths whose name lacks the run tag.
 ///
 /// # Errors
 /// A cgroup could not be removed within `within`: it still has processes, or permission is denied.

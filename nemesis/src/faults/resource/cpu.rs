@@ -6,8 +6,8 @@
 //! When faults overlap, the lowest share applies, so the limit is a function of the set of active faults.
 //!
 //! The limiter must not resume a process that a *pause* has stopped. A pause therefore notifies the limiter before stopping the
-//! process, waits for the acknowledgement, and notifies it again at the end; see [`notify_cpu_limiters`]. If the limiter dies, undo
-//! resumes the process unless it is paused.
+//! process, waits for the acknowledgement, and notifies it again at the end; see [`notify_cpu_limiters`]. A limiter that dies may leave
+//! the process stopped, so undoing the CPU fault resumes the process, unless a pause is active.
 
 use std::path::PathBuf;
 
@@ -127,8 +127,8 @@ pub(in crate::faults) fn notify_cpu_limiters(
     cpu_limiters(node, process).try_for_each(|cpu_limiter| cpu_limiter.send(None, is_held))
 }
 
-/// Returns whether the process is stopped until a fault ends. A throttled process is usually seen stopped too, but runs in every
-/// period.
+/// Returns whether the process is stopped and will stay so until a fault ends. A process that is only throttled does not count: it is
+/// usually seen stopped too, but the limiter keeps resuming it.
 pub(in crate::faults) fn is_suspended(
     node: &Node<'_>,
     (process, state): (ProcessIdentity, ProcessState),
@@ -155,8 +155,8 @@ impl<'a> CpuLimiter<'a> {
         CpuLimiter { node, process: limit.process, file: PathBuf::from(&limit.place) }
     }
 
-    /// Sends a command and waits for its acknowledgement, starting the limiter if necessary. Without `percent`, keeps the current
-    /// share, or does nothing if there is none.
+    /// Sends a command and waits for its acknowledgement, starting the limiter if necessary. If `percent` is `None`, the command
+    /// repeats the current share; if no share has been set, nothing is sent.
     fn send(&self, percent: Option<u32>, is_held: bool) -> StepResult {
         let host = self.node.host;
         let last: Option<CpuLimitCommand> = read_json(host, &self.file)?;
@@ -167,7 +167,7 @@ impl<'a> CpuLimiter<'a> {
         host.write_file(&self.file, &serde_json::to_vec(&command)?)?;
         if self.live_status()?.is_none() {
             if self.node.engine.programs.cpu.is_empty() {
-                // `heal` has no limiter program, and no limiter is running.
+                // No limiter is running, and none can be started: `heal` runs without a limiter program.
                 return Ok(());
             }
             start_process(host, &self.node.engine.programs.cpu, &self.file)?;

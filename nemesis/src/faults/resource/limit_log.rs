@@ -1,7 +1,8 @@
 //! A per-node log of memory limits, which lets the harness attribute a process's exit to a memory fault.
 //!
-//! One line is written before a limit is applied, and another when it is lifted. An exit after that is unrelated to the limit, unless
-//! it happens within [`GRACE_PERIOD_MS`]. If a cgroup counted neither a limit hit nor an OOM kill, the limit explains no exit at all.
+//! One line is written before a limit is applied, and another when it is lifted. An exit after the limit was lifted is attributed to
+//! the limit only if it happens within [`GRACE_PERIOD_MS`]. If a cgroup counted neither a limit hit nor an OOM kill, the limit explains
+//! no exit at all.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,7 @@ pub struct MemoryLimitRecord {
     /// The limited process.
     #[serde(flatten)]
     pub process: ProcessIdentity,
-    /// The limit, if it is a cgroup, whose counters can be read.
+    /// The limit, if a cgroup enforces it. The cgroup's counters show whether it was hit. `None` for an rlimit, which has no counters.
     pub counted_by: Option<Limit>,
     /// Unix time on the node's machine at which the limit was lifted; 0 if it was never hit; `None` while it is active.
     pub until_unix_ms: Option<u64>,
@@ -56,8 +57,8 @@ pub(super) fn was_limit_hit(host: &dyn Host, limit: &Limit) -> bool {
         || was_killed(host, limit)
 }
 
-/// Returns whether the cgroup has had an OOM kill; `true` if there is no such counter. Returns `false` if the cgroup is gone,
-/// because the kill was reported before its removal.
+/// Returns whether the cgroup has had an OOM kill. Returns `true` if there is no counter that could rule one out. Returns `false` if
+/// the cgroup is gone, because any kill was already reported before the cgroup was removed.
 pub(super) fn was_killed(host: &dyn Host, limit: &Limit) -> bool {
     let file = match limit.by {
         LimitMechanism::CgroupV1 => "memory.oom_control",
@@ -69,12 +70,13 @@ pub(super) fn was_killed(host: &dyn Host, limit: &Limit) -> bool {
     cgroup::number_after(&text, "oom_kill").is_none_or(|times| times > 0)
 }
 
-/// Logs the end of a limit. If that fails, this only logs a warning: at worst, a later exit is wrongly attributed to the limit.
+/// Appends the end of a limit to the node's log of memory limits. A failure only produces a warning: at worst, a later exit is wrongly
+/// attributed to the limit.
 pub(super) fn log_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_limit_hit: bool) {
     let logged = match (is_alive, was_limit_hit) {
         (_, false) => log(node, limit, Some(0)),
         (true, true) => now_unix_ms(node.host).and_then(|now| log(node, limit, Some(now))),
-        // The limit may have killed the process, so its record is left open.
+        // The limit may have killed the process, so the limit stays logged as active, and can explain the exit.
         (false, true) => Ok(()),
     };
     if let Err(error) = logged {

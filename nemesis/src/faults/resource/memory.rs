@@ -2,12 +2,12 @@
 //! limited.
 //!
 //! A cgroup is used if one can be created ([`super::cgroup`]). Only new allocations are charged to it; at the limit the kernel
-//! reclaims page cache and then kills the process. Otherwise RLIMIT_DATA is lowered with `prlimit`, which makes allocations fail,
-//! and most programs abort. The evidence records the mechanism.
+//! reclaims page cache and then kills the process. If no cgroup can be created, RLIMIT_DATA is lowered with `prlimit` instead.
+//! Allocations then fail, which makes most programs abort. The evidence records which mechanism was used.
 //!
 //! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit from a crash or an external
-//! kill, the limited process is logged in advance, and so is the end of the limit ([`super::limit_log`]). If the cgroup counts OOM
-//! kills, an exit is attributed to the fault only if there has been an OOM kill.
+//! kill, the injector logs the process before limiting it, and logs when the limit ends ([`super::limit_log`]). If the cgroup counts
+//! OOM kills, an exit is attributed to the fault only if there has been an OOM kill.
 //!
 //! When faults overlap, the lowest limit applies until the last of them ends.
 

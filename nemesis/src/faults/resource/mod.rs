@@ -122,8 +122,8 @@ fn plan(node: &Node<'_>, new_plan: impl FnOnce(ProcessIdentity) -> Result<Limit,
     plan_for(node, daemon, new_plan)
 }
 
-/// Plans the limit of one process. Reuses the plan of an overlapping fault of the same kind, because only that plan records the
-/// original limit. Without such a fault, calls `new_plan`.
+/// Plans the limit of one process. If an overlapping fault already limits the same resource of this process, its plan is reused,
+/// because only that plan records the original limit. Without such a fault, calls `new_plan`.
 fn plan_for(
     node: &Node<'_>,
     process: ProcessIdentity,

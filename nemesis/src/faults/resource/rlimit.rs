@@ -44,7 +44,7 @@ impl Resource {
 }
 
 /// Lowers each process's limit to just above its highest open descriptor, so that it cannot open files or accept connections.
-/// Open descriptors keep working.
+/// Open descriptors keep working, and free descriptor numbers below the limit can still be used.
 pub(super) struct Descriptors;
 
 const OPEN_FILES: Resource = Resource { option: "nofile", line: "Max open files" };

@@ -9,7 +9,7 @@ use crate::membership::Membership;
 pub struct Config {
     /// This node's id.
     pub id: NodeId,
-    /// The configuration before the first log entry. It must be identical on all founding nodes and across restarts, so
+    /// The cluster configuration before the first log entry. It must be identical on all founding nodes and across restarts, so
     /// the driver persists it at the first start. Empty for a node that joins later and learns its cluster from the
     /// log. Any configuration in the log or a snapshot overrides it.
     pub initial: Membership,
@@ -24,8 +24,8 @@ pub struct Config {
     pub max_batch_bytes: usize,
     /// Maximum unacknowledged append messages per follower.
     pub max_inflight_batches: usize,
-    /// Number of entries to retain in the log after a snapshot covers them, for slightly lagging followers. Capped at
-    /// 64 MiB.
+    /// Number of entries to retain in the log after a snapshot covers them, for slightly lagging followers. Fewer are retained if their
+    /// payloads exceed 64 MiB.
     pub kept_entries: u64,
     /// Maximum snapshot bytes per message.
     pub snapshot_chunk_bytes: u64,
@@ -34,17 +34,17 @@ pub struct Config {
     /// Enables pre-vote: a node increments its term only after a majority has said that it would vote for it (thesis
     /// 9.6).
     pub pre_vote: bool,
-    /// A leader that has not heard from a majority for an election timeout steps down (thesis 6.2).
+    /// Enables check-quorum: a leader that has not heard from a majority for an election timeout steps down (thesis 6.2).
     pub check_quorum: bool,
     /// Extra election timeouts to wait before campaigning, so that other nodes are preferred as leader. 0 is the
     /// highest priority. Affects only timing, never safety.
     pub election_handicap: u64,
-    /// Enables lease reads; otherwise they fall back to ReadIndex. Requires `check_quorum`, and must be the same on all
-    /// nodes: a restarted node honours any lease that it may have granted by not voting for one election timeout.
+    /// Enables lease reads; otherwise they fall back to ReadIndex. Requires `check_quorum`, and must be the same on all nodes: only with
+    /// this option does a restarted node refrain from voting for one election timeout, to honour a lease that it may have granted.
     pub lease_reads: bool,
     /// Bound on how much faster one node's clock may run than another's.
     pub max_clock_drift_percent: u64,
-    /// A number that differs after each restart, so that replies to an earlier incarnation are recognized as stale.
+    /// A number that differs after each restart, so that replies to requests from before the restart are recognized as stale.
     pub incarnation: u64,
     /// Seed for the election jitter.
     pub seed: u64,

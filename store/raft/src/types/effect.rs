@@ -26,8 +26,8 @@ pub enum Effect {
     Persist(PersistBatch),
     /// Send the message. It may be lost.
     Send(Message),
-    /// Apply these consecutive committed entries in order, reply to those with a token (proposed by this incarnation),
-    /// then report [`crate::Input::Applied`].
+    /// Apply these consecutive committed entries in order, and reply to the client of each entry that has a token, which means that this
+    /// node proposed it since its last start. Then report [`crate::Input::Applied`].
     Apply { entries: Vec<(Entry, Option<Token>)> },
     /// Restore the state machine from the durable `snapshot`, then report [`crate::Input::Applied`] with its index.
     RestoreSnapshot { snapshot: Snapshot },
@@ -63,7 +63,7 @@ pub enum Effect {
     /// A new configuration is active, though not necessarily committed. `index` is its log index, or 0 for the initial
     /// one.
     MembershipChanged { index: LogIndex, membership: Box<Membership> },
-    /// Another node reported that this one was removed from the cluster. It stops campaigning until it hears from a
+    /// Another node reported that this node was removed from the cluster. This node stops campaigning until it hears from a
     /// leader again. The driver should notify the operator.
     RemovedFromCluster,
     /// A Raft invariant was violated. Without defects the driver must exit. With a defect enabled, the node continues
@@ -75,7 +75,7 @@ pub enum Effect {
     FollowerLostLog { follower: NodeId, acknowledged: LogIndex },
 }
 
-/// The reason for an [`Effect::Refused`].
+/// The reason for an [`Effect::Refused`]. *Definite* means that the request will never take effect; *indefinite* means that it still may.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalReason {

@@ -15,8 +15,8 @@ pub enum Input {
     /// The current reading of the driver's monotonic clock, relative to any fixed origin.
     ///
     /// Tick at least four times per heartbeat interval, and before any other input after a pause, so that the node
-    /// notices the pause before it replies. Read the clock *after* receiving the messages of the same step: a
-    /// follower's promise to the leader's lease counts from this reading (see `lease`).
+    /// notices the pause before it replies. Read the clock *after* receiving the messages of the same step: a follower ignores vote
+    /// requests for an election timeout from this reading, and the leader's lease relies on that (see `lease`).
     Tick { now_ms: u64 },
     /// An incoming message. It may be delayed, duplicated or reordered, but not corrupted.
     Receive(Message),
@@ -27,7 +27,7 @@ pub enum Input {
     ChangeMembership { token: Token, change: Change },
     /// Requests a read.
     Read { token: Token, mode: ReadMode },
-    /// Transfers leadership to `target`, or to the most up-to-date voter (thesis 3.10).
+    /// Transfers leadership to `target`, or to the most up-to-date responsive voter if `target` is `None` (thesis 3.10).
     TransferLeadership { token: Token, target: Option<NodeId> },
     /// Everything up to and including batch `sequence` is durable.
     Persisted { sequence: Sequence },

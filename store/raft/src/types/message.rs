@@ -39,7 +39,7 @@ pub enum MessageBody {
     /// consistency check.
     Append { prev_index: LogIndex, prev_term: Term, entries: Vec<Entry>, commit: LogIndex, round: u64 },
     /// Reply to `Append`. `Ok(index)`: the logs match up to `index`, which is durable on the follower. `Err`: they
-    /// differ at `prev_index`. `round` is 0, which confirms nothing, if the append had a stale term.
+    /// differ at `prev_index`. If the append had a stale term, `round` is 0, so that the reply confirms no round.
     AppendReply { round: u64, outcome: Result<LogIndex, AppendRejection> },
     /// InstallSnapshot (paper, Figure 13): the chunk at `offset`. An empty chunk requests the follower's progress and serves as its
     /// heartbeat. Once the whole snapshot is durable, the follower sends an `AppendReply`.

@@ -39,10 +39,10 @@ number! {
     LogIndex
 }
 number! {
-    /// Identifies a request. The driver chooses it, and must not reuse it within an incarnation.
+    /// Identifies a request. The driver chooses it, and must not reuse it until the node restarts.
     Token
 }
 number! {
-    /// Sequence number of a [`crate::PersistBatch`]. Consecutive, starting at 1 in each incarnation.
+    /// Sequence number of a [`crate::PersistBatch`]. Consecutive, starting at 1 each time the node starts.
     Sequence
 }

@@ -9,7 +9,8 @@ use crate::membership::Membership;
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Payload {
-    /// The empty entry that a new leader appends, so that it can commit entries of earlier terms (thesis 3.6.2).
+    /// The empty entry that a new leader appends, so that it can commit entries of earlier terms (thesis 3.6.2). A read through the log
+    /// appends one too.
     Noop,
     /// An opaque state machine command.
     Command(Bytes),
@@ -83,9 +84,10 @@ pub struct Recovered {
     pub entries: Vec<Entry>,
     /// The last index applied to the recovered state machine: 0 if it is empty, and at least the snapshot's index.
     ///
-    /// It must not exceed the commit index or the durable log. A committed entry can be delivered before it is durable
-    /// locally; if recovery then finds a different entry at its index, that entry would be taken as committed. A state
-    /// machine that is durable without snapshots must therefore wait for the log.
+    /// It must not exceed the commit index or the durable log. A committed entry can be delivered before it is durable locally. If the
+    /// state machine persisted it and the node crashed, the recovered log could have a different entry at that index, which would be taken
+    /// as committed. A state machine that persists its state other than by snapshots must therefore wait until an entry is durable in the
+    /// log before persisting its effect.
     pub applied: LogIndex,
 }
 
@@ -97,7 +99,7 @@ pub struct Recovered {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistBatch {
     /// The number to report in [`crate::Input::Persisted`]; for a group commit, the last one suffices. It is not
-    /// stored, because numbering restarts in each incarnation.
+    /// stored, because numbering starts over each time the node starts.
     #[serde(skip)]
     pub sequence: Sequence,
     /// Discard the whole log: a durable snapshot replaces it up to and including this index.

@@ -1,5 +1,5 @@
 //! A single-threaded cluster: nodes with simulated disks and state machines, a list of in-flight messages, and the
-//! oracle. The caller, a scenario file or a random schedule, decides the order of events.
+//! oracle. The caller (a scenario file or a random schedule) decides the order of events.
 
 use std::collections::VecDeque;
 
@@ -118,7 +118,7 @@ impl Cluster {
         let mut machine = server.disk.snapshots.last().map_or(Vec::new(), |(_, bytes)| decode(bytes));
         machine.extend(server.machine.iter().take(applied.0 as usize).skip(machine.len()).cloned());
         server.machine = machine;
-        // A defect may mislabel a snapshot, and the state machine trusts the label.
+        // A defect may give a snapshot the wrong index, and the state machine trusts that index.
         let label = server.disk.snapshots.last().map_or(LogIndex(0), |(snapshot, _)| snapshot.index());
         let applied = applied.max(label);
         server.delivered = applied;

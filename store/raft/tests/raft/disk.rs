@@ -1,5 +1,5 @@
-//! A simulated disk. A crash loses or tears unsynced batches, and loses incomplete snapshots. Snapshot I/O is ordered
-//! independently of the log.
+//! A simulated disk. A crash loses or tears unsynced batches, and loses incomplete snapshots. Snapshot jobs have their own
+//! queue, so they may complete before or after any log write.
 
 use std::collections::VecDeque;
 
@@ -48,7 +48,7 @@ pub struct Disk {
     pub hard_state: HardState,
     /// Entries after `before`.
     pub entries: Vec<Entry>,
-    /// The position before the first entry.
+    /// The log index just before the first of `entries`.
     before: LogIndex,
     /// Durable snapshots, oldest first.
     pub snapshots: Vec<(Snapshot, Bytes)>,
@@ -120,7 +120,8 @@ impl Disk {
                 }))
             }
             Some(SnapshotJob::Read { to, index, offset, length }) => {
-                // The node no longer needs a dropped snapshot. If it did, the liveness check would fail.
+                // A read of a dropped snapshot gets no result, because the node should no longer need it. If the node still waited
+                // for the result, the liveness check would fail.
                 let found = self.snapshots.iter().find(|(snapshot, _)| snapshot.index() == index);
                 Ok(found.map(|(_, bytes)| {
                     let data = bytes.slice(offset as usize..(offset + length) as usize);
@@ -148,7 +149,7 @@ impl Disk {
         self.snapshots.sort_by_key(|(snapshot, _)| snapshot.index());
     }
 
-    /// Drops the durable entries up to `up_to`. Unsynced ones stay, which is allowed.
+    /// Drops the durable entries up to `up_to`. Unsynced entries stay, since a disk may keep more than it must.
     pub fn compact(&mut self, up_to: LogIndex) {
         let count = (up_to.0.saturating_sub(self.before.0) as usize).min(self.entries.len());
         self.entries.drain(..count);
@@ -165,8 +166,9 @@ impl Disk {
         Recovered { hard_state: self.hard_state, snapshot, entries: self.entries.clone(), applied }
     }
 
-    /// Returns the range of applied indexes at which `machine` may be recovered. It is never ahead of the log and never
-    /// conflicts with it; see `Recovered::applied`.
+    /// Returns the lowest and the highest applied index with which the node may restart, if it had applied the entries in `machine`.
+    /// At any index in this range, the state machine is neither ahead of the durable log nor in conflict with it; see
+    /// `Recovered::applied`.
     pub fn applicable(&self, machine: &[Entry]) -> (LogIndex, LogIndex) {
         let last = LogIndex(self.before.0 + self.entries.len() as u64).0.min(machine.len() as u64);
         let is_in_log =
@@ -213,8 +215,8 @@ impl Disk {
         self.entries.get(offset as usize).map(|entry| entry.term)
     }
 
-    /// Returns the durable term at `index`, from an entry or a snapshot's last position. Fails if `index` is inside a
-    /// snapshot.
+    /// Returns the durable term at `index`, from an entry or the newest snapshot's last position. Fails if `index` is before
+    /// that position, because a snapshot does not record earlier terms.
     pub fn term_at(&self, index: LogIndex) -> Result<Option<Term>, InSnapshot> {
         if let Some((snapshot, _)) = self.snapshots.last().filter(|(snapshot, _)| snapshot.index() >= index) {
             return if snapshot.index() == index { Ok(Some(snapshot.term())) } else { Err(InSnapshot) };
@@ -232,7 +234,8 @@ pub fn describe(point: SnapshotPoint, bytes: &[u8]) -> Snapshot {
     Snapshot { point, length_bytes: bytes.len() as u64, checksum }
 }
 
-/// Writes a batch. A torn one writes only its truncation and its first `torn_after` entries.
+/// Writes a batch. If `torn_after` is set, the batch is torn: its reset, its truncation and its first `torn_after` entries are
+/// written, but not its hard state.
 fn write_batch(
     hard_state: &mut HardState,
     before: &mut LogIndex,

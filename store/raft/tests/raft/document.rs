@@ -33,7 +33,7 @@ fn defines(text: &str, name: &str) -> bool {
     kinds.iter().any(|kind| text.split(&format!("{kind}{name}")).skip(1).any(end))
 }
 
-/// Returns whether `code` names a module or an item, such as `election::on_vote` or just `on_vote`.
+/// Returns whether `code` names a module or an item that exists in `sources`, such as `election::on_vote` or just `on_vote`.
 fn is_code(sources: &BTreeMap<String, String>, code: &str) -> bool {
     let item = code.rsplit("::").next().unwrap_or(code);
     let module = code.split("::").next().unwrap_or(code);

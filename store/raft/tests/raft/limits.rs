@@ -172,7 +172,7 @@ fn snapshot_has_the_configuration_active_at_its_index() {
         "the initial configuration"
     );
     assert_eq!(point_of(config(1, 3), entries.clone(), 3), Some(with_fourth.clone()));
-    // A joining node lacks the initial configuration, so it must wait for one in the log.
+    // A joining node lacks the initial configuration, so it cannot take a snapshot until it has applied a configuration entry.
     let added = Config { initial: Membership::default(), ..config(1, 3) };
     assert_eq!(point_of(added.clone(), entries.clone(), 1), None);
     assert_eq!(point_of(added, entries, 2), Some(with_fourth));
@@ -347,7 +347,7 @@ fn a_node_far_behind_catches_up_with_an_unknown_leader() {
     }
 }
 
-/// Generates small, nearly valid numbers and huge ones.
+/// Generates mostly small numbers, which are likely to be valid indexes and terms, and sometimes huge ones.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![8 => 0..6_u64, 1 => Just(u64::MAX), 1 => Just(1 << 62), 1 => any::<u64>()]
 }
@@ -484,7 +484,7 @@ struct InitialState {
     config: Config,
     recovered: Recovered,
     leads: bool,
-    /// Whether a leader has received replies showing that node 2 is up to date and that node 3 needs a snapshot.
+    /// Whether the node, if it leads, has received replies showing that node 2 is up to date and that node 3 needs a snapshot.
     has_replies: bool,
 }
 

@@ -10,7 +10,8 @@ use crate::cluster::Cluster;
 use crate::oracle::{Property, Violation, violated};
 use crate::simulation::{Action, Simulation};
 
-/// Adapts `config` to the actions in `weights`. Returns the number of spare nodes to create.
+/// Adapts `config` to the actions in `weights`. Returns the number of spare nodes to create: nodes that start outside
+/// the cluster, for membership changes to add.
 pub fn adapt_to_operators(rng: &mut ChaCha8Rng, config: &mut Config, weights: &[(Action, u32)]) -> u64 {
     let has = |wanted: fn(&Action) -> bool| weights.iter().any(|(action, _)| wanted(action));
     // Clock jumps violate the drift bound that leases need.
@@ -25,7 +26,7 @@ pub fn adapt_to_operators(rng: &mut ChaCha8Rng, config: &mut Config, weights: &[
 }
 
 impl Simulation {
-    /// Reads in a random mode. Follower and local reads go to a random node.
+    /// Reads in a random mode. Follower and local reads go to a random node, and all others to the node at position `leader`.
     pub fn read(&mut self, leader: usize) -> Result<(), Violation> {
         let mode = *ReadMode::ALL.choose(&mut self.rng).expect("not empty");
         if matches!(mode, ReadMode::Follower | ReadMode::Local) {
@@ -35,7 +36,7 @@ impl Simulation {
         self.cluster.read(leader, mode).map(drop)
     }
 
-    /// Runs a lease read on a node that was paused after its tick.
+    /// Runs a lease read on a paused node, if there is one. This models a node that is paused between its tick and the read.
     pub fn read_while_paused(&mut self) -> Result<(), Violation> {
         let paused = self.any_server(|server| server.paused && server.node.is_some());
         let Some(position) = paused else { return Ok(()) };
@@ -106,8 +107,9 @@ impl Simulation {
 
 impl Cluster {
     /// Checks that the entries that the leader at `position` committed in its last step are durable on a quorum.
-    /// `previous` is its status before that step. The relevant configuration is the newest before the step, because a step
-    /// commits before it leaves a joint configuration, and never commits what it appends.
+    /// `previous` is its status before that step. The quorum is that of the newest configuration that was in the log before the
+    /// step. A configuration that the step appended does not count: a step commits first and only then leaves a joint configuration,
+    /// and it never commits the entries that it appends.
     pub fn check_quorum_of_commit(&self, position: usize, previous: &Status) -> Result<(), Violation> {
         let Some(node) = &self.servers[position].node else { return Ok(()) };
         let status = node.status();

@@ -6,16 +6,16 @@
 //! | leader append-only | Figure 3, 5.3 | a leader writes no truncation |
 //! | log matching | Figure 3, 5.3 | in all logs ever written, entries with the same index and term have the same payload and preceding term |
 //! | leader completeness | Figure 3, 5.4 | a new leader has every entry committed in an earlier term |
-//! | state machine safety | Figure 3, 5.4.3 | one entry per committed index |
+//! | state machine safety | Figure 3, 5.4.3 | all nodes commit the same entry at each index |
 //! | applied once, in order | Figure 2 | the entries delivered are consecutive |
-//! | commit never regresses | Figure 2 | the commit index never decreases within an incarnation |
+//! | commit never regresses | Figure 2 | the commit index never decreases until the node restarts |
 //! | committed by a quorum | 4.1, 4.3 of the thesis | a committed entry is durable on a quorum of the configuration that committed it |
 //! | durable before promised | Figure 2, 5.2 | votes, acknowledgements and terms sent are on the sender's disk |
 //! | restarts from its disk | thesis 5 | the log and the snapshots fit together after any compaction |
 //! | snapshots are kept | this crate | no needed snapshot is dropped, and compaction never passes the snapshot |
 //! | reads are current | thesis 6.4 | a read sees everything acknowledged or read before it began |
 //! | tokens end once, definite means never | this crate | each request completes once, and a definitely refused proposal is never committed |
-//! | nothing acknowledged is lost | — | checked against all state machines after healing |
+//! | nothing acknowledged is lost | — | after healing, every member's state machine has every acknowledged proposal |
 //!
 //! An unknown outcome, after a crash or a loss of leadership, is never treated as a definite failure.
 
@@ -85,11 +85,11 @@ pub enum Open {
 /// The observations so far.
 #[derive(Debug, Default)]
 pub struct Oracle {
-    /// Whether to check messages against the sender's disk. Disabled to test that the other properties catch the
-    /// consequences.
+    /// Whether to check messages against the sender's disk. Some tests disable this, to show that the other properties
+    /// catch the damage that follows when a node promises data that is not durable.
     pub checks_disk: bool,
-    /// Whether the node's own assertions count as violations. Disabled for defects, with which a node continues after
-    /// one.
+    /// Whether the node's own assertions count as violations. False when a defect is enabled, because the node
+    /// then keeps running after a failed assertion.
     pub trusts_assertions: bool,
     /// Whether any disk was wiped.
     pub has_lost_logs: bool,
@@ -152,7 +152,8 @@ impl Oracle {
         self.open.keys().copied()
     }
 
-    /// Checks an outgoing message.
+    /// Checks an outgoing message: only one leader per term may send appends, and any term, vote or acknowledgement in the message must
+    /// be on the sender's disk.
     pub fn on_send(
         &mut self,
         message: &Message,
@@ -219,7 +220,7 @@ impl Oracle {
         for entry in &batch.entries {
             let before = LogIndex(entry.index.0 - 1);
             if before < status.first_index {
-                continue; // It follows a snapshot.
+                continue; // The preceding entry is in a snapshot, so its term cannot be looked up.
             }
             let term_before = node.entry(before).map_or(Term(0), |entry| entry.term);
             let content = (term_before, entry.payload.clone());
@@ -326,7 +327,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks that a restored snapshot is a committed prefix.
+    /// Checks that the entries in a restored snapshot are a prefix of the committed log.
     pub fn on_restore(&mut self, id: NodeId, machine: &[Entry]) -> Result<(), Violation> {
         let committed = self.committed.iter().map(|(entry, _)| entry);
         if machine.len() > self.committed.len() || !machine.iter().eq(committed.take(machine.len())) {
@@ -425,7 +426,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks any other effect.
+    /// Checks the effects that have no method of their own, such as refusals and reports of a broken invariant.
     pub fn on_other(&mut self, id: NodeId, effect: &Effect) -> Result<(), Violation> {
         match effect {
             Effect::Refused { token, reason } => {

@@ -19,7 +19,8 @@ fn schedules() -> u64 {
 /// Number of threads.
 const PARTS: u64 = 4;
 
-/// Minimum average count of each event per sixteen schedules. Idle schedules would pass vacuously.
+/// Minimum average count of each event per sixteen schedules. Without these minimums, schedules in which nothing
+/// happens would pass vacuously.
 const MIN_PER_SIXTEEN_SCHEDULES: [(&str, usize); 15] = [
     ("proposals acknowledged", 160),
     ("terms", 32),
@@ -67,7 +68,8 @@ fn each_of_10_000_random_schedules_keeps_every_property_and_heals() {
     }
 }
 
-/// The oracle does not check messages against disks, so only their consequences count.
+/// A setting in which the oracle does not check messages against the sender's disk. A promise that is not durable is then detected only
+/// if it leads to a violation of another property.
 const NO_DISK_CHECK: Setting = Setting { ignores_disk: true, ..CHECKED };
 
 /// The properties that can reveal lost entries.
@@ -120,7 +122,7 @@ const BREAKS: &[(Defect, Setting, &[Property])] = &[
     (Defect::SnapshotIndexOffByOne, CHECKED, &[AppliedOnceInOrder]),
 ];
 
-/// Maximum schedules to detect a defect.
+/// Maximum number of schedules within which each defect must be detected.
 const DEFECT_BUDGET: u64 = 20_000;
 
 /// Asserts that `defect` is detected by the cluster's behaviour, not by a node's own assertions.
@@ -140,8 +142,9 @@ fn every_defect_breaks_a_property_in_some_schedule() {
     });
 }
 
-/// Returns the opening words of each durability violation found when node 1's disk acknowledges writes but drops `loss`. A leader's count
-/// of its own disk involves no message, so it may surface as a leader completeness violation instead.
+/// Returns the opening words of each durability violation found when node 1's disk acknowledges writes but drops `loss`. Other violations
+/// are ignored. They can occur because a leader counts its own disk towards a quorum without sending a message that the oracle could
+/// check, so its lost entries may show up as a violation of leader completeness instead.
 fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
     let setting = Setting { first_disk_loses: Some(loss), ..CHECKED };
     let violations = (0..100).filter_map(|seed| simulation::run(seed, setting).err());

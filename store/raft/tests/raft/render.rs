@@ -24,7 +24,7 @@ pub fn entries<'a>(list: impl IntoIterator<Item = &'a Entry>) -> String {
     list.into_iter().map(entry).collect::<Vec<_>>().join(" ")
 }
 
-/// Renders a message as `1 -> 2 [t3] append …`. The fifth word is the message's kind, which scripts filter on.
+/// Renders a message as `1 -> 2 [t3] append …`. The fifth word (here `append`) is the kind that scenarios select with `kind=`.
 pub fn message(message: &Message) -> String {
     let Message { from, to, term, body } = message;
     let body = match body {

@@ -5,7 +5,7 @@
 //!
 //! | verb | what it does |
 //! | --- | --- |
-//! | `cluster nodes=N` | a new cluster, all up; `down=(…)` not started; `voters=M`: nodes above M do not belong to it yet; `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`, `pending=`, `kept=`, `chunk=`, `defect=` configure it; `watch-disk=no` disables the oracle's durability checks; `disk=manual`, `apply=manual` leave syncing and applying to the script. Input lines `2: log=1,1,3 term=4 vote=1` say what is on a disk |
+//! | `cluster nodes=N` | creates a cluster of N nodes and starts them; its options are listed below |
 //! | `automatic` | turns automatic syncing (`disk=yes` or `disk=no`) and applying (`apply=…`) on or off |
 //! | `timeout node=N` | advances N's clock by two election timeouts |
 //! | `tick by=MS` | advances the clock of `node=`, or of all nodes |
@@ -14,16 +14,29 @@
 //! | `sync`, `apply` | syncs `count=` batches, or applies `count=` entries, on `node=` or on all nodes |
 //! | `change node=N` | an operator requests `add=ID`, `promote=ID`, `remove=ID`; `joint` takes lists: `promote=(…) remove=(…) demote=(…)` |
 //! | `snapshot` | `node=` takes a snapshot of what it has applied |
-//! | `work` | runs `count=` snapshot jobs of `node=`: store, read, write |
+//! | `work` | runs `count=` of the snapshot jobs queued at `node=` (storing a snapshot, reading or writing a chunk) |
 //! | `damage` | the next snapshot that `node=` receives arrives with a flipped bit |
-//! | `propose node=N command=TEXT`, `read node=N` | client requests; `mode=log`, `follower`, `lease`, `local` in place of ReadIndex. A read at a paused node models a pause within a step |
+//! | `propose node=N command=TEXT`, `read node=N` | sends a client request to N |
 //! | `transfer node=N to=M` | transfers leadership to M |
-//! | `crash`, `start` | `node=` crashes and loses unsynced data, or starts from its disk; its state machine keeps `applied=` entries |
+//! | `crash`, `start` | `node=` crashes and loses unsynced data, or starts from its disk with `applied=` entries already applied |
 //! | `wipe` | the disk of `node=`, which is down, is emptied |
-//! | `pause`, `resume` | `node=` is paused; resumes `by=` ms later |
+//! | `pause`, `resume` | pauses `node=`, or resumes it with its clock advanced by `by=` ms |
 //! | `partition a=(1,2) b=(3)` | drops all messages between the two sides; with `one-way`, only those from a to b |
 //! | `reconnect` | heals all partitions |
 //! | `status`, `logs`, `disks`, `members`, `network` | prints the state of `node=` or of all nodes |
+//!
+//! `read` uses ReadIndex unless `mode=` is `log`, `follower`, `lease` or `local`. A read at a paused node models a node that is paused
+//! within a step, between its tick and the read.
+//!
+//! The options of `cluster` are:
+//!
+//! - `down=(…)`: these nodes are not started.
+//! - `voters=M`: the nodes with ids above M are not members yet.
+//! - `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`, `pending=`, `kept=`, `chunk=` and
+//!   `defect=` set the `Config` of every node.
+//! - `watch-disk=no` disables the oracle's durability checks.
+//! - `disk=manual` and `apply=manual` leave syncing and applying to the script.
+//! - An input line such as `2: log=1,1,3 term=4 vote=1` sets the contents of node 2's disk. `log=` lists the terms of its entries.
 
 use std::fmt::Write;
 
@@ -77,7 +90,7 @@ impl Script {
             "status" | "logs" | "disks" | "members" | "network" => self.show(case)?,
             _ => {
                 if let Err(violation) = self.act(case)? {
-                    // Without a defect, a violation is an error even under REWRITE.
+                    // Without a defect, a violation fails the test, so that `REWRITE=1` cannot record it as expected output.
                     if self.cluster.servers.iter().all(|server| server.config.defects.is_empty()) {
                         return Err(DataDrivenError::Argument(violation.to_string()));
                     }

@@ -19,7 +19,7 @@ const STEPS: usize = 1500;
 /// The cluster must recover within this many election timeouts after healing.
 const RECOVERY_ELECTION_TIMEOUTS: u64 = 40;
 
-/// Without time passing, the cluster must be quiescent within this many round trips.
+/// While the clocks stand still, the nodes must stop sending messages within this many rounds of delivery.
 const MAX_ROUND_TRIPS: usize = 5000;
 
 /// A step of a schedule.
@@ -48,9 +48,9 @@ pub enum Action {
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub defects: Defects,
-    /// See [`crate::oracle::Oracle::checks_disk`].
+    /// Turns off [`crate::oracle::Oracle::checks_disk`].
     pub ignores_disk: bool,
-    /// Makes node 1's disk lie about this data.
+    /// Makes node 1's disk acknowledge this data without writing it.
     pub first_disk_loses: Option<Loss>,
     /// Stresses compaction: many proposals and snapshots, no retained entries, and lagging followers.
     pub compacts: bool,
@@ -200,7 +200,8 @@ impl Simulation {
         positions.choose(&mut self.rng).copied()
     }
 
-    /// Runs `action` on a server that a client would pick: usually a leader, not always the newest.
+    /// Runs `action` on a server that a client would pick: usually a node that believes it is the leader, even if
+    /// it has been deposed.
     pub fn on_client_server(
         &mut self,
         action: impl FnOnce(&mut Simulation, usize) -> Result<(), Violation>,
@@ -215,7 +216,7 @@ impl Simulation {
         position.map_or(Ok(()), |position| action(self, position))
     }
 
-    /// Delivers up to three messages. Consecutive ones for the same recipient form one step.
+    /// Delivers up to three messages. Consecutive messages for the same node are passed to it in a single step.
     fn deliver(&mut self) -> Result<(), Violation> {
         let mut together = Vec::new();
         let mut receiver = None;
@@ -234,7 +235,7 @@ impl Simulation {
         }
     }
 
-    /// Takes a message off the network. Returns `None` if there is none or it is lost.
+    /// Takes a message off the network. Returns `None` if there is none, if it is lost, or if its recipient is paused.
     fn take_message(&mut self) -> Option<labrys_raft::Message> {
         if self.cluster.network.is_empty() {
             return None;

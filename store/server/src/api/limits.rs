@@ -1,4 +1,4 @@
-//! Request size limits. They are checked on arrival, which bounds log entries and replies.
+//! Request size limits. A node checks each request on arrival, which also bounds the size of log entries and replies.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -29,8 +29,8 @@ const _: () = assert!(
         && MAX_TRANSACTION_BYTES < MAX_MESSAGE_BYTES
 );
 
-/// Deserializes a list of at most [`MAX_ITEMS`] items. Stops early, because a two-byte item can take a hundred bytes in
-/// memory.
+/// Deserializes a list of at most [`MAX_ITEMS`] items. Fails as soon as the list exceeds the limit, without decoding
+/// the rest, because an item of two bytes on the wire can take a hundred bytes in memory.
 pub(crate) fn bounded_list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     list: D,
 ) -> Result<Vec<T>, D::Error> {

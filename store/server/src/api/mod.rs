@@ -55,7 +55,7 @@ pub struct WatchRequest {
 pub enum WatchReply {
     /// A batch of changes, possibly empty.
     Changes(ChangeBatch),
-    /// The next revision is compacted, which ends the watch. `first` is the oldest revision that can be watched.
+    /// The next revision to report has been compacted, so the watch ends. `first` is the oldest revision that can be watched.
     Compacted { first: Revision },
 }
 
@@ -79,7 +79,8 @@ pub struct NodeStatus {
     pub snapshot_index: u64,
     /// Digest of everything applied. Nodes with the same `applied_index` and different digests have diverged.
     pub digest: u64,
-    /// Digest at the requested index; `None` if none was requested, or the index is not applied yet or too old.
+    /// Digest at the requested index. `None` if no index was requested, if that index is not applied yet, or if its digest is no
+    /// longer retained.
     pub digest_at_index: Option<u64>,
     pub uptime_ms: u64,
     /// Recent leader changes seen by this node, oldest first.
@@ -104,7 +105,7 @@ pub struct LeaderChange {
 pub struct SnapshotTaken {
     /// The last index in the snapshot.
     pub index: u64,
-    /// Total size of the log segments after any requested cleanup.
+    /// Total size of the log segments, after deleting those that the snapshot covers if the request asked for that.
     pub log_bytes: u64,
 }
 

@@ -1,12 +1,12 @@
 //! Client errors, and what each implies about the outcome.
 //!
-//! A *definite* error means that the attempt has not taken effect and never will. After an *indefinite* one it may
-//! have, or may yet. A wrong "definite" makes a correct store look broken, while a wrong "indefinite" only costs
-//! checker time, so errors are indefinite unless proven otherwise.
+//! A *definite* error means that the attempt has not taken effect and never will. After an *indefinite* error, the
+//! attempt may have taken effect, or may still do so. Wrongly calling an error definite makes a correct store look broken, while wrongly
+//! calling it indefinite only slows the checker down. Errors are therefore indefinite unless proven otherwise.
 //!
-//! An *operation* may have several attempts. It fails definitely only if every attempt did, because an earlier attempt may still be in
-//! flight. Any success is final: the attempts of a write share a session and sequence number, and so have the same outcome. Reads change
-//! nothing, so their failures are always definite.
+//! An *operation* may have several attempts. It fails definitely only if every attempt failed definitely, because an earlier attempt
+//! may still be in flight. If any attempt succeeds, the operation succeeds: the attempts of a write share a session and sequence number,
+//! so the store executes only one of them. Reads change nothing, so their failures are always definite.
 
 use std::fmt;
 

@@ -13,9 +13,9 @@ use crate::security::Security;
 use crate::server::failpoints::{FailpointCommand, PointStatus};
 
 /// A request to a node failed.
-#[allow(missing_docs, reason = "the other fields are self-explanatory")]
+#[allow(missing_docs, reason = "the fields are self-explanatory")]
 #[derive(Debug, Error)]
-#[error("no answer from {address}: {detail}")]
+#[error("the request to {address} failed: {detail}")]
 pub struct StatusError {
     pub address: String,
     pub detail: String,
@@ -58,8 +58,8 @@ impl StatusClient {
         self.finish_request(reply)
     }
 
-    /// Takes a snapshot and waits for it. With `shrinks_log`, also deletes the log segments that it covers. The node
-    /// may still finish after an error.
+    /// Makes the node take a snapshot, and waits until it is durable. With `shrinks_log`, the node also deletes the log segments that
+    /// the snapshot covers. Even if this returns an error, the node may still complete the snapshot.
     pub async fn take_snapshot(
         &mut self,
         shrinks_log: bool,

@@ -1,7 +1,7 @@
 //! Drives [`ClientLogic`] over tonic: connections, clocks and error translation.
 //!
 //! A connection is opened by the first request to its node, and dropped when the logic abandons it. Operations are
-//! cancel-safe: after a cancelled one, the next abandons the connection and uses the next sequence number.
+//! cancel-safe: if one is cancelled, the next operation drops the connection that it was using, and never reuses its sequence number.
 
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -22,8 +22,8 @@ use crate::machine::{Found, Operation, Query, Reading, SessionId, Written};
 use crate::security::{Security, Token, hint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
-/// HTTP/2 keepalive interval. A watch has no deadline, so it needs pings to detect a paused or unreachable node. They are also
-/// sent on idle connections, because a waiting watch looks idle.
+/// HTTP/2 keepalive interval. A watch has no deadline, so it needs pings to detect a paused or unreachable node. Pings are also
+/// sent on idle connections, because a watch that waits for changes looks idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The connection is dropped if a ping gets no reply within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -224,7 +224,8 @@ impl StoreClient {
     }
 
     async fn exchange(&mut self, attempt: Attempt) -> Reply {
-        // The node would reject an oversized message with a gRPC status, which is indefinite.
+        // Check the limits before sending, so that an oversized request fails definitely. The node would reject it with a gRPC status,
+        // which counts as indefinite.
         if let Err(refused) = check(&attempt.body) {
             return refused;
         }

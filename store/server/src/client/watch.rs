@@ -1,7 +1,7 @@
 //! Watches that resume across connection losses and nodes.
 //!
 //! A watch tracks the last revision that it has fully seen, and resumes after it. It passes on everything that a node
-//! sends without filtering, so that duplicates and gaps stay visible to a checker.
+//! sends without filtering, so that a checker can see if a node repeats or skips a change.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(
 pub enum WatchEvent {
     /// The changes of one revision.
     Changes(RevisionChanges),
-    /// There are no further changes in the range up to and including this revision.
+    /// All changes in the range up to and including this revision have been returned.
     Through(Revision),
 }
 
@@ -41,7 +41,8 @@ pub struct Watch {
     remotes: Vec<Remote>,
     node: usize,
     range: RangeQuery,
-    /// The next revision to receive. `None` means the next revision that the first node contacted applies.
+    /// The next revision to receive. `None` until the first event if no start was given; the node then starts at the next revision that
+    /// it applies.
     next: Option<Revision>,
     stream: Option<Streaming<WatchReply>>,
     waiting: std::collections::VecDeque<RevisionChanges>,
@@ -50,8 +51,8 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Creates a watch on `range` that starts at revision `from`, or at the next revision. It tries `nodes[preferred]`
-    /// first.
+    /// Creates a watch on `range` that starts at revision `from` or, with `None`, at the next revision that the node applies. It
+    /// tries `nodes[preferred]` first.
     pub fn new(
         nodes: &[String],
         preferred: usize,

@@ -45,7 +45,7 @@ pub enum StorageError {
     OtherVersion { file: String, found: u32, supported: u32 },
     #[error("the snapshot {file} is damaged: {detail}; skipping it")]
     DamagedSnapshot { file: String, detail: String },
-    /// The snapshot is corrupt, and the log cannot replace it.
+    /// The snapshot is corrupt, and its state cannot be rebuilt from an older snapshot and the log.
     #[error(
         "the snapshot {file} is damaged: {detail}, and the log does not reach from an older one to entry {index}. Do not \
          delete the file: the node would lose its votes and acknowledged entries. Restore the data directory from a backup, or remove \

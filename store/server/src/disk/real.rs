@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Disk;
 use crate::server::failpoints::{self, Failpoints, Point};
 
-/// A real directory. Files that were written to stay open.
+/// A real directory. Once a file has been written, it is kept open.
 pub struct RealDisk {
     directory: PathBuf,
     open: BTreeMap<String, File>,
@@ -19,8 +19,8 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens `directory`, creating it if necessary. Its path is durable afterwards, even if a crashed process created
-    /// part of it without syncing.
+    /// Opens `directory`, creating it if necessary. Afterwards the directory survives a power loss, even if a crashed
+    /// process had created it or one of its ancestors without syncing.
     pub fn open(directory: &Path) -> io::Result<RealDisk> {
         create_durably(directory)?;
         Ok(RealDisk { directory: directory.to_owned(), open: BTreeMap::new(), failpoints: None })
@@ -50,8 +50,8 @@ impl RealDisk {
 }
 
 /// Creates the missing components of `directory`, and syncs the directory entry of each. It also syncs the entry of the deepest component
-/// that already existed, which a crashed process may have created without syncing. Higher components need no sync, because this function
-/// syncs each one before it creates the next.
+/// that already existed, which a crashed process may have created without syncing. The ancestors of that component need no sync:
+/// this function syncs each component before it creates the next, so a crash leaves at most the deepest one unsynced.
 fn create_durably(directory: &Path) -> io::Result<()> {
     let parent = match directory.parent() {
         None => return Ok(()), // the root

@@ -1,9 +1,9 @@
 //! An in-memory disk that loses, tears and fails writes as a real one may.
 //!
-//! Processes see the *volatile* view; the *durable* view is what a power loss is guaranteed to preserve. A power loss
-//! keeps any length and any subset of the blocks of each file's unsynced data (lost blocks read as zeros, as on ext4),
-//! and a prefix of the unsynced directory operations. The caller supplies these choices, so that a property test or a
-//! seeded simulation can control them.
+//! Processes see the *volatile* view; the *durable* view is what a power loss is guaranteed to preserve. A power loss may cut each
+//! file's unsynced data off at any length, and may lose any of the blocks before the cut (lost blocks read as zeros, as on ext4). It
+//! keeps a prefix of the unsynced directory operations. The caller supplies these choices, so that a property test or a seeded
+//! simulation can control them.
 //!
 //! A process crash is different: the page cache survives it. The next process reads everything that was written,
 //! although the unsynced part is still not durable. This catches programs that assume that readable data is durable.
@@ -32,7 +32,7 @@ impl FailureKind {
     }
 }
 
-/// Makes the choices of a power loss: given `limit`, returns a number in `0..=limit`.
+/// A function that makes the choices during a power loss: given `limit`, returns a number in `0..=limit`.
 pub type PowerLoss<'a> = &'a mut dyn FnMut(u64) -> u64;
 
 /// The unit in which unsynced data is kept or lost.
@@ -53,8 +53,8 @@ struct FileContent {
 }
 
 impl FileContent {
-    /// Returns the length that was already durable before the last sync. Returns 0 for a file that was just truncated, because its new end
-    /// may fall within the data of any earlier sync.
+    /// Returns the *settled* length: the length that was already durable before the last sync. Returns 0 for a file that was just
+    /// truncated, because its new end may fall within the data of any earlier sync.
     fn settled(&self) -> usize {
         let common_prefix = if self.durable.len() > self.common_prefix { 0 } else { self.common_prefix };
         self.last_sync_from.map_or(common_prefix, |from| from.min(common_prefix))
@@ -78,8 +78,8 @@ impl FileContent {
         }
     }
 
-    /// Sets both views to `surviving`, the content after a power loss. The settled length does not grow, because the next process might
-    /// never sync that content again.
+    /// Sets both views to `surviving`, the content after a power loss. The settled length does not grow, because data is settled only
+    /// once a later sync follows it, and the next process might never sync this file.
     fn settle(&mut self, surviving: Vec<u8>) {
         self.last_sync_from = Some(self.settled());
         self.common_prefix = surviving.len();
@@ -165,7 +165,7 @@ enum DirectoryChange {
 enum Lifetime {
     #[default]
     Endless,
-    /// The process crashes in the first mutating operation after this many.
+    /// The process completes this many more mutating operations, and crashes during the one after them.
     Left(u64),
     Killed,
 }
@@ -247,8 +247,8 @@ fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
 }
 
 impl SimulatedDisk {
-    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block. The limits of other choices are lengths or
-    /// counts, which may happen to equal this value.
+    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block. This value does not identify a choice about
+    /// a block with certainty, because the limits of other choices are lengths or counts, which may happen to equal it.
     pub const HOLE_LIMIT: u64 = 3;
 
     /// Creates an empty disk.
@@ -260,8 +260,8 @@ impl SimulatedDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Crashes the process in the first mutating operation after the next `operations`. An interrupted append writes
-    /// half of its data; other operations have no effect. All later mutations fail until
+    /// Lets `operations` more mutating operations complete, and crashes the process during the one after them. An interrupted append
+    /// writes half of its data; any other interrupted operation has no effect. All later mutations fail until
     /// [`SimulatedDisk::start_process`].
     pub fn kill_process_after(&self, operations: u64) {
         self.state().life = Lifetime::Left(operations);
@@ -316,8 +316,8 @@ impl SimulatedDisk {
         self.state().fail_sync = Some(kind);
     }
 
-    /// Makes the next file sync fail. Later syncs succeed without writing its data, because the kernel has marked those
-    /// pages clean (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
+    /// Makes the next file sync fail. Later syncs succeed but never write the data that it missed, because the kernel has marked
+    /// those pages clean (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
     pub fn fail_next_sync(&self, kind: FailureKind) {
         self.state().fail_next_sync = Some(kind);
     }
@@ -333,8 +333,8 @@ impl SimulatedDisk {
         assert!(self.corrupt(name, flip).is_some());
     }
 
-    /// Like [`SimulatedDisk::files`], but returns the length that was durable before each file's last sync. Corruption
-    /// beyond it is indistinguishable from a torn write.
+    /// Like [`SimulatedDisk::files`], but returns the length that was durable before each file's last sync. Recovery cannot
+    /// distinguish corruption beyond that length from a torn write.
     pub fn settled_files(&self) -> Vec<(String, usize)> {
         let state = self.state();
         let settled = |id: &FileId| state.files.get(id).map_or(0, FileContent::settled);

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use crate::api::limits::bounded_list;
 
 labrys_raft::number! {
-    /// A version of the key space. 0 is empty, and each change creates the next revision.
+    /// A version of the key space. Revision 0 has no keys, and each command that changes keys creates the next revision.
     Revision
 }
 labrys_raft::number! {
-    /// A lease, numbered from 1 by the state machine.
+    /// The id of a lease. The state machine numbers leases from 1.
     LeaseId
 }
 labrys_raft::number! {
@@ -92,9 +92,9 @@ pub enum Operation {
     RenewLease { lease: LeaseId },
     /// Revokes a lease, which deletes its keys and releases its locks.
     RevokeLease { lease: LeaseId },
-    /// Acquires a lock if it is free. Idempotent for the lease that holds it.
+    /// Acquires a lock if it is free. If `lease` already holds it, returns the same token again.
     AcquireLock { name: Bytes, lease: LeaseId },
-    /// Releases a lock if `token` still holds it.
+    /// Releases a lock if it is still held under `token`.
     ReleaseLock { name: Bytes, token: LockToken },
 }
 
@@ -125,7 +125,7 @@ pub struct RangeQuery {
     pub start: Bytes,
     /// Exclusive end; `None` for no end.
     pub end: Option<Bytes>,
-    /// Maximum items; 0 for the state machine's limit.
+    /// Maximum items to return. With 0, only the state machine's own limit applies.
     pub limit: u32,
 }
 
@@ -159,10 +159,10 @@ pub struct Transaction {
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Compares an attribute of a key with an operand. A missing key has version and revisions 0, and its value
-    /// satisfies only `NotEqual`.
+    /// Compares an attribute of a key with an operand. A missing key has version and revisions 0, and a comparison
+    /// of its value is true only for `NotEqual`.
     Key { key: Bytes, relation: Relation, operand: Operand },
-    /// The lock is still held under `token`. This fences the holder's writes.
+    /// The lock is still held under `token`. With this condition, a former holder's writes are not executed.
     LockHeld { name: Bytes, token: LockToken },
 }
 
@@ -171,7 +171,7 @@ pub enum Condition {
 pub enum Operand {
     /// The value, compared bytewise.
     Value(Bytes),
-    /// The number of changes since the key was created.
+    /// The number of revisions that have written the key, starting with 1 at its creation.
     Version(u64),
     /// The revision that created the key.
     Created(Revision),

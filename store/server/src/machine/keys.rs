@@ -1,5 +1,5 @@
-//! The multi-version key space, in persistent maps. Cloning is O(1), so a snapshot does not block writes
-//! (`docs/decisions/`).
+//! The multi-version key space, in persistent (structurally shared) maps. Cloning is O(1), so a snapshot does not block writes
+//! (`docs/decisions/006-persistent-maps.md`).
 //!
 //! There are three maps: the current records; past versions, by key and revision; and the keys changed by each
 //! revision. A read of the latest revision needs only the first. A past version is valid until the key's next version.
@@ -7,9 +7,10 @@
 //! # Compaction
 //!
 //! [`Keys::compact`] only advances the compaction mark, below which reads are refused. [`Keys::sweep`] then frees
-//! unreadable data incrementally, so that a large compaction does not stall writes. Sweeping a revision at or below the
-//! mark drops the preceding version of each key that it changed, and its own tombstones. A version is thus dropped if
-//! and only if it ended at or below the mark, and all revisions from the mark on stay complete.
+//! unreadable data incrementally, so that a large compaction does not stall writes. It sweeps the revisions at or below the
+//! mark in order. For each key that a revision changed, it drops the version that the revision replaced, and the tombstone if the
+//! revision deleted the key. A version is thus dropped if and only if it was replaced or deleted at or below the mark, and all revisions
+//! from the mark on stay complete.
 //!
 //! # Size bound
 //!
@@ -225,7 +226,7 @@ impl Keys {
         self.changed_from(from).map(|(revision, keys)| self.changes_of(revision, keys.iter()))
     }
 
-    /// Returns the changes of `revision` to `keys`, all of which it must have changed.
+    /// Returns the changes that `revision` made to `keys`. Every key in `keys` must be one that `revision` changed.
     pub(super) fn changes_of<'a>(
         &self,
         revision: Revision,
@@ -255,7 +256,7 @@ impl Keys {
         self.at.compacted = self.at.compacted.max(revision);
     }
 
-    /// Frees the unreadable data of about `budget` changes.
+    /// Frees compacted data, one whole revision at a time, until at least `budget` changes are swept or none is left.
     pub(super) fn sweep(&mut self, budget: usize) {
         let mut done = 0;
         while done < budget && self.at.swept < self.at.compacted {
@@ -286,8 +287,8 @@ impl Keys {
         }
     }
 
-    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`. Each step frees at least
-    /// [`KEY_OVERHEAD_BYTES`], so the work is proportional to the data added.
+    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`. Sweeping a revision frees at least
+    /// [`KEY_OVERHEAD_BYTES`], so the work is proportional to the data added since the last call.
     pub(super) fn bound_history(&mut self, max_bytes: u64) {
         while self.history_bytes > max_bytes && self.at.swept < self.at.revision {
             self.compact(self.at.swept.next());

@@ -1,7 +1,7 @@
 //! Leases: a time to live in log time, with attached keys and locks.
 //!
-//! Log time advances only with commands in the log, so a lease expires at the same entry on all replicas. It never runs
-//! faster than real time (`server/log_clock.rs`), so a client may rely on a granted or renewed lease for its time to
+//! Log time advances only with commands in the log, so a lease expires at the same entry on all replicas. Log time never
+//! runs faster than real time (`server/log_clock.rs`), so a client may rely on a granted or renewed lease for its time to
 //! live, counted on its own clock from when it *sent* the request.
 
 use imbl::{OrdMap, OrdSet};
@@ -64,7 +64,7 @@ impl Leases {
         self.by_id.iter()
     }
 
-    /// Restarts a lease's time to live and returns it, or `None` for an unknown lease.
+    /// Restarts a lease's time to live. Returns the time to live in milliseconds, or `None` for an unknown lease.
     pub(super) fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
         let lease = self.by_id.get_mut(&id)?;
         self.by_expiry.remove(&(lease.expires_ms, id));
@@ -84,7 +84,7 @@ impl Leases {
         self.by_expiry.get_min().copied()
     }
 
-    /// Returns the earliest lease that has expired at `now_ms`.
+    /// Returns the lease that expires first, if it has expired by `now_ms`.
     pub(super) fn expired(&self, now_ms: u64) -> Option<LeaseId> {
         self.first_to_expire().filter(|(expires_ms, _)| *expires_ms <= now_ms).map(|(_, id)| id)
     }

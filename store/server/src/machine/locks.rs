@@ -1,7 +1,7 @@
 //! Locks. Each is held by a lease, so that it is released when its holder dies, and each acquisition has a fencing
 //! token.
 //!
-//! A lock alone does not give mutual exclusion: a paused holder may not know that its lease has expired. The fencing token closes that gap.
+//! A lock alone does not give mutual exclusion: a paused holder may not know that its lease has expired. The fencing token solves this.
 //! The holder writes in a transaction with the condition [`super::Condition::LockHeld`], and an external system must refuse any token lower
 //! than the highest that it has seen.
 //!
@@ -41,7 +41,7 @@ impl Locks {
         }
     }
 
-    /// Releases a lock if `token` holds it, and returns the former holder.
+    /// Releases a lock if it is held under `token`, and returns the former holder.
     pub(super) fn release(&mut self, name: &[u8], token: LockToken) -> Option<LockHolder> {
         let holder = self.holder(name).filter(|holder| holder.token == token)?;
         self.free(name);

@@ -3,7 +3,7 @@
 //!
 //! [`Machine::apply`] depends only on the state and the entry: no clock, randomness, node id or hash order. Nodes that
 //! have applied the same entries therefore have the same state. [`Machine::digest`] verifies this: it covers every
-//! entry, outcome and change up to an index, so it differs from the first divergence on.
+//! entry, outcome and change up to an index, so once two nodes diverge, all their later digests differ.
 //!
 //! - [`command`], [`outcome`]: log commands and their results
 //! - `state`: command execution; `keys`, `leases`, `locks` and [`sessions`] are the parts of the state
@@ -12,7 +12,7 @@
 //! - [`snapshot`]: the snapshot encoding
 //!
 //! The state lives in memory, and is rebuilt from the newest snapshot and the log after a restart
-//! (`docs/decisions/005-state-in-memory.md`). Its maps are persistent, so [`Machine::snapshot`] is O(1).
+//! (`docs/decisions/005-state-in-memory.md`). Its maps are persistent (structurally shared), so [`Machine::snapshot`] is O(1).
 //!
 //! Complexity: O(log n) per changed key, with n keys, versions and sessions.
 
@@ -97,7 +97,7 @@ impl Machine {
         }
     }
 
-    /// Sets the replica-local context, which only defects use.
+    /// Sets the replica-local context. The machine reads it only when a defect is enabled.
     pub fn set_local_context(&mut self, context: LocalContext) {
         self.setting.context = context;
     }

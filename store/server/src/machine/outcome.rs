@@ -40,7 +40,7 @@ pub struct Written {
 pub enum Done {
     /// The result of a single step.
     Step(StepResult),
-    /// The transaction was executed. `held` tells which branch ran, and `results` has one item per step.
+    /// The transaction was executed. `held` is true if all conditions held, so that `then` ran, and `results` has one item per step.
     Transaction { held: bool, results: Vec<StepResult> },
     /// The transaction changed nothing, because the step at zero-based position `step` failed.
     Aborted { held: bool, step: u32, problem: StepProblem },
@@ -68,7 +68,7 @@ pub enum Done {
     LockBusy { holder: LockHolder },
     /// The lock was released.
     LockReleased,
-    /// No change: the token does not hold the lock.
+    /// No change: the lock is not held under this token.
     LockNotHeld,
 }
 

@@ -14,7 +14,7 @@ use super::{Machine, RangeQuery, Revision};
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Reads only the current revision. An interactive transaction begins with this.
+    /// Reads the number of the current revision, and no keys. An interactive transaction begins with this.
     Revision,
     /// Reads a key.
     Get { key: Bytes, revision: Option<Revision> },
@@ -58,8 +58,8 @@ pub struct ChangeBatch {
 }
 
 impl Machine {
-    /// Runs a query in O(log n), plus O(items) for a range. A range at an old revision costs O(keys that are or were in
-    /// it).
+    /// Runs a query in O(log n), plus O(items) for a range. A range at an old revision costs O(k), where k counts
+    /// every key in the range that has a current or a retained past version.
     pub fn read(&self, query: &Query) -> Reading {
         let keys = &self.state.keys;
         let readable = |requested: &Option<Revision>| {
@@ -85,7 +85,7 @@ impl Machine {
     /// Returns the changes in `range` from revision `from` on, in order and in whole revisions.
     ///
     /// Scans at most `max_revisions`, and returns at most `max_bytes` of keys and values unless the first revision
-    /// alone is larger. If `from` is compacted, the error is the oldest available revision.
+    /// alone is larger. If the changes of `from` are compacted, the error is the oldest revision whose changes are available.
     pub fn changes(
         &self,
         from: Revision,

@@ -1,25 +1,26 @@
 //! Client sessions, which deduplicate retried writes (thesis 6.3).
 //!
-//! Each write carries a session id and a sequence number. A client runs one operation at a time, so the last number and
-//! its outcome suffice: the same number is a retry and gets the stored outcome; a lower one is a late duplicate and is
-//! refused.
+//! Each write carries a session id and a sequence number. A client runs one operation at a time, so a session stores
+//! only the last number and its outcome. A write with the same number is a retry, and gets the stored outcome. A write with a lower
+//! number is a late duplicate, and is refused.
 //!
 //! # Implicit session creation
 //!
 //! Session ids are 128 random bits, so they do not collide, and the first write creates the session. The thesis
 //! registers sessions through the log to distinguish an *expired* session from a *new* one. Here the client makes the
-//! distinction: once a reply has proved that the cluster knows the session, it marks its writes as `established`. An
-//! established write of an unknown session is refused instead of being executed again.
+//! distinction: once a reply has proved that the cluster knows the session, the client marks its writes as `established`.
+//! An established write of an unknown session is refused instead of being executed again.
 //!
 //! # Eviction
 //!
-//! Evicting an *established* session is always safe, because its later writes are refused. Evicting any other session
-//! could execute an in-flight retry of its first write twice. Therefore:
+//! A session is *established* once a write with that mark has been executed. Evicting an established session is always safe, because
+//! its later writes are refused. Evicting any other session is not: a retry of its first write may still be in flight, and would look
+//! like a new session and be executed a second time. Therefore:
 //!
 //! - An established session expires after [`SessionLimits::ttl_ms`] of idle log time. Any other session expires after `ttl_ms` or
 //!   [`SessionLimits::first_write_ms`], whichever is longer.
 //! - If the table is full, a new session evicts the least recently used one that is established or has been idle for
-//!   [`SessionLimits::first_write_ms`]. If there is none, it is refused definitely ([`Outcome::TooManySessions`]).
+//!   [`SessionLimits::first_write_ms`]. If there is none, the new session is refused definitely ([`Outcome::TooManySessions`]).
 //!
 //! Both rules use log time, so all nodes decide alike.
 //!
@@ -54,7 +55,7 @@ pub(super) struct Session {
 /// Limits on client sessions.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionLimits {
-    /// Maximum sessions; at least one is kept.
+    /// Maximum number of sessions; 0 is treated as 1.
     pub count: usize,
     /// Idle log time after which a session expires.
     pub ttl_ms: u64,
@@ -66,7 +67,7 @@ pub struct SessionLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
     by_id: OrdMap<SessionId, Session>,
-    /// Ordered from least to most recently used. No two sessions share an index.
+    /// Ordered from least to most recently used. The key is the log index of the session's last use, which is unique.
     by_use: OrdMap<LogIndex, SessionId>,
     /// The keys in `by_use` of the established sessions.
     established: OrdSet<LogIndex>,

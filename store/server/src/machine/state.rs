@@ -1,5 +1,5 @@
-//! The replicated state and command execution. Execution depends only on the state and the log; only defects use
-//! [`LocalContext`].
+//! The replicated state and command execution. Execution depends only on the state and the log; it reads
+//! [`LocalContext`] only when a defect is enabled.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects, LogIndex};
@@ -14,7 +14,8 @@ use super::{
     Body, Command, Commit, LeaseId, MachineOptions, Operation, Outcome, Revision, Stamped, Step, Transaction,
 };
 
-/// Number of changes swept per applied entry; see [`Keys::sweep`]. Only a transaction can add more changes than this in one entry.
+/// Number of changes swept per applied entry; see [`Keys::sweep`]. Only a transaction or the end of a lease can add more changes than
+/// this in one entry, so sweeping normally keeps up with writes.
 const SWEEP_PER_ENTRY: usize = 64;
 
 /// Replica-local context. A correct machine never uses it, because replicas would diverge.
@@ -22,7 +23,7 @@ const SWEEP_PER_ENTRY: usize = 64;
 pub struct LocalContext {
     /// The replica's own clock.
     pub clock_ms: u64,
-    /// Whether this incarnation of the replica proposed the entry.
+    /// Whether this replica proposed the entry since it last started.
     pub proposed_here: bool,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Returns the log time, or the replica's own clock if the defect `own_clock` is enabled.
+    /// Returns the log time, or the replica's own clock if the defect passed as `own_clock` is enabled.
     fn clock_ms(&self, setting: &Setting, own_clock: Defect) -> u64 {
         if setting.defects.has(own_clock) { setting.context.clock_ms } else { self.time_ms }
     }
@@ -181,7 +182,7 @@ impl State {
         }
         let mut writes = Writes::new();
         for (key, value) in commit.writes {
-            // The key keeps its lease, as with steps that do not name one.
+            // The key keeps its lease, as it does after a compare-and-set, an append or an increment.
             let lease = self.keys.get(&key).and_then(|record| record.lease);
             writes.insert(key, value.map(|value| super::keys::NewValue { value, lease }));
         }

@@ -121,7 +121,7 @@ impl<'a> Overlay<'a> {
                 StepResult::Incremented { value }
             }
         };
-        // A range result is already truncated to fit.
+        // A range is already truncated to the remaining bytes, so it fails here only if its first item does not fit.
         self.remaining_result_bytes = self
             .remaining_result_bytes
             .checked_sub(result.size_bytes())
@@ -160,7 +160,7 @@ impl<'a> Overlay<'a> {
     }
 }
 
-/// Returns the size that a write is charged.
+/// Returns the number of bytes that a write counts towards the transaction's size limit.
 pub(super) fn write_bytes(key_bytes: usize, value_bytes: usize) -> usize {
     key_bytes + value_bytes + RECORD_BYTES
 }

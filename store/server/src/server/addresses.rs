@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_raft::{Membership, NodeId};
 
-/// Maximum number of nodes known only from their own introductions. Each costs an outbound connection.
+/// Maximum number of nodes that are known only because they announced their own address. Each costs an outbound connection.
 const MAX_UNCONFIRMED: usize = 16;
 
 /// The address book, shared by the node loop and the services.
@@ -40,7 +40,8 @@ impl Addresses {
         self.lock().known.clone()
     }
 
-    /// Records the address that `node` claims, unless it already has one. May drop the oldest unconfirmed node.
+    /// Records the address that `node` claims, unless an address for it is already known. If too many nodes are known only from
+    /// their own claims, forgets the oldest of them.
     pub fn learn_introduced(&self, node: NodeId, address: &str) {
         let mut book = self.lock();
         if address.is_empty() || book.known.contains_key(&node) {

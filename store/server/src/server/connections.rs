@@ -24,7 +24,7 @@ use tokio_stream::{Stream, StreamExt};
 use tonic::transport::server::Connected;
 use tracing::debug;
 
-/// Bounds memory when the file descriptor limit is high.
+/// Upper bound on the connection limit. It keeps memory use bounded when the file descriptor limit is high.
 const MAX_CONNECTIONS: usize = 16_384;
 /// Delay after a failed `accept`. The connection stays in the backlog, so an immediate retry would spin.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);

@@ -1,7 +1,7 @@
 //! The data directory: its identity file and its lock.
 //!
-//! `identity.json` ([`Identity`]) records the node's id and the cluster's initial members. A directory with another id
-//! is refused, because running on another node's log and votes violates Raft's safety. The `lock` file is held with
+//! `identity.json` ([`Identity`]) records the node's id and the cluster's initial members. A node refuses a directory
+//! that records another id, because running on another node's log and votes violates Raft's safety. The `lock` file is held with
 //! `flock`, which the kernel releases however the process exits.
 
 use std::collections::BTreeMap;
@@ -126,8 +126,8 @@ pub struct OpenedDirectory {
     pub lock: File,
 }
 
-/// Opens and locks the directory of `node`. A new directory records `members` as the initial members, which are empty
-/// for a joining node.
+/// Opens and locks the directory of `node`. A new directory records `members` as the initial members. For a joining node,
+/// `members` is empty.
 pub fn open(
     directory: &Path,
     node: NodeId,

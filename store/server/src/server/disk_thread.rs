@@ -1,9 +1,11 @@
 //! The log writer thread. It takes all queued batches, makes them durable with one `fdatasync` (group commit), and
-//! reports them.
+//! reports to the node loop that they are durable.
 //!
-//! A slower disk gives larger groups. This thread and the node loop never block each other: the durable position is one
-//! atomic number. The queue needs no limit of its own, because the Raft core bounds it (`max_pending` on a leader,
-//! `max_inflight_batches` on a follower).
+//! On a slower disk, more batches queue up during each sync, so the groups are larger. The node loop never waits for this thread's
+//! I/O: it reads the sequence number of the last durable batch from an atomic.
+//!
+//! The queue needs no limit of its own, because the Raft core bounds it (`max_pending` on a leader, `max_inflight_batches`
+//! on a follower).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -80,13 +82,13 @@ impl DiskQueue {
         self.filled.notify_one();
     }
 
-    /// Returns the last durable batch.
+    /// Returns the sequence number of the last durable batch.
     pub fn persisted(&self) -> Sequence {
         Sequence(self.persisted.load(Ordering::Acquire))
     }
 
-    /// Waits for work, or returns `None` when the queue is drained and stopped. Does not wait if `more` compaction is
-    /// outstanding.
+    /// Waits for work, or returns `None` when the queue is drained and stopped. Does not wait if `more` is true, which
+    /// means that compacted segments remain to be deleted.
     fn take(&self, compacted: LogIndex, more: bool) -> Option<Queue> {
         let mut queue = self.lock();
         while !more

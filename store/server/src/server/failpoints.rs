@@ -1,16 +1,18 @@
 //! Failpoints: named points in the code where a node can be made to pause, fail or exit.
 //!
-//! They exist to test consistency testers: an external signal almost never lands between the two lines that matter.
-//! They follow gofail (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`, `raftBeforeFollowerSend`) and fail-rs
-//! (TiKV), but the registry is per node instead of per process. Disabled, they cost nothing; enabled, an unarmed
-//! failpoint costs two atomic operations.
+//! They exist to test consistency testers. Some bugs appear only if a node pauses or crashes at one exact point, which an external
+//! signal almost never hits.
+//!
+//! The design follows gofail (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`, `raftBeforeFollowerSend`) and fail-rs
+//! (TiKV), but the registry is per node instead of per process. Failpoints cost nothing while they are disabled. When they
+//! are enabled, passing an unarmed failpoint costs two atomic operations.
 //!
 //! `--failpoints` enables them, if the environment allows it
 //! ([`FAILPOINTS_VARIABLE`](crate::options::FAILPOINTS_VARIABLE)). Commands come from `labrys-store ctl failpoint` and
-//! are not persisted. They are served outside the node loop, which may itself be paused.
+//! are not persisted. They are served outside the node loop, so they work even while a failpoint has paused the loop.
 //!
 //! All failpoints are in the I/O threads, none in the Raft core or the state machine. A correct node tolerates every
-//! action at every point: a pause is a slow thread, an exit is a crash, and an error takes the path of the real error.
+//! action at every point: a pause is a slow thread, an exit is a crash, and an injected error is handled like a real one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -195,7 +197,7 @@ struct Command {
 #[derive(Debug, Default)]
 struct FastPath {
     passes: AtomicU64,
-    /// Whether an action may be armed.
+    /// False if no action is armed, in which case `pass` need not take the lock.
     is_set: AtomicBool,
 }
 
@@ -268,7 +270,7 @@ impl Failpoints {
         warn!(event = "failpoint", point = point.name(), action = %action, "failpoint fired");
         match action {
             Action::Error => Err(Reached { point }),
-            // Exits under the lock, so that a concurrent `clear` cannot report success.
+            // Exits under the lock, so that a concurrent `clear` cannot report success just before the process exits.
             Action::Exit => std::process::exit(Exit::Failpoint as i32),
             Action::Pause(time) => {
                 let is_same = |commands: &mut [Command; POINTS]| commands[point as usize].serial == serial;

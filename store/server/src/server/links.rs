@@ -128,7 +128,7 @@ fn with_jitter(backoff: Duration, random: u64) -> Duration {
     backoff / 2 + backoff / 2 * parts / 1023
 }
 
-/// Returns the error's text if it is an authentication failure on either side.
+/// Returns the error's text if it means that this node or the peer rejected the other's credentials.
 fn auth_failure(error: &(dyn Error + 'static)) -> Option<String> {
     let code = error.downcast_ref::<Status>().map(Status::code);
     let is_refusal = code == Some(Code::Unauthenticated);
@@ -136,7 +136,8 @@ fn auth_failure(error: &(dyn Error + 'static)) -> Option<String> {
     (is_refusal || hint(&text).is_some()).then_some(text)
 }
 
-/// Forwards messages. Returns `Continue` with any error when the connection ends, and `Break` when the link is dropped.
+/// Forwards messages. Returns `Continue` when the connection ends, with the error if there was one, and `Break` when the link
+/// is dropped.
 async fn forward(
     mut connection: Connection,
     own: &Introduction,

@@ -2,15 +2,15 @@
 //!
 //! Leases and sessions expire by log time, the largest timestamp in the log so far. A timestamp is the log time of an
 //! applied entry, the *anchor*, plus the time that the node's monotonic clock has counted since. A follower re-anchors
-//! on every command that it applies. A leader keeps its anchor unless the log is ahead of it.
+//! on every command that it applies. A leader re-anchors only if the log time is ahead of the timestamp that it would issue.
 //!
 //! **Log time never runs faster than real time**, apart from clock drift: from one entry to the next, it grows by at most the real time
 //! that passed between some node applying the first entry and the leader proposing the second. Each timestamp adds to its anchor only time
 //! counted after the anchor was applied, and the claim follows by induction over anchors.
 //!
-//! So no lease expires early. It may expire late, because neither the delay until the next leader applies an entry nor
-//! the time when no node runs is counted. Clocks of different nodes are never compared, and the wall clock is never
-//! read.
+//! So no lease expires early. It may expire late, because log time misses two kinds of interval: the delay between an
+//! entry's proposal and the next leader applying it, and any time when no node runs. Clocks of different nodes are never compared, and
+//! the wall clock is never read.
 
 /// One node's estimate of log time.
 #[derive(Clone, Copy, Debug, Default)]

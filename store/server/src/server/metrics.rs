@@ -1,6 +1,6 @@
 //! The plain HTTP endpoints: `/metrics`, in the Prometheus text format, and `/health`.
 //!
-//! Each scrape queries the node loop. Only the request counters are updated as requests complete.
+//! Each scrape asks the node loop for the current values. The exception is the request counters, which are updated as requests complete.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

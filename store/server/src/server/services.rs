@@ -1,8 +1,8 @@
 //! The gRPC handlers. They validate requests and pass them to the node loop.
 //!
-//! A watch is a task that polls the node for the changes after its last revision. It holds only that revision and one
-//! outgoing batch, so a slow watcher does not accumulate memory. If compaction overtakes it, the watch ends with the
-//! oldest available revision.
+//! A watch is a task that polls the node for the changes after its last revision. It holds only that revision and one outgoing batch,
+//! so a slow watcher does not accumulate memory. If the next revision that the watch needs has been compacted, the watch ends, and
+//! tells the client the oldest revision that is still available.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! The snapshot I/O thread. It is separate from the log writer, so that snapshots do not delay writes.
 //!
-//! Its queue needs no limit: at most one snapshot is being taken and one received, and one chunk is read per follower
-//! (see [`labrys_raft::Effect`]).
+//! Its queue needs no limit: at any time, at most one snapshot is being taken, at most one is being received, and at most one chunk is
+//! being read for each follower (see [`labrys_raft::Effect`]).
 
 use std::sync::mpsc::Receiver;
 use std::time::Instant;

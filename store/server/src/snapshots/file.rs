@@ -22,7 +22,8 @@ const VERSION: u32 = 1;
 const MAX_FOOTER_BYTES: u64 = 16 * 1024 * 1024;
 /// Buffer size for reads and writes.
 const CHUNK_BYTES: usize = 1024 * 1024;
-/// Maximum unsynced data, which bounds how long a sync of the log can be stuck behind a snapshot.
+/// The file is synced whenever this many unsynced bytes have accumulated. This bounds how long a sync of the log can be stuck behind a
+/// snapshot's writes.
 const UNSYNCED_BYTES: u64 = 8 * 1024 * 1024;
 
 fn header() -> [u8; HEADER_BYTES as usize] {

@@ -5,10 +5,10 @@
 //!
 //! # Corruption
 //!
-//! A file with a final name was once durable, so corruption means a failing medium. The node may have acknowledged the
-//! snapshot's entries and deleted them from its log. A corrupt snapshot is therefore skipped, with a warning, only if
-//! the log, alone or with an older snapshot, still covers it. Otherwise the node refuses to start, as for corruption in
-//! the middle of the log (`docs/decisions/005-state-in-memory.md`).
+//! A file with a final name was once durable, so corruption means a failing medium. The node may have acknowledged the snapshot's
+//! entries and deleted them from its log. A corrupt snapshot is therefore skipped, with a warning, only if its state can be rebuilt
+//! from the log, alone or together with an older snapshot. Otherwise the node refuses to start, as it does for corruption in the middle
+//! of the log (`docs/decisions/005-state-in-memory.md`).
 //!
 //! Complexity: O(bytes). Files are streamed, never held in memory as a whole.
 
@@ -99,7 +99,8 @@ impl SnapshotStore {
         Ok(Found { newest: None, skipped: skipped.into_iter().map(|(_, error)| error).collect() })
     }
 
-    /// Checks that the log after `base` covers the newest skipped snapshot.
+    /// Checks that the newest skipped snapshot is not needed: the log must hold every entry after index `base`, up to and including
+    /// that snapshot's last entry.
     fn check_skipped(
         &self,
         skipped: &[((LogIndex, Term), StorageError)],
@@ -118,7 +119,8 @@ impl SnapshotStore {
         Err(StorageError::IrreplaceableSnapshot { file: file.clone(), detail: detail.clone(), index: *index })
     }
 
-    /// Durably writes the state at `point`. Polls `should_continue`, and returns `None` if that cancels the snapshot.
+    /// Durably writes the state at `point`. Calls `should_continue` periodically. If it returns false, abandons the snapshot and
+    /// returns `None`.
     pub fn take(
         &mut self,
         point: SnapshotPoint,
@@ -172,7 +174,7 @@ impl SnapshotStore {
         self.complete()
     }
 
-    /// Verifies and commits a fully received snapshot.
+    /// Verifies a fully received snapshot, and makes it durable under its final name.
     fn complete(&mut self) -> Result<Received, StorageError> {
         let Some(Receiving { snapshot, body }) = self.receiving.take() else { return Ok(Received::Damaged) };
         if (body.length(), body.checksum()) != (snapshot.length_bytes, snapshot.checksum) {
@@ -180,14 +182,14 @@ impl SnapshotStore {
             return Ok(Received::Damaged);
         }
         body.end(self.disk.as_mut(), &snapshot)?;
-        // Decode the snapshot before making it durable, because it may then replace the log.
+        // Decode the snapshot before making it durable, because a durable snapshot may replace the log and so must be usable.
         let machine = self.restore(RECEIVING, &snapshot)?;
         self.sync_and_rename(RECEIVING.to_owned(), &snapshot_name(snapshot.index(), snapshot.term()))?;
         Ok(Received::Whole(Box::new(machine)))
     }
 
-    /// Reads a chunk of snapshot `index`, or returns `None` if that was dropped. The first chunk verifies the whole
-    /// file, so that corruption is found before the transfer instead of after it.
+    /// Reads a chunk of snapshot `index`, or returns `None` if that snapshot has been removed. Reading the first chunk verifies the
+    /// whole file, so that corruption is found before the transfer instead of after it.
     pub fn read(&self, index: LogIndex, offset: u64, length: u64) -> Result<Option<Bytes>, StorageError> {
         let Some((_, term)) = self.listed()?.into_iter().find(|(found, _)| *found == index) else {
             return Ok(None);
@@ -219,7 +221,7 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// Returns the positions in the snapshot file names, oldest first.
+    /// Returns the index and term of each snapshot, parsed from the file names, oldest first.
     fn listed(&self) -> Result<Vec<(LogIndex, Term)>, StorageError> {
         let names = self.disk.list();
         let names = names.map_err(|source| StorageError::of("list", "the data directory", source))?;

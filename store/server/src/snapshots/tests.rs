@@ -35,7 +35,7 @@ fn take(store: &mut SnapshotStore, index: u64) -> Result<Snapshot, StorageError>
     Ok(taken.expect("the snapshot was not cancelled"))
 }
 
-/// Returns the index of the snapshot recovered with these log entries, and the number skipped.
+/// Returns the index of the snapshot recovered with these log entries, and the number of corrupt snapshots that were skipped.
 fn newest(disk: &SimulatedDisk, entries: &[Entry]) -> Result<(u64, usize), StorageError> {
     let found = open(disk).find_newest(entries)?;
     let index = found.newest.map_or(0, |(snapshot, machine)| {

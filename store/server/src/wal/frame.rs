@@ -20,7 +20,8 @@ const MAGIC: [u8; 4] = *b"LbrW";
 /// The content of a frame.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum FramePayload<'a> {
-    /// The segment header. It repeats the state needed if earlier segments are deleted.
+    /// The segment header. It repeats the hard state and the next log index, so that recovery still has them after earlier segments are
+    /// deleted.
     Segment { version: u32, node: NodeId, segment: u64, next_index: LogIndex, hard_state: HardState },
     /// Changes of the log and the hard state, in order.
     Changes(Cow<'a, [PersistBatch]>),
@@ -80,8 +81,8 @@ pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'stat
     Ok(Found { number, payload: &frame[HEADER_BYTES..], length: frame.len() })
 }
 
-/// Returns whether `bytes` contains an intact frame numbered above `after`. O(bytes), unless the magic number is
-/// frequent.
+/// Returns whether `bytes` contains an intact frame numbered above `after`. O(bytes), unless the magic number occurs often in `bytes`:
+/// each occurrence can cost a checksum.
 pub(super) fn any_intact(bytes: &[u8], after: u64) -> bool {
     let starts = bytes.windows(MAGIC.len()).enumerate().filter(|(_, window)| *window == MAGIC);
     starts

@@ -1,26 +1,25 @@
 //! The log on disk: the entries and the hard state of a node, in one sequence of frames.
 //!
-//! A *frame* is what one group commit wrote: any number of [`PersistBatch`]es, encoded together, under one CRC32C. It is
-//! followed by `fdatasync` before the next frame is begun. Two things follow:
+//! A *frame* is what one group commit wrote: any number of [`PersistBatch`]es, encoded together, under one CRC32C. (Error messages call
+//! a frame a *record*.) Each frame is synced with `fdatasync` before the next one is begun. This has two consequences:
 //!
 //! - entries and hard state that belong together are found together after a crash, or not at all;
-//! - a damaged frame followed by an intact frame *had been* durable. That is a failing medium, not a torn write, and it is refused
-//!   ([`StorageError::CorruptLog`]): truncating the log there would silently lose votes and acknowledged entries (Alagappan et al.,
-//!   *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame at the end of the log is assumed to be the write
-//!   that the crash interrupted, and is truncated with a warning. Corruption of the very last frame after its sync is indistinguishable
-//!   from such a torn write. This is a known limitation of a log without a second copy.
+//! - a damaged frame followed by an intact frame *had been* durable. That indicates a failing medium, not a torn write, so the node
+//!   refuses to open the log ([`StorageError::CorruptLog`]): truncating the log there would silently lose votes and acknowledged
+//!   entries (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame at the end of the
+//!   log is assumed to be the write that the crash interrupted, and is truncated with a warning. Corruption of the very last frame
+//!   after its sync is indistinguishable from such a torn write. This is a known limitation of a log without a second copy.
 //!
-//! Frames are stored in segments such as `wal-0000000001-00000000000000000001.log`, named by the segment's number and
-//! the next log index at its creation. A segment is synced before the next is created, and the directory is synced
-//! before the first group is written to the new one. Reopening reads the whole log, and syncs the last segment and the
-//! directory.
+//! Frames are stored in segments such as `wal-0000000001-00000000000000000001.log`, named by the segment's number and the next log
+//! index at its creation. A segment is synced before the next is created, and the directory is synced before the first batch is written
+//! to the new segment. Reopening reads the whole log, and syncs the last segment and the directory.
 //!
 //! # Compaction
 //!
-//! [`Wal::compact`] deletes the oldest segments whose entries are all in a durable snapshot. Each segment header
-//! repeats the hard state, and nothing else is needed from earlier segments: snapshotted entries are committed, so a
-//! later truncation can reach into a deleted segment only for entries that have since been overwritten. Segments are
-//! deleted oldest first, each durably before the next, so that a crash leaves no gap.
+//! [`Wal::compact`] deletes the oldest segments whose entries are all in a durable snapshot. Each segment header repeats the hard
+//! state, and recovery needs nothing else from earlier segments. A truncation recorded in a remaining segment may refer to entries of a
+//! deleted one, but that is harmless: the entries in a snapshot are committed and never truncated, so it can only refer to entries that
+//! have since been overwritten. Segments are deleted oldest first, each durably before the next, so that a crash leaves no gap.
 //!
 //! [`PersistBatch`]: labrys_raft::PersistBatch
 
@@ -74,7 +73,7 @@ pub struct Wal {
     next_index: LogIndex,
     /// The last hard state written.
     hard_state: HardState,
-    /// Defect: a hard state deferred to the next group.
+    /// Defect: a hard state that is held back until the next frame.
     deferred: Option<HardState>,
     failed: bool,
     buffer: Vec<u8>,
@@ -159,8 +158,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Deletes the oldest segment if all its entries are at or below `up_to`, and returns whether it did. Lets the caller interleave writes
-    /// with slow deletions.
+    /// Deletes the oldest segment if all its entries are at or below `up_to`, and returns whether it did. Deleting one segment at a
+    /// time lets the caller write between deletions, which can be slow.
     pub fn compact_one(&mut self, up_to: LogIndex) -> Result<bool, StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);
@@ -177,7 +176,7 @@ impl Wal {
         Ok(true)
     }
 
-    /// Starts a new segment regardless of size, so that the current one can be compacted.
+    /// Starts a new segment even if the current one is not full, so that compaction can delete the current one.
     pub fn rotate(&mut self) -> Result<(), StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);

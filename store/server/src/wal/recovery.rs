@@ -4,8 +4,9 @@
 //! the page cache. After a *failed* sync, no later sync will write it, because the kernel has marked those pages clean
 //! (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
 //!
-//! The node acknowledges whatever it recovers, so recovery rewrites the last segment into a new file and atomically replaces it. Earlier
-//! segments were synced before it was created. When recovery only synced the segment instead, the simulator found zeros in the middle of
+//! The node will acknowledge whatever it recovers, so all of that must be durable. Recovery therefore copies the last segment into a
+//! new file, syncs the copy, and renames it over the original. Earlier segments need no copy, because they were synced before the last
+//! one was created. Merely syncing the last segment is not enough: when recovery did that, the simulator found zeros in the middle of
 //! the log after a power loss.
 
 use std::collections::VecDeque;
@@ -17,10 +18,10 @@ use super::frame::{self, FramePayload};
 use super::{FORMAT_VERSION, Segment};
 use crate::disk::{Disk, StorageError};
 
-/// The truncation of an invalid record at the end of the log.
+/// A repair made during recovery: an invalid frame at the end of the log was cut off.
 ///
-/// If it was a torn write, nothing depended on it, because the node acknowledges only after a sync. If the medium
-/// corrupted the last synced record, acknowledged data is lost. The two cases are indistinguishable.
+/// If the frame was a torn write, nothing depended on it, because the node acknowledges only after a sync. If the medium corrupted the
+/// last synced frame, acknowledged data is lost. The two cases are indistinguishable.
 #[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
@@ -93,8 +94,8 @@ pub(super) fn recover(
 /// Temporary name for the rewritten last segment.
 const REWRITTEN: &str = "wal-rewritten.tmp";
 
-/// Makes the last segment and the directory durable, in O(segment size). A crash leaves the old file and possibly a
-/// partial new one.
+/// Makes the last segment and the directory durable, in O(segment size). A crash during the rewrite leaves the original segment intact,
+/// and possibly a partial copy under the temporary name.
 fn make_durable(disk: &mut dyn Disk, last: Option<&Segment>) -> Result<(), StorageError> {
     if let Some(Segment { name, .. }) = last {
         let content = disk.read(name).map_err(|source| StorageError::of("read", name, source))?;

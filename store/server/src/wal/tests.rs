@@ -228,7 +228,7 @@ fn log_reset_by_a_snapshot_is_recovered() {
     assert_eq!(open(&disk).recovered.entries, [entry(31, 3, 8)]);
 }
 
-/// Writes three groups with `defect`, the last of which fills the first segment, and loses power.
+/// Writes three groups with `defect` enabled, each large enough to fill a segment, and then simulates a power loss.
 fn three_groups(defect: Defect, kept: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     let mut wal = open_with(&disk, defect).unwrap().wal;
@@ -327,7 +327,7 @@ fn group(step: Step, state: &Recovered, sequence: &mut u64) -> Vec<PersistBatch>
     group
 }
 
-/// Writes groups until [`SimulatedDisk::kill_process_after`] crashes the process.
+/// Opens the log and writes `groups` groups. Stops early if [`SimulatedDisk::kill_process_after`] crashes the process.
 fn use_disk(disk: &SimulatedDisk, groups: u64) {
     let Ok(Opened { mut wal, recovered, .. }) = Wal::open(Box::new(disk.clone()), NODE, SMALL) else {
         return;
@@ -392,7 +392,7 @@ proptest! {
                 opened.wal.write(&group).unwrap();
                 group.iter().for_each(|batch| apply(&mut state, batch));
             }
-            // One more group, whose sync does not return.
+            // One more group, whose sync fails, so that it may or may not survive.
             let unfinished = group(steps[crash_after % steps.len()], &state, &mut sequence);
             disk.fail_syncs(FailureKind::InputOutput);
             prop_assert!(opened.wal.write(&unfinished).is_err());

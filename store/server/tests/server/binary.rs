@@ -170,7 +170,8 @@ fn a_full_disk_exits_with_code_6_and_loses_nothing_acknowledged() {
 fn a_disk_that_fails_exits_with_code_7_and_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
-    // The signal is ignored so that the write itself fails. The unit is 512 bytes or 1024, depending on the shell.
+    // SIGXFSZ is ignored, so that the write fails instead of killing the node. The unit of `ulimit -f` is 512 or 1024 bytes, depending
+    // on the shell.
     let script = "trap '' XFSZ; ulimit -f 256; exec \"$@\"";
     let mut node = Node::start_in_shell(&[], script, &single(&address, directory.path()));
     node.event("leader");
@@ -261,7 +262,8 @@ async fn done(client: &mut StoreClient, operation: Operation) -> Done {
     client.write(operation, TIMEOUT).await.unwrap().done
 }
 
-/// A lock holder's lease expires while the leader is paused. Its fenced write must fail afterwards.
+/// A lock holder's lease expires while the leader is paused. A later write that is conditional on the old holder's fencing token must
+/// fail.
 #[test]
 fn a_paused_leader_becomes_a_follower_when_it_resumes_and_nothing_is_lost() {
     let directory = tempfile::tempdir().unwrap();

@@ -161,7 +161,7 @@ fn correct_follower_redirects_reads_to_the_leader() {
     });
 }
 
-/// Takes a snapshot every 20 entries and retains 5, with small segments.
+/// Configures a snapshot every 20 entries, 5 log entries kept after compaction, and small log segments.
 fn small_snapshots(options: &mut ServerOptions) {
     options.snapshots.entries = 20;
     options.raft.kept_entries = 5;

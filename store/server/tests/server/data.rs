@@ -152,7 +152,7 @@ fn watch_does_not_block_shutdown() {
     });
 }
 
-/// The watcher does not read while far more is written than the buffers hold.
+/// The watcher stops reading, and meanwhile a client writes far more data than the watch's buffers can hold.
 #[test]
 fn slow_watcher_gets_the_oldest_available_revision() {
     block_on(async {
@@ -217,7 +217,8 @@ fn revisions_of_the_maximum_size_reach_a_watch() {
     });
 }
 
-/// Starts a TCP proxy to `to`. Setting the flag makes it drop all traffic, like a paused process or a partition.
+/// Starts a TCP proxy to `to`. Returns its address and a flag. Setting the flag makes the proxy drop all traffic, like a paused process
+/// or a partition.
 fn proxy(to: String) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();

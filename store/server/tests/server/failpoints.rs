@@ -44,7 +44,7 @@ fn node(address: &str, data_dir: &Path) -> Node {
     node
 }
 
-/// Writes wait for the paused log, while the node keeps serving reads.
+/// While the log writer is paused, writes wait, but the node keeps serving reads.
 #[test]
 fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
     block_on(async {
@@ -68,7 +68,8 @@ fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
     });
 }
 
-/// At each failpoint on the write path, the node exits with the failpoint code and recovers all acknowledged writes.
+/// At each failpoint on the write path, the node exits with the exit code for failpoints (14). After a restart, it still has all
+/// acknowledged writes.
 #[test]
 fn a_node_exits_at_its_failpoint_and_keeps_acknowledged_writes() {
     block_on(async {

@@ -22,7 +22,8 @@ fn refused_start(mut node: Node) -> String {
     error
 }
 
-/// One node of three is not a majority. If each start took its members from `--peers`, it would elect itself.
+/// If a node took its members from `--peers` at every start, then one node of three, restarted with only itself in `--peers`, would
+/// elect itself without a real majority.
 #[test]
 fn changed_peers_are_refused_until_the_log_has_a_configuration() {
     let directory = tempfile::tempdir().unwrap();

@@ -22,7 +22,8 @@ use tonic::transport::Channel;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Every method of the service but `Deliver`.
 const METHODS: [&str; 5] = ["Ask", "Watch", "Status", "TakeSnapshot", "Failpoints"];
-/// Limit on the node's memory growth: more than the allocator retains, and far less than the lengths that the inputs claim.
+/// Limit on the node's memory growth: more than the freed memory that the allocator keeps, and far less than the node would allocate if
+/// it trusted the length fields in the inputs.
 const MAX_GROWTH_KIB: u64 = 64 * 1024;
 const CASES: usize = 200;
 
@@ -96,7 +97,7 @@ fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
             for method in METHODS {
                 call(&mut grpc, method, message.new_tree(&mut runner).unwrap().current()).await;
             }
-            // A node trusts well-formed Raft messages, so make the batch undecodable with a huge length.
+            // A node trusts well-formed Raft messages, so give the batch a huge length prefix, which makes it undecodable.
             let message = message.new_tree(&mut runner).unwrap().current();
             call(&mut grpc, "Deliver", [&[0xff; 9][..], &[1], &message].concat()).await;
         });

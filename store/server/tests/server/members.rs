@@ -1,4 +1,4 @@
-//! Membership changes and other `ctl` commands. The nodes run in-process, and `ctl` as a binary.
+//! Membership changes and other `ctl` commands. The nodes run in-process, and `ctl` runs as a child process.
 
 use crate::common::process::binary;
 use crate::common::{Cluster, TIMEOUT, block_on};

@@ -21,7 +21,7 @@ fn written(directory: &Path, name: &str, content: &str) -> Option<PathBuf> {
     Some(file)
 }
 
-/// A certificate authority generated per test, so that no fixture can expire.
+/// A certificate authority generated per test, because checked-in certificates would eventually expire.
 struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -182,8 +182,8 @@ fn client_needs_both_the_certificate_and_the_token() {
         (wrong_ca, "the CA in --tls-ca has not signed the certificate"),
     ] {
         let deadline = Instant::now() + TIMEOUT;
-        // A closed connection may lose the TLS alert, so retry. `ctl` shows only its last attempt, so most timeouts are
-        // short.
+        // The connection may close before `ctl` has read the TLS alert that explains the refusal, so retry. `ctl` reports only the
+        // error of its last attempt, so many short runs are more likely to show the alert than one long run.
         for timeout_ms in ["1000"].into_iter().chain(["20", "20", "20", "20", "100"].into_iter().cycle()) {
             let refused = nodes.ctl(&files, timeout_ms, &["put", "stolen", "1"]);
             let text = String::from_utf8(refused.stderr).unwrap();

@@ -21,7 +21,7 @@ pub struct Channel {
     /// Receives whole lines, from one thread at a time.
     pub writer: Box<dyn Write + Send>,
     pub reader: Box<dyn Read + Send>,
-    /// Returns a sentence that explains why the channel closed. Call it only after it has.
+    /// Returns a sentence that explains why the channel closed. Call it only after the channel has closed.
     pub close_reason: Box<dyn FnOnce() -> String + Send>,
 }
 
@@ -29,9 +29,9 @@ pub struct Channel {
 pub trait Transport: Send + Sync {
     /// Opens a channel to the node's agent, starting the agent if necessary.
     ///
-    /// Before anything that may block, an implementation registers a callback with `watchdog` that closes both
-    /// directions. The implementation reports activity to `watchdog` until it returns; after that, the caller reports it. An error is
-    /// one sentence that says what failed, where, and how to fix it.
+    /// Before anything that may block, an implementation registers a callback with `watchdog` that closes the channel in both
+    /// directions. While `open` runs, the implementation reports activity to `watchdog`; afterwards, the caller does. The `reason` of
+    /// an error is one sentence that says what failed, where, and how to fix it.
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError>;
 }
 
@@ -66,7 +66,7 @@ impl Default for Timing {
 /// Idle time allowed during the first connection attempt. Logins are slow on some machines.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Response timeout, the same as for a local nemesis. The nemesis's own timeouts are shorter.
+/// How long to wait for a response; the same as for a local nemesis. The nemesis's own timeouts are shorter, so that they expire first.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -75,7 +75,7 @@ pub struct CallError(pub String);
 
 struct PendingRequest {
     line: String,
-    /// The incarnation of the agent that the request was sent to.
+    /// The agent process (its *incarnation*) to which the request was last sent.
     sent_to: Option<ProcessIdentity>,
     is_idempotent: bool,
     response: Option<Result<Response, CallError>>,
@@ -127,7 +127,7 @@ impl fmt::Debug for AgentConnection {
 }
 
 impl AgentConnection {
-    /// Connects and waits for the handshake. The first connection is not retried.
+    /// Connects and waits for the handshake. If this first attempt fails, it is not retried.
     pub fn open(setup: AgentSetup, transport: Box<dyn Transport>) -> Result<AgentConnection, CallError> {
         AgentConnection::open_with(Timing::default(), setup, transport)
     }
@@ -162,7 +162,7 @@ impl AgentConnection {
         &self.shared.setup
     }
 
-    /// If a restarted agent undid the fault early, returns its report and how long ago we learned of it.
+    /// If a restarted agent undid the fault early, returns the fault's report and how long ago we learned of the undo.
     pub fn ended_early(&self, fault_id: u64) -> Option<(FaultReport, Duration)> {
         let state = lock(&self.shared.state);
         state.ended_early.get(&fault_id).map(|(report, learnt)| (report.clone(), learnt.elapsed()))

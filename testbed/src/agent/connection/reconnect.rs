@@ -74,8 +74,8 @@ impl Shared {
             }
         };
         watchdog.set_timeout(self.timing.idle_timeout);
-        // Hold the writer until the resend is done, so that a concurrent request is either resent here or written to
-        // the new writer. Otherwise it would be lost until its timeout.
+        // Hold the writer until the resend is done, so that a concurrent request is either resent here or written to the new writer.
+        // Otherwise the request could be lost, and its caller would wait until the response timeout.
         let mut writer_guard = lock(&self.writer);
         let mut state = lock(&self.state);
         state.incarnation = Some(incarnation);
@@ -145,7 +145,7 @@ impl Shared {
 
     fn read_all(&self, reader: &mut Reader) {
         let malformed = |error: String| {
-            // Reconnecting would produce the same response.
+            // Close permanently, because reconnecting would only produce the same malformed message.
             self.close(&format!("{}: malformed message from the agent: {error}", self.setup.node));
         };
         loop {
@@ -158,7 +158,7 @@ impl Shared {
             };
             match serde_json::from_str(&text) {
                 Ok(FromAgent::Response { id, answer }) => self.record_response(id, answer),
-                // Receiving it has already reset the watchdog.
+                // Any other message, such as a heartbeat, needs no handling: receiving it has already reset the watchdog.
                 Ok(_) => {}
                 Err(error) => return malformed(error.to_string()),
             }
@@ -178,8 +178,8 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Sends heartbeats until the connection is closed permanently. A stalled peer blocks this until the
-    /// watchdog fires.
+    /// Sends heartbeats until the connection is closed permanently. If the agent stops reading, a write blocks until the watchdog
+    /// closes the connection.
     pub(super) fn send_heartbeats(&self) {
         loop {
             let state = lock(&self.state);

@@ -4,8 +4,9 @@
 //! and each request has its own thread, so neither a slow request nor a stalled peer delays heartbeats. Only the latest
 //! connection gets responses.
 //!
-//! Shutdown admits no new work: it takes the nemesis engine, closes the [`Gate`] that guards all changes to the
-//! machine, and waits for in-flight actions. Cleanup therefore sees everything that was started.
+//! Shutdown admits no new work: it closes the [`Gate`] through which all host operations that change the machine pass, waits for those
+//! in flight, and removes the nemesis engine from the session, so that no request can apply a fault. Cleanup therefore sees everything
+//! that was started.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -136,8 +137,8 @@ impl Agent {
     }
 
     fn heartbeat_deadline(&self) -> Instant {
-        // Read the timeout before the time of the last activity: that call blocks while a session is being created, and activity in
-        // the meantime must count.
+        // The order matters. `heartbeat_timeout()` blocks while a session is being created, so read the time of the last activity
+        // afterwards, to include any activity during that wait.
         let heartbeat_timeout = self.heartbeat_timeout();
         *lock(&self.received) + heartbeat_timeout
     }
@@ -210,8 +211,8 @@ impl Agent {
         }
     }
 
-    /// Handles an exit request from `labrys heal`. Unless `force` is set, refuses while the harness is connected, and
-    /// gives a harness that just disconnected the heartbeat timeout to reconnect.
+    /// Handles an exit request from `labrys heal`. Unless `force` is set, refuses while the harness is connected. If the harness has
+    /// just disconnected, waits until the heartbeat timeout expires, and refuses if the harness reconnects by then.
     fn handle_exit_request(&self, stream: &UnixStream, force: bool) {
         let _guard = self.link.responses.enter();
         let harness_may_reconnect = !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
@@ -351,7 +352,8 @@ impl Agent {
     }
 
     fn clean_up(&self, session: &Session, why: &str, remove: bool) -> CleanupReport {
-        // If this fails on a full disk, a later agent finds no outstanding faults and no daemon.
+        // This file keeps a later agent from starting here. If it cannot be written, as on a full disk, a later agent does start, but
+        // finds no outstanding faults and no daemon.
         let _ = std::fs::write(session.setup.directory.join(EXIT_REASON), why);
         let unfinished = self.gate.close(DRAIN_TIMEOUT);
         let engine = lock(&session.engine).take();

@@ -311,7 +311,7 @@ fn an_agent_reports_the_faults_of_its_predecessor_that_it_has_undone() {
     fixture.agent.end("the test is over", false);
 }
 
-/// A restarted daemon would have to be stopped again, and could not start on a full disk.
+/// If shutdown restarted the daemon to undo a fault, it would have to stop it again, and the restart would fail on a full disk.
 #[test]
 fn shutdown_undoes_faults_without_starting_a_daemon() {
     let nodes = || vec!["n1".to_owned()];
@@ -353,7 +353,8 @@ fn an_external_process_is_left_running_after_a_kill() {
         let mut fixture = fixture(LONG_TIMEOUT_MS);
         let file = fixture.directory.path().join("pid").display().to_string();
         let start = format!("sleep 600 < /dev/null > /dev/null 2>&1 & echo $! > {file}");
-        // The lookup acts as a supervisor: it restarts the process without the agent's marker.
+        // With `has_supervisor`, the command that looks up the PID also plays the role of a service manager: if the process is dead, it
+        // restarts it, without the agent's marker.
         let supervise = format!(
             "grep -q '^State:.[RSD]' /proc/$(cat {file})/status || env -u {} sh -c '{start}'; ",
             crate::agent::AGENT_MARKER

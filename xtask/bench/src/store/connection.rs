@@ -1,4 +1,4 @@
-//! A client connection to one node of either system, over the same gRPC library.
+//! A client connection to one node of the reference store or of etcd. Both use the same gRPC library.
 //!
 //! It bypasses the client libraries, with their retries and leader discovery, so that both systems get the same load.
 
@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::system::System;
 
 pub(super) enum Connection {
-    /// The reference store, with the client's position in its session.
+    /// The reference store, with the ID of the client's last write: its session and sequence number.
     Store(NodeClient<Channel>, WriteId),
     Etcd(etcd::Client),
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask bench store`: the reference store under load, and etcd under the same load in the same run, where it is installed.
+//! `cargo xtask bench store`: measures the reference store under load. If etcd is installed, it is measured under the same load.
 //!
 //! The clusters run one after the other, in network namespaces and on the same disk. Both systems sync every write. The load is closed-loop and
 //! goes directly to the leader.
@@ -79,7 +79,7 @@ struct Row {
     measured: Vec<(System, Measured)>,
 }
 
-/// The durations of one operation by system, in the order of measurement.
+/// The times that each system took for one task, such as a failover, in the order of measurement.
 #[derive(Clone, Debug, Serialize)]
 struct Times {
     what: String,
@@ -93,7 +93,7 @@ pub struct StoreReport {
     machine: String,
     election_timeout_ms: u64,
     rows: Vec<Row>,
-    /// Failover, loading, restart.
+    /// The times for failover, for writing the initial keys, and for catching up after a restart.
     times: Vec<Times>,
 }
 
@@ -118,6 +118,8 @@ const MAX_NODES: usize = 7;
 pub async fn run(options: &StoreOptions, namespaces: &TestNamespaces) -> anyhow::Result<StoreReport> {
     let directory = std::path::absolute(&options.directory)?;
     std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+    // Only this subdirectory is removed at the end: the user's directory may hold other files.
+    let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&directory)?.keep();
     let nodes = if options.no_growth { 3 } else { MAX_NODES };
     let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("hosts"))?;
     let mut systems = vec![System::LabrysStore];

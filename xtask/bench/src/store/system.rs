@@ -119,7 +119,7 @@ impl Cluster {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        // Reports a crashed node, if that is the cause.
+        // If a node has crashed, return that as the error, because it explains the missing leader.
         let _ = self.nodes.readiness().await?;
         bail!("{} has no leader after {} s", self.system.name(), READY_WITHIN.as_secs())
     }

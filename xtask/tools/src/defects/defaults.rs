@@ -1,7 +1,9 @@
 //! `cargo xtask defects --defaults`: checks that the randomized options of `labrys test` find each defect without hints, and that the
 //! correct store passes the same runs.
 //!
-//! Each search starts from its own seed and has two results: one with all checks, and one with only the black-box checks that other systems get.
+//! A search runs the store with one defect on successive seeds, until a run finds the defect. Each search has its own range of seeds and
+//! two results: one with all checks, and one with only the black-box checks, which are all that apply to a system that exposes no
+//! internal state.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -26,9 +28,9 @@ use serde_json::json;
 use super::{Arguments, conclude, run_real};
 use crate::runner;
 
-/// Maximum number of runs in a search: five minutes on real nodes.
+/// The default maximum number of runs in a search on real nodes. That many take five minutes.
 const RUNS: u64 = 10;
-/// The default number of runs in the simulator.
+/// The default maximum number of runs in a search in the simulator.
 const RUNS_SIMULATED: u64 = 1_000;
 /// Maximum number of runs in a search with black-box checks. Some defects are invisible to clients, and their searches would take most of
 /// the time.
@@ -37,16 +39,16 @@ const RUNS_BLACK_BOX: u64 = 100;
 /// Reported instead of a checker name if the nodes did not recover; see [`is_stuck`].
 const NO_RECOVERY: &str = "no recovery";
 
-/// The checks behind the two results of a search.
+/// The two settings of `--checks` for which each search reports a result.
 const CHECKS: [Checks; 2] = [Checks::All, Checks::BlackBox];
 
 #[derive(Serialize)]
 struct DefectResult {
     defect: &'static str,
     is_held_out: bool,
-    /// Why the simulator cannot express the defect, if so.
+    /// If the simulator cannot express the defect, the reason.
     not_simulated: Option<&'static str>,
-    /// Why no history can show the defect, if so.
+    /// If no client history can show the defect, the reason.
     hidden_from_clients: Option<&'static str>,
     /// Searches with all checks.
     all: Vec<Search>,
@@ -55,7 +57,7 @@ struct DefectResult {
 }
 
 impl DefectResult {
-    /// Returns the first error of each search in which no run had a verdict, which points to a broken machine.
+    /// Returns the first error of each search in which no run had a verdict. Such a search suggests a problem with the machine.
     fn without_any_verdict(&self) -> impl Iterator<Item = String> {
         let searches = self.all.iter().filter(|search| search.errors.len() as u64 == search.runs);
         let errors = searches.filter_map(|search| search.errors.first());
@@ -72,7 +74,8 @@ struct Search {
     /// Total duration of these runs.
     seconds: f64,
     found: Option<Found>,
-    /// Runs without a verdict. They count as misses, because a defect can prevent a fault from being undone.
+    /// Runs without a verdict. They count as misses and do not end the search, because the defect itself can be the cause: it may prevent
+    /// a fault from being undone.
     errors: Vec<Alarm>,
 }
 
@@ -83,7 +86,7 @@ struct Found {
     by: String,
 }
 
-/// The correct store with the same defaults.
+/// The results of running the correct store with the same randomized options.
 #[derive(Default, Serialize)]
 struct CorrectStore {
     runs: u64,
@@ -140,7 +143,7 @@ fn simulated_options(defect: Option<&DefectFile>, checks: Checks) -> TestOptions
     }
 }
 
-/// One search for each defect and starting seed.
+/// Runs one search for each defect and starting seed.
 fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<DefectResult> {
     let is_simulated = arguments.testbed == SIMULATOR;
     let result = |file: &&'static DefectFile| DefectResult {
@@ -179,7 +182,7 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
     results
 }
 
-/// The result of a run under one of [`CHECKS`].
+/// The result of a run under one of the two settings in [`CHECKS`].
 #[derive(Clone)]
 struct Observation {
     /// Time to the violation, or the length of the run.
@@ -188,7 +191,8 @@ struct Observation {
     violates: Option<String>,
 }
 
-/// Runs seeds until each of [`CHECKS`] has found the defect or used its `max_runs`. `run` is told which of them still need a result.
+/// Runs successive seeds until each setting in [`CHECKS`] has found the defect or used up its entry of `max_runs`. The second argument of
+/// `run` says which settings still need a result.
 fn search(
     number: u64,
     max_runs: [u64; 2],
@@ -215,7 +219,8 @@ fn search(
     searches
 }
 
-/// Simulates one seed. An oracle stops the run at its first violation; only in that case does the black-box result need a second run.
+/// Simulates one seed. With all checks, a violation of an internal invariant stops the run, possibly before clients notice anything. So
+/// if that run finds a violation, the black-box result needs a second run. Otherwise one run gives both results.
 fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Observation; 2]> {
     let run = |checks: Checks| -> anyhow::Result<Observation> {
         let simulated = simulate(&configure(&simulated_options(Some(file), checks), seed)?.0)?;
@@ -240,7 +245,8 @@ fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Observ
     Ok(CHECKS.map(|checks| {
         let counts = |checker: &&str| checks == Checks::All || inside_of(checker).is_none();
         let by = child.violates.iter().map(checker_of).find(counts).or(is_stuck.then_some(NO_RECOVERY));
-        // The time is that of the first violation, which may come from an excluded checker.
+        // A run records only the time of its first violation. If that came from a checker that does not count here, use the length of the
+        // whole run instead.
         let is_first = by.is_some() && child.detected_by.as_deref().is_some_and(|first| counts(&first));
         let seconds = child.detected_after_s.filter(|_| is_first);
         let whole_s = TestConfig::defaults().time_limit.as_secs_f64();

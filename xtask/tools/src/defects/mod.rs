@@ -160,7 +160,7 @@ fn run_campaigns(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow
     conclude(arguments, "cargo xtask defects", &markdown(&defects, &correct), &results, &failed, passed)
 }
 
-/// Returns the number of runs that found their defect, of all runs with a defect, and of false alarms.
+/// Returns three counts: the runs that found their defect, all runs with a defect, and the false alarms on the correct store.
 fn counts(defects: &[Exposed], correct: &[RunResult]) -> (usize, usize, usize) {
     let runs = || defects.iter().flat_map(|(_, runs)| runs);
     let is_alarm = |run: &&RunResult| run.error.is_none() && !run.is(Validity::Valid);
@@ -168,7 +168,8 @@ fn counts(defects: &[Exposed], correct: &[RunResult]) -> (usize, usize, usize) {
     (found, runs().count(), correct.iter().filter(is_alarm).count())
 }
 
-/// Prints the results and updates the table in the documentation, unless a run ended without a verdict.
+/// Prints the results and returns the exit code. With `--markdown`, also updates the table in the documentation. If a run ended without a
+/// verdict, returns an error after printing, and leaves the documentation unchanged.
 fn conclude(
     arguments: &Arguments,
     command: &str,

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::common::{ENVIRONMENT, USAGE, eventually, finish, left_since, names_in, traces, whole_machine};
 use crate::tools;
 
-/// The smallest row.
+/// The arguments that select the smallest benchmark in the table.
 const ROW: [&str; 2] = ["--only", "unique ops=1000 clients=10 valid"];
 
 #[test]
@@ -31,7 +31,7 @@ fn other_checkers_report_by_exit_code_and_time_out() {
     let mut bench = tools(directory.path(), "bench check --quick --json --row-time-limit 3s");
     bench.args(ROW).args(commands.flat_map(|command| ["--against", command]));
     let report = finish(&mut bench).expect_code(0).json();
-    // The first one is `labrys check`.
+    // The first result is that of `labrys check`. The commands above follow.
     let runs = report["series"][0]["rows"][0]["against"].as_array().unwrap();
     let results: Vec<&str> =
         runs.iter().map(|run| run["validity"].as_str().or(run["note"].as_str()).unwrap()).collect();

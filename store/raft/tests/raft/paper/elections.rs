@@ -122,7 +122,7 @@ fn failed_campaign_is_retried_quickly_and_then_with_growing_jitter() {
         min_ms >= 100 && (180..200).contains(&max_ms),
         "later retries wait as in the paper: {min_ms} to {max_ms} ms"
     );
-    // Without pre-vote, each retry starts a new term and disrupts other candidates, so none is quick.
+    // Without pre-vote, each retry starts a new term and disrupts other candidates, so the node never retries quickly.
     for (position, limit) in [(0, 125), (1, 150), (2, 200), (5, 200)] {
         let (min_ms, max_ms) = wait_range(position, false);
         assert!(
@@ -163,7 +163,7 @@ fn of_two_simultaneous_candidates_one_withdraws() {
         let reply = granted(&solo.receive(2, 2, pre_vote));
         let role = solo.node.status().role;
         assert_eq!((reply, role == Role::Follower), (Some(withdraws), withdraws), "{log:?} {rival_last:?}");
-        // A withdrawn node ignores earlier grants, and retries soon if no leader emerges.
+        // A node that has withdrawn ignores replies that grant its abandoned pre-vote, and retries soon if no leader emerges.
         solo.receive(2, 2, MessageBody::PreVoteReply { granted: true });
         let expected = if withdraws { Role::Follower } else { Role::Candidate };
         assert_eq!(solo.node.status().role, expected);

@@ -17,7 +17,7 @@ use crate::cluster::config;
 struct Solo {
     node: Node,
     slow: bool,
-    /// The last batch issued.
+    /// The sequence number of the last batch issued.
     written: Sequence,
     batches: Vec<PersistBatch>,
     now_ms: u64,
@@ -39,7 +39,7 @@ fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
 }
 
 impl Solo {
-    /// Creates one of `voters` nodes, in `term`, with a log of these terms.
+    /// Creates node 1 of a cluster of `voters` nodes. It starts in `term`, and its entries have the terms in `log`.
     fn new(voters: u64, term: u64, log: &[u64]) -> Solo {
         Solo::with(config(1, voters), term, log)
     }
@@ -51,7 +51,7 @@ impl Solo {
         Solo { node, slow: false, written: Sequence(0), batches: Vec::new(), now_ms: 0 }
     }
 
-    /// Creates one of three nodes as the leader of `term + 1`, elected by node 2.
+    /// Creates node 1 of a cluster of three, and makes it the leader of `term + 1` with the vote of node 2.
     fn leader(term: u64, log: &[u64]) -> Solo {
         let mut solo = Solo::new(3, term, log);
         solo.elect();

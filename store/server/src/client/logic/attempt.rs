@@ -20,7 +20,7 @@ pub enum Request {
     Write(Operation),
     /// A membership change.
     Change(Change),
-    /// A leadership transfer to this node, or to the most up-to-date voter.
+    /// A leadership transfer to the given node or, with `None`, to the most up-to-date voter.
     Transfer(Option<NodeId>),
 }
 
@@ -37,7 +37,8 @@ pub struct Attempt {
     pub timeout_ms: u64,
 }
 
-/// The result of an executed operation. This includes a read of a missing revision and a write whose condition failed.
+/// The result of an executed operation. An operation counts as executed even if it read a revision that is not available, or if its
+/// condition did not hold.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Success {
@@ -108,7 +109,7 @@ fn result_matches(result: &StepResult, step: &Step) -> bool {
         (StepResult::Problem(_), _)
             | (StepResult::Value(_), Step::Get { .. })
             | (StepResult::Range(_), Step::Range(_))
-            // With a defect, the comparison happens at proposal time and the log contains a put.
+            // A compare-and-set may return `Put`: with a defect, the leader compares when it proposes, and logs a plain put.
             | (StepResult::Put, Step::Put { .. } | Step::CompareAndSet { .. })
             | (StepResult::Swapped | StepResult::NotSwapped { .. }, Step::CompareAndSet { .. })
             | (StepResult::Deleted { .. }, Step::Delete { .. })

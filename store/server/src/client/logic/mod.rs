@@ -2,12 +2,13 @@
 //! out. Both the tonic transport and the simulator drive it.
 //!
 //! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`WriteId`]. Membership changes and
-//!   transfers have no such id, so they are not retried after an indefinite error.
-//! - Every attempt has a unique [`RequestId`]. Replies with any other id are ignored.
+//!   transfers have no `WriteId` to deduplicate them, so they are not retried after an indefinite error.
+//! - Every attempt has a unique [`RequestId`]. A reply is ignored unless it has the id of the current attempt.
 //! - A timed-out attempt closes its connection ([`Action::Abandon`]), so that no late reply arrives on it.
 //! - The client starts with its preferred node and stays with any node that serves it, unless `begins_at_preferred` is
-//!   set. It follows leader hints, and otherwise moves to the next node with exponential backoff. Reads and writes are
-//!   routed separately, so a node that wrongly serves reads keeps getting them and its bug stays visible.
+//!   set. When a node names the leader, the client goes there at once. After most other errors it tries the next node, with
+//!   exponential backoff. It tracks one node for reads and one for writes, so a node that wrongly serves reads keeps getting them, and
+//!   its bug stays visible.
 //! - [`super::errors`] defines when a failure is definite.
 
 mod attempt;
@@ -39,9 +40,9 @@ pub struct ClientOptions {
     pub session: Option<u128>,
     /// Credentials, used by the transport.
     pub security: Security,
-    /// How reads are served. With `Follower` and `Local`, they normally stay on the preferred node.
+    /// How reads are served. With `Follower` and `Local`, any node can serve them, so they normally go to the preferred node.
     pub read_mode: ReadMode,
-    /// Whether each operation starts at the preferred node instead of the one that served the last.
+    /// Whether each operation starts at the preferred node instead of the node that served the previous operation.
     pub begins_at_preferred: bool,
 }
 
@@ -132,7 +133,7 @@ impl ClientLogic {
         }
     }
 
-    /// Returns the addresses that node positions refer to.
+    /// Returns the addresses of the known nodes. A node's position is its index in this list.
     pub fn nodes(&self) -> &[String] {
         &self.nodes
     }
@@ -148,8 +149,8 @@ impl ClientLogic {
         self.retried_writes
     }
 
-    /// Starts an operation that completes by `deadline_ms`. A running operation is cancelled without a completion, and
-    /// its sequence number is not reused.
+    /// Starts an operation that completes by `deadline_ms`. If another operation is still running, it is cancelled: it
+    /// gets no `Action::Complete`, and its sequence number is not reused.
     pub fn begin(&mut self, now_ms: u64, request: Request, deadline_ms: u64, actions: &mut Vec<Action>) {
         if let Some(Running { phase: Phase::Sent { node, .. }, .. }) = self.running.take() {
             actions.push(Action::Abandon { node });
@@ -272,7 +273,8 @@ impl ClientLogic {
         }
     }
 
-    /// Returns the position of `address`, adding it if it is new: the cluster may have grown.
+    /// Returns the position of `address`. An unknown address is added, because the cluster may have grown. Returns `None` if the address
+    /// is unknown and the list is full.
     fn position_of(&mut self, address: &str) -> Option<usize> {
         let known = self.nodes.iter().position(|known| known == address);
         known.or_else(|| {
@@ -339,7 +341,7 @@ impl ClientLogic {
         if is_read { &mut self.read_node } else { &mut self.write_node }
     }
 
-    /// Starts a new session. Its id is a hash of the old one, and so just as unique.
+    /// Starts a new session. Its id is a hash of the old id, so it is as unlikely to collide as a random id.
     fn renew_session(&mut self) {
         self.session = SessionId(xxhash_rust::xxh3::xxh3_128(&self.session.0.to_le_bytes()));
         self.established = false;

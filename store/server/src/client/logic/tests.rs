@@ -307,8 +307,8 @@ fn cancelled_operation_abandons_its_connection_and_sequence_number() {
 }
 
 proptest! {
-    /// For any replies and delays, an operation completes exactly once, within its deadline plus one backoff. It fails
-    /// definitely only if every attempt did, and request ids are never reused.
+    /// For any replies and delays, an operation completes exactly once, within its deadline plus one backoff. A write fails
+    /// definitely only if every attempt failed definitely. Request ids are never reused.
     #[test]
     fn every_operation_ends_once_and_in_time(replies in prop::collection::vec((0..26usize, 0..1500u64), 1..40)) {
         let mut driver = Driver::new();

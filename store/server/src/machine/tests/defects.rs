@@ -1,4 +1,4 @@
-//! Each state machine defect breaks a property that holds without it.
+//! Tests that each defect of the state machine breaks a property that holds without the defect.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Compares random commands against the reference model. `LABRYS_STORE_CASES` sets the number of cases.
+//! Runs random commands on the state machine and on the reference model, and compares the results.
+//! `LABRYS_STORE_CASES` sets the number of cases.
 
 use super::reference::Reference;
 use super::*;
@@ -132,7 +133,8 @@ impl Driver {
     }
 }
 
-/// Compares results. Any real conflict is accepted, not only the earliest.
+/// Compares results. The reference reports a commit's earliest conflict, but the machine may report a later one, provided that
+/// the named revision really changed the named key.
 fn is_same(found: &Done, expected: &Done, reference: &Reference) -> bool {
     match (found, expected) {
         (Done::Conflict { key, revision }, Done::Conflict { revision: earliest, .. }) => {
@@ -192,7 +194,7 @@ impl Watcher {
                     "the error names the oldest available revision"
                 );
                 assert!(self.next < first, "available revisions are not refused");
-                // The gap was reported, so fill it from the reference to compare the rest.
+                // The machine reported these revisions as compacted. Take them from the reference, so that the rest can be compared.
                 for revision in self.next.0..first.0 {
                     self.expect(reference, revision);
                 }

@@ -176,7 +176,7 @@ impl Reference {
         Ok(results)
     }
 
-    /// Adds a revision unless `map` is unchanged. Every `set` changes it, by recording the new revision.
+    /// Adds a revision unless `map` is unchanged. A `set` always changes `map`, even with the same value, because it updates `modified`.
     fn push(&mut self, map: Map) {
         if map != *self.now() {
             self.states.push(map);

@@ -90,8 +90,8 @@ fn moves() -> impl Strategy<Value = Vec<(usize, Move, bool, u64)>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
-    /// However small the session table, acknowledged writes are executed exactly once and refused ones never, provided
-    /// that the attempts of a first write stay within `first_write_ms`.
+    /// However small the session table, an acknowledged write is executed exactly once and a refused attempt is not executed,
+    /// provided that all attempts of a session's first write are within `first_write_ms` of each other.
     #[test]
     fn writes_are_executed_at_most_once_and_refused_ones_never(
         moves in moves(),

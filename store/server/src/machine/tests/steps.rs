@@ -1,4 +1,5 @@
-//! Example tests, and cases that the `properties` module does not reach. That module covers all steps, conditions and conflicts.
+//! Examples of the operations, and cases that the random tests in `properties` do not reach. Those random tests cover all steps,
+//! conditions and conflicts.
 
 use super::*;
 

@@ -4,14 +4,15 @@
 //! most every [`CHECK_EVERY`], and acknowledges each new command by replacing `<file>.reading` with a [`Reading`]. The reading comes from
 //! the same clock that leases depend on, and proves to the injector that the fault took effect and was later healed.
 //!
-//! A file is used because an RPC would be open to every client, compete with the node's work, and fail during a partition or before
-//! startup, and because a signal carries no data. Anyone who can write the file can already write the data directory. The file also applies
-//! to restarted processes, and can be edited by hand if the injector dies. Without the file, the clock is correct. The flag requires
+//! Commands come from a file because the alternatives are worse. An RPC would be open to every client, would compete with the node's
+//! work, and would fail during a partition or before startup. A signal carries no data. The file grants no new access: anyone who can
+//! write it can already write the data directory. It also applies to restarted processes, and can be edited by hand if the injector
+//! dies. Without the file, the clock is correct. The flag requires
 //! [`CLOCK_FAULTS_VARIABLE`](crate::options::CLOCK_FAULTS_VARIABLE).
 //!
-//! Invariants: the clock never runs backwards. Commands change its rate or jump it forward, and any accumulated offset
-//! remains. Each jump happens once per process, and the jumps in the command found at startup are skipped, because they
-//! belong to earlier processes.
+//! Invariants: the clock never runs backwards. Commands change its rate or jump it forward, and the offset that a fault has built up
+//! remains after the fault ends. Each jump happens once per process, and the jumps in the command found at startup are skipped, because
+//! they belong to earlier processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -35,7 +36,7 @@ pub struct ClockCommand {
     pub serial: u64,
     /// Clock milliseconds per real second; 0 freezes the clock.
     pub rate_permille: u64,
-    /// Forward jumps by id. Each id is applied once.
+    /// The size of each forward jump, keyed by an id. A jump is applied once, even if later commands repeat its id.
     pub jumps_ms: BTreeMap<u64, u64>,
 }
 
@@ -50,7 +51,7 @@ pub struct Reading {
     pub before_ns: u64,
     /// The node's clock just after the command; differs from `before_ns` only by a jump.
     pub after_ns: u64,
-    /// Whether the command was found at startup, so that its jumps were skipped.
+    /// Whether the command was found at startup, in which case its jumps were skipped.
     #[serde(default)]
     pub is_first: bool,
 }

@@ -1,7 +1,7 @@
 //! The node loop: reads batches of inputs from one bounded queue, and performs the replica's outputs in order.
 //!
-//! Every batch starts with a tick. A node that was paused, suspended or starved of CPU therefore notices before it
-//! handles anything else, and steps down or refuses instead of serving stale state.
+//! Every batch starts with a tick. A node that was paused, suspended or starved of CPU therefore notices the lost time
+//! before it handles anything else, and steps down or refuses instead of serving stale state.
 //!
 //! When the queue is full, client requests fail definitely and peer messages are dropped.
 
@@ -103,7 +103,8 @@ impl NodeLoop {
         loop {
             let first = self.queue.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
             next_tick = Instant::now() + self.node.tick_interval;
-            // Defect: uses this early reading for everything, including a follower's lease promises.
+            // With this defect, the clock is read here, before the batch is collected, so the tick misses any later pause. The whole
+            // step uses that stale time, including a follower's promise not to vote while the leader's lease lasts.
             let awake_ms = self.node.defects.has(Defect::LeaseReadAfterPause).then(|| self.now_ms());
             self.pass(Point::BeforeIntake)?;
             self.inputs.push(ReplicaInput::Tick { now_ms: 0 });
@@ -129,8 +130,8 @@ impl NodeLoop {
                     next = self.queue.try_recv().ok();
                 }
             }
-            // Read the clock after collecting the batch, so that it covers any pause until now, and a follower's lease
-            // promise counts from after the message arrived.
+            // Read the clock after collecting the batch, so that the tick includes any pause up to now. This also ensures that a
+            // follower's promise not to vote during the leader's lease starts no earlier than the arrival of the leader's message.
             self.inputs[0] = ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
             self.pass(Point::BeforeStep)?;
             let mut inputs = std::mem::take(&mut self.inputs);
@@ -143,7 +144,7 @@ impl NodeLoop {
             let snapshot = self.node.replica.raft().status().snapshot;
             self.snapshot_index.send_if_modified(|index| std::mem::replace(index, snapshot) != snapshot);
             if stop {
-                // Pending clients notice that their channels close.
+                // Returning drops the reply channels, which tells the waiting clients that the node has shut down.
                 return Ok(());
             }
         }
@@ -181,7 +182,7 @@ impl NodeLoop {
         false
     }
 
-    /// Replies to a request, unless a defect has already replied to it or the client is gone.
+    /// Replies to a request, unless the client is gone or, with a defect enabled, the request already got a reply.
     fn send_reply(&mut self, token: Token, reply: Reply) {
         let _ = self.waiting.remove(&token).map(|client| client.send(reply));
     }
@@ -233,8 +234,8 @@ impl NodeLoop {
         }
     }
 
-    /// Updates the links to match the address book. Links start early, because messages sent before they connect are
-    /// lost.
+    /// Updates the links to match the address book. A link is started as soon as its address is known, because messages
+    /// sent before it connects are lost.
     fn connect_all(&mut self) {
         let addresses = self.node.addresses.all();
         self.links.retain(|node, _| addresses.contains_key(node));
@@ -245,7 +246,7 @@ impl NodeLoop {
         }
     }
 
-    /// Sends a message. Its recipient may have introduced itself since the links were last updated.
+    /// Sends a message. If the recipient has no link, updates the links first, because it may have just announced its address.
     fn send(&mut self, message: Message) {
         let point = match message.body {
             MessageBody::VoteReply { .. } => Some(Point::BeforeVoteReply),

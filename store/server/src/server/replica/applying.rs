@@ -45,8 +45,8 @@ impl Replica {
         self.inputs.push(Input::Applied { index: self.machine.applied() });
     }
 
-    /// Returns the result of a request that its entry completes without a command: a membership change, or a read
-    /// through the log.
+    /// Returns the result of the request behind `entry`, if that request is a membership change or a read through the log (a no-op
+    /// entry). Returns `None` for a command, whose result comes from the state machine.
     fn success_of_entry(&mut self, entry: &Entry, token: Token) -> Option<Success> {
         match entry.payload {
             Payload::Membership(_) => Some(Success::MembershipChanged { index: entry.index }),

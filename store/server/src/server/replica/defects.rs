@@ -1,4 +1,4 @@
-//! Implementations of the replica's defects that are too long to write inline.
+//! The code of the replica's defects (deliberate bugs that can be enabled), where it is too long to write inline.
 
 use bytes::Bytes;
 use labrys_raft::{Entry, LogIndex, Payload, Term, Token};
@@ -18,7 +18,7 @@ impl Replica {
         }
     }
 
-    /// Defect: applies an uncommitted command to a copy of the state that serves reads.
+    /// Defect: applies an uncommitted command to a copy of the state machine. The leader then serves reads from that copy.
     pub(super) fn apply_optimistically(&mut self, command: Bytes) {
         let machine = self.optimistic.get_or_insert_with(|| self.machine.clone());
         let payload = Payload::Command(command);

@@ -17,8 +17,8 @@ pub enum ReplicaInput {
     Tick { now_ms: u64 },
     /// A message from a peer.
     Receive(Message),
-    /// A client request. `token` must be unique over the replica's lifetime. It gets exactly one reply, unless the
-    /// replica is dropped first.
+    /// A client request. `token` must be unique over the replica's lifetime. The request gets exactly one reply, unless the replica is
+    /// dropped first.
     Request { token: Token, request: ClientRequest },
     /// Everything up to and including this batch is durable.
     Persisted { sequence: Sequence },
@@ -35,7 +35,7 @@ pub enum ClientRequest {
     Write(Command),
     /// A membership change.
     Change(Change),
-    /// A leadership transfer to this node, or to the most up-to-date voter.
+    /// A leadership transfer to the given node or, if none is given, to the most up-to-date voter.
     Transfer(Option<NodeId>),
 }
 
@@ -53,11 +53,11 @@ pub enum ReplicaOutput {
     SnapshotInstalled { index: LogIndex, length_bytes: u64 },
     /// Send the message.
     Send(Message),
-    /// Reply to the client; the driver fills in the leader's address. With a defect, a second reply for the same token
-    /// may follow and should be ignored.
+    /// Reply to the client; the driver fills in the leader's address. If a defect is enabled, a second reply for the same token may
+    /// follow, which the driver should ignore.
     Answer { token: Token, reply: Reply },
-    /// Read the clock of [`ReplicaInput::Tick`] now, and send the reply only if it is before `valid_until_ms`.
-    /// Otherwise the lease has expired and the result may be stale.
+    /// Reply to a lease read. First read the clock of [`ReplicaInput::Tick`] again, and send the reply only if the time is still before
+    /// `valid_until_ms`. Otherwise the leader's lease has expired and the result may be stale.
     AnswerUnderLease { token: Token, reply: Reply, valid_until_ms: u64 },
     /// A new configuration is active, possibly with new addresses.
     MembershipChanged { membership: Box<Membership> },

@@ -39,7 +39,7 @@ pub struct Replica {
     reads: BTreeMap<Token, Query>,
     now_ms: u64,
     clock: LogClock,
-    /// The proposed tick that is not applied yet, if any.
+    /// The token of the tick command (see `propose_tick`) that has been proposed but not yet applied, if any.
     tick: Option<Token>,
     ticks: u64,
     effects: Vec<Effect>,
@@ -173,8 +173,8 @@ impl Replica {
         Stamped { time_ms: self.clock.stamp_ms(self.now_ms), body }
     }
 
-    /// Proposes a tick if a lease is due to expire, so that leases end even without client writes. At most one tick is
-    /// pending.
+    /// Proposes a tick command if a client's lease is due to expire. This log entry advances the state machine's time, so that leases
+    /// end even without client writes. At most one tick command is pending at a time.
     fn propose_tick(&mut self) {
         let stamp_ms = self.clock.stamp_ms(self.now_ms);
         let due = self.machine.next_expiry().filter(|(expires_ms, _)| *expires_ms <= stamp_ms);
@@ -186,7 +186,7 @@ impl Replica {
             self.overdue.extend(due.map(|(_, lease)| lease));
         }
         if let Ok(command) = self.stamped(Body::Tick { revoked: self.overdue.clone() }).encode() {
-            // Counts down from the maximum, to stay clear of the driver's tokens.
+            // These tokens count down from the maximum, so that they do not collide with the tokens of client requests.
             let token = Token(u64::MAX - self.ticks);
             self.ticks += 1;
             self.tick = Some(token);
@@ -239,7 +239,7 @@ impl Replica {
         }
     }
 
-    /// Returns the first revision of a watch: `requested`, or else the next one.
+    /// Returns the first revision of a watch: `requested` if it is given, and otherwise the revision after the current one.
     pub fn watch_from(&self, requested: Option<Revision>) -> Revision {
         match requested {
             Some(revision) if !self.defects.has(Defect::WatchGapOnReconnect) => revision,

@@ -1,7 +1,7 @@
-//! The replica's snapshot logic: when to take one, and installing a received one.
+//! The replica's snapshot logic: when to take a snapshot, and how to install one that was received.
 //!
-//! Taking a snapshot costs the replica an O(1) clone; it is serialized and synced in the background. A received snapshot arrives here
-//! already decoded into a state machine.
+//! Taking a snapshot costs the replica an O(1) clone of the state, which is then serialized and synced in the background. A received
+//! snapshot arrives here already decoded into a state machine.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Effect, Entry, Input, LogIndex, NodeId, Payload, Snapshot, SnapshotPoint, Token};
@@ -14,8 +14,8 @@ use crate::machine::{Machine, MachineSnapshot};
 pub struct SnapshotPolicy {
     /// Entries applied since the last snapshot.
     pub entries: u64,
-    /// Payload bytes applied since the last snapshot. If the last snapshot is larger than this, its size is the threshold instead, so that
-    /// this threshold never makes snapshots cost more I/O than the log.
+    /// Payload bytes applied since the last snapshot. If the last snapshot is larger than this value, its size is used as the threshold
+    /// instead. Snapshots that are triggered by bytes therefore never cost more I/O than the log does.
     pub bytes: u64,
 }
 
@@ -63,13 +63,13 @@ pub(super) struct Snapshots {
     is_taking: bool,
     /// Whether a snapshot was requested regardless of the policy.
     is_requested: bool,
-    /// Received snapshots that the core has not installed yet. Two successive leaders' snapshots can arrive in one
-    /// batch.
+    /// Received snapshots that the core has not installed yet. There can be several, because the snapshots of two successive leaders
+    /// can arrive in one batch.
     received: Vec<(Snapshot, Box<Machine>)>,
     /// Defect: a snapshot installed before its data arrived. `delayed` holds the entries to apply after it.
     awaited: Option<Snapshot>,
     delayed: Vec<(Entry, Option<Token>)>,
-    /// Defect: the state before the last entries were applied.
+    /// Defect: the state as it was before the latest batch of entries was applied.
     earlier: Option<MachineSnapshot>,
 }
 
@@ -148,7 +148,8 @@ impl Replica {
         (self.snapshots.last, self.snapshots.last_bytes) = (snapshot.index(), snapshot.length_bytes);
     }
 
-    /// Accounts for entries that are about to be applied. Returns them, unless a defect delays them.
+    /// Counts the payload of entries that are about to be applied towards the snapshot threshold. Returns the entries to apply now: all
+    /// of them, or none if a defect delays them.
     pub(super) fn before_apply(
         &mut self,
         entries: Vec<(Entry, Option<Token>)>,
@@ -168,8 +169,8 @@ impl Replica {
         entries
     }
 
-    /// Requests a snapshot regardless of the policy, and returns the index that it must cover. The newest snapshot may
-    /// already do so.
+    /// Requests a snapshot regardless of the policy, and returns the index that it must cover. If the newest snapshot already covers
+    /// that index, no new one is requested.
     pub fn request_snapshot(&mut self) -> LogIndex {
         self.snapshots.is_requested |= self.machine.applied() > self.node.status().snapshot;
         self.machine.applied()

@@ -43,10 +43,11 @@ pub use restore::{Restored, restore};
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(300);
 /// Maximum concurrent calls per connection; further ones wait at the client.
 const MAX_STREAMS: u32 = 1024;
-/// HTTP/2 window size, enough for several batches.
+/// Size of the HTTP/2 flow-control window, enough for several batches of log entries.
 const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// A running node. Dropping it simulates a crash, except that the drop joins its threads.
+/// A running node. Dropping it without calling `stop` simulates a crash. Unlike a real crash, the drop waits for the node's threads to
+/// exit.
 pub struct Server {
     handle: NodeHandle,
     disk: Arc<DiskQueue>,
@@ -223,8 +224,8 @@ fn clock(options: &ServerOptions) -> Clock {
     Clock::start()
 }
 
-/// Handles a `--peers` whose ids differ from the recorded initial members. That is an error unless the log or a
-/// snapshot has a configuration, which then defines the quorum.
+/// Handles a `--peers` whose ids differ from the recorded initial members. If the log or a snapshot contains a configuration, that
+/// configuration defines the quorum, and the difference is only logged. Otherwise the difference is an error.
 fn check_members(
     identity: &Identity,
     replica: &Replica,
@@ -242,7 +243,7 @@ fn check_members(
     Ok(())
 }
 
-/// Returns a function that starts links on the current runtime.
+/// Returns a function that starts the link to a peer on the current tokio runtime.
 fn connector(options: &ServerOptions) -> Connect {
     let runtime = tokio::runtime::Handle::current();
     let address = options.peers.get(&options.raft.id.0).cloned().unwrap_or_default();

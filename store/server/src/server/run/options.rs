@@ -23,7 +23,7 @@ pub struct ServerOptions {
     pub join: bool,
     /// The directory for the log and snapshots.
     pub data_dir: PathBuf,
-    /// The command file for [`injected`](crate::server::clock::injected) clock faults.
+    /// The file from which the node reads commands for [`injected`](crate::server::clock::injected) clock faults.
     pub clock_file: Option<PathBuf>,
     /// Whether to use the wall clock: see [`Clock::start_wall`](crate::server::clock::Clock::start_wall).
     pub wall_clock: bool,
@@ -75,7 +75,7 @@ impl ServerOptions {
         options.with_initial_members(peers)
     }
 
-    /// Sets `peers` as both the addresses and the initial members.
+    /// Uses `peers` both as the nodes' addresses and as the cluster's initial members.
     #[must_use]
     pub fn with_initial_members(mut self, peers: BTreeMap<u64, String>) -> ServerOptions {
         self.peers = peers;
@@ -83,7 +83,8 @@ impl ServerOptions {
         self
     }
 
-    /// Makes `first` the initial voters. Addresses in `peers` override the recorded ones.
+    /// Makes the nodes in `first` the initial voters. If `self.peers` has an address for one of them, it overrides the address in
+    /// `first`.
     pub(super) fn set_initial_members(&mut self, first: &BTreeMap<u64, String>) {
         let address =
             |(id, recorded): (&u64, &String)| (NodeId(*id), self.peers.get(id).unwrap_or(recorded).clone());

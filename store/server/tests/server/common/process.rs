@@ -81,7 +81,7 @@ impl Node {
         Node { child, lines }
     }
 
-    /// Waits for the line with this `event`.
+    /// Waits for a log line whose `event` field has this value, and returns it.
     pub fn event(&self, event: &str) -> Value {
         self.event_matching(event, |_| true).1
     }

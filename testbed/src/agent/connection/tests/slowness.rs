@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use super::*;
 use crate::agent::protocol::FromAgent;
 
-/// Times out quickly.
+/// Timing with a short idle timeout, for tests in which it should expire.
 const SHORT_TIMEOUT: Timing = Timing {
     heartbeat_interval: Duration::from_millis(50),
     idle_timeout: Duration::from_millis(400),
@@ -14,7 +14,7 @@ const SHORT_TIMEOUT: Timing = Timing {
     max_line_bytes: 1 << 20,
 };
 
-/// Has a timeout that an overloaded machine does not reach.
+/// Timing with an idle timeout that is long enough not to expire by accident on an overloaded machine.
 const LONG_TIMEOUT: Timing = Timing { idle_timeout: Duration::from_secs(2), ..SHORT_TIMEOUT };
 
 /// A socket that calls `serve` once for each connection.

@@ -158,7 +158,7 @@ fn get() -> ClientRequest {
     ClientRequest::Read(Query::Get { key: Bytes::from_static(b"x"), revision: None }, ReadMode::ReadIndex)
 }
 
-/// Returns whether `reply` is the result `expected` of a single step.
+/// Returns whether `reply` reports a single-step write whose result is `expected`.
 fn has_result(reply: &Reply, expected: &StepResult) -> bool {
     matches!(reply, Reply::Ok(Success::Written(Written { done: Done::Step(result), .. })) if result == expected)
 }
@@ -226,7 +226,7 @@ fn with_async_replication_ack_a_follower_still_refuses() {
     assert!(matches!(reply, Reply::NotLeader { .. }), "{reply:?}");
 }
 
-/// Two clients swap the same value; both requests reach the leader before either is committed.
+/// Two clients each send a compare-and-set that expects the same value; both requests reach the leader before either is committed.
 fn swap_twice(defects: Defects) -> [Reply; 2] {
     let mut cluster = Cluster::new(defects);
     let leader = cluster.leader();

@@ -59,8 +59,8 @@ fn event() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(crate::machine::tests::properties::cases() / 10))]
 
-    /// For any leader changes and clock offsets, a lease lasts at least its TTL in real time from its request. It
-    /// expires on all nodes once the cluster is healed, even without writes.
+    /// For any leader changes and clock offsets, a lease lasts at least its TTL, measured in real time from the moment it was
+    /// requested. The lease expires on all nodes once the cluster is healed, even without writes.
     #[test]
     fn leases_never_expire_early_and_always_expire(
         ahead_ms in prop::array::uniform3(0..1_000_000u64),
@@ -101,8 +101,8 @@ proptest! {
     }
 }
 
-/// Pauses the leader for longer than a lease's TTL while its successor renews the lease, then makes it leader again.
-/// Returns whether the lease survived.
+/// Pauses the leader for longer than a lease's TTL while its successor renews the lease, then gets the old leader re-elected. Returns
+/// whether the lease survived.
 fn survives_return_of_old_leader(defects: Defects) -> bool {
     let mut cluster = Cluster::new(defects);
     let old = cluster.leader();
@@ -116,7 +116,7 @@ fn survives_return_of_old_leader(defects: Defects) -> bool {
     cluster.paused = None;
     cluster.advance(5);
     cluster.cut.clear();
-    // Partition each leader until the old one wins, which takes less than the TTL.
+    // Cut off each new leader in turn until the old leader wins an election. This takes less than the TTL.
     cluster.write(Operation::RenewLease { lease });
     let renewed_ms = cluster.now_ms;
     while cluster.leader() != old {
