@@ -100,7 +100,7 @@ fn an_at_least_once_queue_may_redeliver_but_not_lose() {
     let redelivers = |element| 1 + usize::from(element % 10 == 0);
     assert_verdict(run("workload = 'queue'", queue(redelivers)), Invalid, "");
     assert_verdict(run(weak, queue(redelivers)), Valid, "");
-    assert_verdict(run(weak, queue(|element| usize::from(element != 30))), Invalid, "2 lost");
+    assert_verdict(run(weak, queue(|element| usize::from(element != 30))), Invalid, "2 × lost");
     // Key 0 is dequeued from only at the end.
     let mut healthy = queue(|_| 1);
     let cannot_be_drained = move |node, op: &Op| match (&op.key, op.value.is_nil()) {
@@ -133,7 +133,7 @@ fn a_log_may_be_fetched_in_parts_but_must_keep_its_records() {
     };
     assert_verdict(run("workload = 'kafka'", log(|_| true)), Valid, "");
     let (validity, reason) = run("workload = 'kafka'", log(|offset| offset != 0));
-    assert!(validity == Invalid && reason.contains("2 lost") && reason.contains("skipped"), "{reason}");
+    assert!(validity == Invalid && reason.contains("2 × lost") && reason.contains("skipped"), "{reason}");
     assert_verdict(run("workload = 'kafka'", log(|offset| offset < 20)), Unknown, "may be lost");
 }
 
