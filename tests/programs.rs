@@ -250,12 +250,12 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
     fs::create_dir(&system).unwrap();
     let description = "summary = 'a test'\nport = 1\nstart = ['sleep', '99']\nready = ['true']\nclient = ['python3', 'client.py']";
     fs::write(system.join("system.toml"), description).unwrap();
-    let workload = "import itertools\ndef generate(random, client):\n    for n in itertools.count(): yield {'f': 'get', 'key': n % 5}\ndef check(history):\n    yield from ()\n";
+    let workload = "import itertools\nready = {'f': 'get', 'key': 0}\ndef generate(random, client):\n    for n in itertools.count(): yield {'f': 'get', 'key': n % 5}\ndef check(history):\n    yield from ()\n";
     fs::write(directory.path().join("w.py"), workload).unwrap();
     for (mistake, code) in [("{}['owner']", UNKNOWN), ("int('unavailable')", 0)] {
         let client = format!("import labrys\nlabrys.client(lambda op: {mistake} if op.key == 3 else 1)\n");
         fs::write(system.join("client.py"), client).unwrap();
-        let test = "test --system ./db --workload ./w.py --swarm false --nodes 1 --concurrency 1 --nemesis none --time-limit 1s";
+        let test = "test --system ./db --workload ./w.py --swarm false --nodes 1 --concurrency 1 --nemesis none --time-limit 2s";
         let finished = run(directory.path(), test).expect_code(code);
         assert_eq!(
             finished.stdout.contains("KeyError: 'owner' at client.py:2"),

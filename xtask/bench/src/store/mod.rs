@@ -142,6 +142,8 @@ pub async fn run(options: &StoreOptions, namespaces: &TestNamespaces) -> anyhow:
     if let Err(error) = std::fs::remove_dir_all(&directory) {
         eprintln!("labrys: warning: {}: {error}", directory.display());
     }
+    // This fails, as it should, if the user's directory holds anything else.
+    let _ = std::fs::remove_dir(&options.directory);
     Ok(report)
 }
 
