@@ -52,6 +52,35 @@ fn a_graceful_restart_lets_the_nodes_save_their_data_and_is_not_a_crash() {
 }
 
 #[test]
+fn the_sharded_store_keeps_its_total_when_a_gateway_and_two_leaders_are_killed() {
+    let directory = tempfile::tempdir().unwrap();
+    let kill = |target| format!("{{ at-ms = 1000, duration-ms = 500, kind = 'kill', target = '{target}' }}");
+    let faults = ["one of gateway", "leader of oracle", "leader of shard-2"].map(kill).join(", ");
+    let campaign = format!(
+        "system = 'labrys-sharded'\nworkload = 'bank'\nswarm = false\ntime-limit = '3s'\nrate = 100\nfaults = [{faults}]"
+    );
+    fs::write(directory.path().join("campaign.toml"), campaign).unwrap();
+    let run = run(directory.path(), "test campaign.toml --json").expect_code(0).run_directory();
+    let events = records(&run.join("history.jsonl"));
+    assert!(events.iter().any(|event| event["f"] == "transfer" && event["kind"] == "ok"));
+    for replica in (1..=9).map(|number| format!("n{number}")) {
+        let is_compared =
+            |event: &Value| event["f"] == "digest" && event["value"]["node"] == replica.as_str();
+        assert!(events.iter().any(is_compared), "{replica}");
+    }
+}
+
+#[test]
+#[ignore = "slow: six default runs on eleven nodes"]
+fn the_sharded_store_is_valid_under_its_default_faults() {
+    let _machine = common::whole_machine();
+    let directory = tempfile::tempdir().unwrap();
+    for seed in 1..=6 {
+        run(directory.path(), &format!("test --system labrys-sharded --seed {seed}")).expect_code(0);
+    }
+}
+
+#[test]
 fn a_wrong_target_or_number_of_nodes_is_explained() {
     let test = format!("test --system {}", root().join("tests/sample/sharded").display());
     let directory = tempfile::tempdir().unwrap();

@@ -3,6 +3,7 @@
 //!
 //! | `f` | value | meaning |
 //! | --- | --- | --- |
+//! | `group` | `{"name": "shard-1", "nodes": ["n1", "n2"]}` | a replication group; terms and digests are compared only within one. Nodes in no group form one together |
 //! | `leader` | `{"node": "n1", "term": 5}` | n1 reports that it is the leader of term 5 |
 //! | `primary` | `{"node": "n1"}` | n1 reports that it became leader, in a system without terms; for reports only |
 //! | `role` | `{"node": "n1", "leads": false, "term": 6}` | n1 started or stopped considering itself the leader; for reports only |
@@ -29,6 +30,8 @@
 //! soon as it is applied, but a partition only when it is undone and its counters of dropped packets are read. An event without a
 //! phase counts as both phases. An event with an error is ignored. An applied partition lists the links that drop packets as
 //! `"cut": [[sender, receiver], …]`.
+
+use std::collections::BTreeMap;
 
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
@@ -57,6 +60,19 @@ pub fn finding(check: &str, validity: Validity, reason: &str) -> Draft {
     let fields = [("check", check), ("validity", validity), ("reason", reason)];
     let value = Value::fields(fields.map(|(name, text)| (name, Value::from(text))));
     Draft::new(Process::observer(), EventKind::Info, FINDING, value)
+}
+
+/// Returns the name of each node's group.
+///
+/// # Errors
+/// [`CheckError::Convention`] if a `group` event is malformed.
+pub fn groups(history: &History) -> Result<BTreeMap<String, String>, CheckError> {
+    let groups = observed(history, "group", "{name: string, nodes: [string]}", |value| {
+        let name = text(value, "name")?;
+        let nodes = value.get("nodes")?.as_sequence()?.iter();
+        nodes.map(|node| Some((node.as_text()?.to_owned(), name.clone()))).collect::<Option<Vec<_>>>()
+    })?;
+    Ok(groups.into_iter().flat_map(|(_, members)| members).collect())
 }
 
 /// A fault that was applied.

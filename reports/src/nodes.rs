@@ -64,6 +64,8 @@ pub(crate) struct Nodes {
     pub of_operation: Vec<Option<u8>>,
     /// Whether leaders were observed. If so, a node that does not lead is a follower.
     pub has_leaders: bool,
+    /// The group of each node, in a system with roles.
+    pub groups: BTreeMap<String, String>,
 }
 
 /// The parts of a run that node states are derived from.
@@ -83,7 +85,8 @@ impl Nodes {
             sources.operations.iter().map(|operation| node_field(sources.history, operation)).collect();
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
         let list = names(sources, &distinct).into_iter().map(|name| Node { name, spans: Vec::new() });
-        let mut nodes = Nodes { list: list.collect(), ..Nodes::default() };
+        let groups = labrys_checker::observer::groups(sources.history).unwrap_or_default();
+        let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
         let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
         let positions: BTreeMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
         nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
@@ -94,6 +97,12 @@ impl Nodes {
             node.spans.sort_by_key(|span| (span.state, span.from_ns));
         }
         nodes
+    }
+
+    /// Returns the observations in `leaders` that follow an earlier one of the same group.
+    pub fn leader_changes<'a>(&self, leaders: &'a [Leader]) -> Vec<&'a Leader> {
+        let mut led = BTreeSet::new();
+        leaders.iter().filter(|leader| !led.insert(self.groups.get(&leader.node))).collect()
     }
 
     /// Returns the node that served the operation at `position`.

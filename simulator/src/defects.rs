@@ -95,6 +95,11 @@ impl DefectFile {
         self.contents.source.as_deref()
     }
 
+    /// Returns the system that has the defect, unless that is the default one.
+    pub fn system(&self) -> Option<String> {
+        self.contents.real.as_ref()?.system.clone()
+    }
+
     /// Returns whether there is a campaign on real nodes.
     pub fn has_real(&self) -> bool {
         self.contents.real.is_some()

@@ -1,4 +1,4 @@
-//! Generates the gRPC service of a node. Its messages are this crate's own types, so there is no `.proto` file.
+//! Generates the gRPC services of a node and of a gateway. Their messages are this crate's own types, so there is no `.proto` file.
 
 use tonic_build::manual::{Builder, Method, MethodBuilder, Service};
 
@@ -13,6 +13,7 @@ fn main() {
     let deliver = method("deliver", "Deliver", "Vec<crate::raft::Message>", "crate::api::Nothing");
     let failpoints =
         ("crate::server::failpoints::FailpointCommand", "Vec<crate::server::failpoints::PointStatus>");
+    let timestamp = "crate::api::Answer<crate::percolator::Timestamp>";
     let service = Service::builder()
         .package("labrys.store")
         .name("Node")
@@ -22,6 +23,15 @@ fn main() {
         .method(deliver.client_streaming().build())
         .method(method("status", "Status", "Option<u64>", "crate::api::NodeStatus").build())
         .method(method("take_snapshot", "TakeSnapshot", "bool", "crate::api::SnapshotTaken").build())
+        .method(method("timestamps", "Timestamps", "u32", timestamp).build())
         .method(method("failpoints", "Failpoints", failpoints.0, failpoints.1).build());
-    Builder::new().compile(&[service.build()]);
+    let page = "crate::api::Answer<crate::percolator::Page>";
+    let gateway = Service::builder()
+        .package("labrys.store")
+        .name("Gateway")
+        .comment("The service of a gateway; see `labrys_store::gateway`.")
+        .method(method("begin", "Begin", "u64", timestamp).build())
+        .method(method("read", "Read", "crate::api::ReadRequest", page).build())
+        .method(method("commit", "Commit", "crate::api::CommitRequest", timestamp).build());
+    Builder::new().compile(&[service.build(), gateway.build()]);
 }

@@ -49,6 +49,7 @@ const PROTOCOLS: &[(&str, MakeProtocol)] = &[
     (postgresql::NAME, registers::protocol::<postgresql::PostgreSql>),
     (redis::NAME, registers::protocol::<redis::Redis>),
     (reference_store::NAME, reference_store::protocol),
+    (reference_store::sharded::NAME, reference_store::sharded::protocol),
 ];
 
 /// Returns the names of the built-in systems, sorted.
@@ -288,6 +289,10 @@ mod tests {
             ("option = ['data-dir=/']", "--option: `data-dir` is set by labrys test itself"),
             ("option = ['read-mode=fast']", "--option: `read-mode` cannot be `fast`. Use log, "),
             ("defect = ['bad-luck']", "--defect: "),
+            (
+                "defect = ['sharded-late-prewrite']",
+                "--defect: `sharded-late-prewrite` is a defect of the sharded",
+            ),
             ("system = 'etcd'\ndefect = ['bad-luck']", "--defect: `etcd` has no bugs to enable"),
             (
                 "system = 'etcd'\nworkload = 'lease'",

@@ -4,7 +4,7 @@ use labrys_history::{EventKind, History, Value};
 
 use super::verdict;
 use crate::checker::{CheckError, Checker, Context};
-use crate::observer::{observed, reason_in_log, text};
+use crate::observer::{groups, observed, reason_in_log, text};
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
 /// A checker that is a stateless function of observer events.
@@ -58,14 +58,15 @@ pub const FINAL_READS: Observed = Observed { name: "final-reads", check: final_r
 /// Maximum number of keys listed in a reason.
 const NAMED_KEYS: usize = 5;
 
-/// One node's report: a term or log index; the leader or digest that it reported, on which all nodes must agree; and a description for
+/// One node's report: its group with a term or log index; the leader or digest that it reported, on which all nodes must agree; and a description for
 /// messages.
-type Claim = (i64, String, String);
+type Claim<'a> = ((Option<&'a String>, i64), String, String);
 
 fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
+    let groups = groups(history)?;
     let seen = observed(history, "leader", "{node: string, term: integer}", |value| {
         let node = text(value, "node")?;
-        Some((value.get("term")?.as_int()?, node.clone(), node))
+        Some(((groups.get(&node), value.get("term")?.as_int()?), node.clone(), node))
     })?;
     Ok(check_agreement(name, seen, |term, nodes| {
         format!("term {term} had {} leaders: {}", nodes.len(), nodes.join(", "))
@@ -74,10 +75,11 @@ fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, Ch
 
 fn replicas_agree(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let expected = "{node: string, applied: integer, digest: string}";
+    let groups = groups(history)?;
     let seen = observed(history, "digest", expected, |value| {
         let (node, digest) = (text(value, "node")?, text(value, "digest")?);
         let state = format!("{node} has {digest}");
-        Some((value.get("applied")?.as_int()?, digest, state))
+        Some(((groups.get(&node), value.get("applied")?.as_int()?), digest, state))
     })?;
     Ok(check_agreement(name, seen, |index, states| {
         format!("replicas differ at index {index}: {}", states.join(", "))
@@ -87,13 +89,13 @@ fn replicas_agree(history: &History, name: &str) -> Result<CheckVerdict, CheckEr
 /// Reports each term or index that has conflicting values, in ascending order.
 fn check_agreement(
     checker: &str,
-    mut seen: Vec<(u64, Claim)>,
+    mut seen: Vec<(u64, Claim<'_>)>,
     describe: fn(i64, &[&str]) -> String,
 ) -> CheckVerdict {
     seen.sort_by_key(|(_, (number, ..))| *number);
     let mut violations = Vec::new();
     for equal in seen.chunk_by(|(_, a), (_, b)| a.0 == b.0) {
-        let mut first: Vec<&(u64, Claim)> = Vec::new();
+        let mut first: Vec<&(u64, Claim<'_>)> = Vec::new();
         for one in equal {
             if first.iter().all(|other| other.1.1 != one.1.1) {
                 first.push(one);
@@ -102,7 +104,7 @@ fn check_agreement(
         if first.len() > 1 {
             let descriptions: Vec<&str> =
                 first.iter().map(|(_, (.., description))| description.as_str()).collect();
-            let what = describe(first[0].1.0, &descriptions);
+            let what = describe(first[0].1.0.1, &descriptions);
             violations
                 .push(Evidence::Broken { what, events: first.iter().map(|(event, _)| *event).collect() });
         }

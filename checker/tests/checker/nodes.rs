@@ -48,6 +48,25 @@ fn assert_broken(history: &History, checker: impl Checker + 'static, reason: &st
 }
 
 #[test]
+fn terms_and_digests_are_compared_only_within_a_group() {
+    let group = |name: &str, nodes: [&str; 2]| {
+        ("group", map([("name", name.into()), ("nodes", Value::Vector(nodes.map(Value::from).into()))]))
+    };
+    let history = observed([
+        group("a", ["n1", "n2"]),
+        group("b", ["n3", "n4"]),
+        leader("n1", 1),
+        leader("n3", 1),
+        leader("n4", 1),
+        digest("n1", 7, "x"),
+        digest("n3", 7, "y"),
+        digest("n2", 7, "z"),
+    ]);
+    assert_broken(&history, ONE_LEADER_PER_TERM, "term 1 had 2 leaders: n3, n4", &[3, 4]);
+    assert_broken(&history, REPLICAS_AGREE, "replicas differ at index 7: n1 has x, n2 has z", &[5, 7]);
+}
+
+#[test]
 fn two_nodes_that_lead_one_term_are_found() {
     let fine = [leader("n1", 1), leader("n1", 1), leader("n2", 2), leader("n1", 3)];
     assert_eq!(checked(&observed(fine), ONE_LEADER_PER_TERM).validity, Validity::Valid);

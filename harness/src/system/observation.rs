@@ -6,6 +6,11 @@ use labrys_history::{Draft, EventKind, Process, Value};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "self-explanatory")]
 pub enum Observation {
+    // The nodes of a group, in a system with roles.
+    Group {
+        name: String,
+        nodes: Vec<String>,
+    },
     // The node reports that it is or was the leader of a term.
     Leader {
         node: String,
@@ -68,6 +73,10 @@ impl Observation {
     pub fn draft(&self) -> Draft {
         let text = |text: &str| Value::string(text);
         let (f, fields) = match self {
+            Observation::Group { name, nodes } => {
+                let nodes = Value::Vector(nodes.iter().map(|node| text(node)).collect());
+                ("group", vec![("name", text(name)), ("nodes", nodes)])
+            }
             Observation::Leader { node, term } => {
                 ("leader", vec![("node", text(node)), ("term", integer(*term))])
             }

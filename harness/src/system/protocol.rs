@@ -38,6 +38,12 @@ pub trait Protocol: Send + Sync {
     /// Returns the client factory.
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError>;
 
+    /// Returns whether [`Protocol::status`] works on the nodes of `role`, which is empty in a system without roles. Terms,
+    /// member IDs and digests are compared only within a group.
+    fn has_status(&self, role: &str) -> bool {
+        role.is_empty()
+    }
+
     /// Returns a status source for the node at `address`, bound to the source address `from` if given. Returns `None`
     /// if the protocol has no status request.
     fn status(&self, _address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {

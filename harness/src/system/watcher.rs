@@ -4,6 +4,7 @@
 //! one common index, which follows the applied index of the slowest responsive node.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -53,18 +54,24 @@ struct View {
     is_responsive: bool,
 }
 
-struct Shared {
-    followed: Mutex<Vec<Followed>>,
-    views: Mutex<Vec<Option<View>>>,
+/// The state that the tasks of one group share.
+struct GroupState {
+    nodes: Range<usize>,
     /// The highest term known to have had a leader.
     newest_term_led: AtomicU64,
     /// In a system without terms, the node that most recently became the leader.
     primary: Mutex<Option<usize>>,
-    seen: Mutex<Vec<Observation>>,
-    failure: Mutex<Option<anyhow::Error>>,
     /// The common index for digests, or 0 if there is none yet.
     compare_at: AtomicU64,
     compare_at_moved: Mutex<Instant>,
+}
+
+struct Shared {
+    followed: Mutex<Vec<Followed>>,
+    views: Mutex<Vec<Option<View>>>,
+    groups: Vec<GroupState>,
+    seen: Mutex<Vec<Observation>>,
+    failure: Mutex<Option<anyhow::Error>>,
     /// The exits already reported, as (node, PID, start time).
     exits_reported: Mutex<BTreeSet<(usize, i32, u64)>>,
 }
@@ -87,22 +94,28 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Spawns the tasks on the current runtime. `sources` has each node's status source, if it has one.
+    /// Spawns the tasks on the current runtime. `sources` has each node's status source, if it has one. `groups`
+    /// partitions the nodes, in order.
     pub(super) fn start(
         processes: &Arc<Processes>,
         names: &[String],
+        groups: Vec<Range<usize>>,
         sources: Vec<Option<Box<dyn StatusSource>>>,
         observes_clocks: bool,
     ) -> Watcher {
+        let group = |nodes| GroupState {
+            nodes,
+            newest_term_led: AtomicU64::new(0),
+            primary: Mutex::default(),
+            compare_at: AtomicU64::new(0),
+            compare_at_moved: Mutex::new(Instant::now()),
+        };
         let shared = Arc::new(Shared {
             followed: Mutex::new(vec![Followed::default(); names.len()]),
             views: Mutex::new(vec![None; names.len()]),
-            newest_term_led: AtomicU64::new(0),
-            primary: Mutex::default(),
+            groups: groups.into_iter().map(group).collect(),
             seen: Mutex::default(),
             failure: Mutex::default(),
-            compare_at: AtomicU64::new(0),
-            compare_at_moved: Mutex::new(Instant::now()),
             exits_reported: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
@@ -161,8 +174,9 @@ impl Watcher {
 
     pub(super) fn signals(&self, names: &[String]) -> ClusterSignals {
         let now = Instant::now();
+        let terms = self.shared.groups.iter().map(|group| group.newest_term_led.load(Ordering::Relaxed));
         ClusterSignals {
-            newest_term_led: self.shared.newest_term_led.load(Ordering::Relaxed),
+            newest_term_led: terms.sum(),
             states: states::combined(&lock(&self.shared.followed)),
             ..signals_among(&lock(&self.shared.views), names, now)
         }
@@ -217,12 +231,16 @@ struct Watch {
 }
 
 impl Watch {
+    fn group(&self) -> &GroupState {
+        &self.shared.groups[self.shared.groups.partition_point(|group| group.nodes.end <= self.node)]
+    }
+
     async fn run(mut self, mut source: Option<Box<dyn StatusSource>>) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let compare_at = self.shared.compare_at.load(Ordering::Relaxed);
+            let compare_at = self.group().compare_at.load(Ordering::Relaxed);
             let digest_at = (compare_at > self.compared_at).then_some(compare_at);
             if let Some(source) = &mut source {
                 match source.status(digest_at, TIMEOUT).await {
@@ -262,7 +280,7 @@ impl Watch {
         let (term, log) = (status.term, status.log);
         lock(&self.shared.views)[self.node] =
             Some(View { at, leads, term, applied, log, advanced_at, is_responsive: true });
-        self.shared.newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);
+        self.group().newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);
         let mut seen = Vec::new();
         let clock = self.clock.as_mut().zip(status.uptime_ms);
         let offset_us = clock.and_then(|(clock, uptime_ms)| clock.update(at, uptime_ms));
@@ -275,7 +293,7 @@ impl Watch {
         // leader would be reported again after a pause, during which its `leads` command fails, and the two leaders of a split brain
         // would be reported over and over.
         let begins_to_lead = leads && term == 0 && !last.is_some_and(|last| last.leads);
-        if begins_to_lead && lock(&self.shared.primary).replace(self.node) != Some(self.node) {
+        if begins_to_lead && lock(&self.group().primary).replace(self.node) != Some(self.node) {
             seen.push(Observation::Primary { node: self.name.clone() });
         }
         if last.filter(|last| last.leads).map(|last| last.term) != now {
@@ -291,12 +309,14 @@ impl Watch {
 
     /// Advances the common index for digests to the applied index of the slowest responsive node.
     fn move_common_index(&self) {
-        let mut moved = lock(&self.shared.compare_at_moved);
+        let mut moved = lock(&self.group().compare_at_moved);
         if moved.elapsed() < DIGEST_INTERVAL {
             return;
         }
-        if let Some(slowest) = slowest_among(&lock(&self.shared.views), Instant::now()) {
-            self.shared.compare_at.fetch_max(slowest, Ordering::Relaxed);
+        if let Some(slowest) =
+            slowest_among(&lock(&self.shared.views)[self.group().nodes.clone()], Instant::now())
+        {
+            self.group().compare_at.fetch_max(slowest, Ordering::Relaxed);
             *moved = Instant::now();
         }
     }

@@ -34,7 +34,7 @@ pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[
     }
 }
 
-/// If two nodes were leaders at once while the proof's operations ran, points out the last interval in which that happened.
+/// If two nodes of a group were leaders at once while the proof's operations ran, points out the last interval in which that happened.
 fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let mut leaderships: Vec<(&str, &Span)> = Vec::new();
     for node in &facts.nodes.list {
@@ -43,7 +43,10 @@ fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     }
     leaderships.sort_by_key(|(_, span)| span.from_ns);
     let overlap = leaderships.iter().enumerate().rev().take(100).find_map(|(position, (new, second))| {
-        let overlaps = |(old, first): &&(&str, &Span)| old != new && first.to_ns > second.from_ns;
+        let group = |node: &str| facts.nodes.groups.get(node);
+        let overlaps = |(old, first): &&(&str, &Span)| {
+            old != new && group(old) == group(new) && first.to_ns > second.from_ns
+        };
         let (old, first) = leaderships[..position].iter().rev().find(overlaps)?;
         Some((old, new, second.from_ns, first.to_ns.min(second.to_ns)))
     });

@@ -96,7 +96,7 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
             (tile(count(ok + fail + info), "operations", format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info))))
             (tile(count(facts.faults.len() as u64), "faults", format!("{} took effect", count(took_effect))))
             @if let Some(last) = facts.leaders.last() {
-                (tile(count(facts.leaders.len() as u64 - 1), "leader changes", format!("last to {}", last.node)))
+                (tile(count(facts.nodes.leader_changes(&facts.leaders).len() as u64), "leader changes", format!("last to {}", last.node)))
             }
             @if let Some(ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {
                 (tile(milliseconds(ms), "to recover", "after the last fault".to_owned()))

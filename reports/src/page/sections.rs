@@ -308,13 +308,16 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     if !has_observations(facts) {
         return html! {};
     }
-    let mut by_term: BTreeMap<Option<i64>, Vec<(u64, &str)>> = BTreeMap::new();
+    let mut by_term: BTreeMap<(Option<&String>, Option<i64>), Vec<(u64, &str)>> = BTreeMap::new();
     for seen in &facts.leaders {
-        by_term.entry(seen.term).or_default().push((seen.time_ns, &seen.node));
+        by_term
+            .entry((facts.nodes.groups.get(&seen.node), seen.term))
+            .or_default()
+            .push((seen.time_ns, &seen.node));
     }
     let rows: Vec<Markup> = by_term
         .iter()
-        .map(|(term, seen)| {
+        .map(|((group, term), seen)| {
             let mut nodes: Vec<&str> = Vec::new();
             for (_, node) in seen {
                 if !nodes.contains(node) {
@@ -322,7 +325,7 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
                 }
             }
             html! { tr {
-                th scope="row" { (term.map_or_else(|| "–".to_owned(), |term| term.to_string())) }
+                th scope="row" { @if let Some(group) = group { (shortened(group, TEXT_LIMIT)) ": " } (term.map_or_else(|| "–".to_owned(), |term| term.to_string())) }
                 td { (shortened(&nodes.join(", "), TEXT_LIMIT)) }
                 td.number { a href=(format!("#t={}", seen[0].0)) { (facts.times.time(seen[0].0)) } }
             } }

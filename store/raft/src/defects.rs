@@ -21,6 +21,11 @@ impl Defect {
     pub fn describe(self) -> &'static str {
         TEXTS[self as usize].1
     }
+
+    /// Returns whether the defect is in the sharded store. It has no effect on a single Raft group.
+    pub fn is_sharded(self) -> bool {
+        self.name().starts_with("sharded-")
+    }
 }
 
 /// A set of enabled defects; empty in a correct store.

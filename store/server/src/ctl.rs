@@ -17,11 +17,12 @@ use thiserror::Error;
 use crate::api::NodeStatus;
 use crate::client::logic::Request;
 use crate::client::{
-    AddressError, ClientError, ClientOptions, StatusClient, StatusError, StoreClient, Success, Watch,
-    WatchEnd, WatchEvent, Written,
+    AddressError, ClientError, ClientOptions, GatewayClient, StatusClient, StatusError, StoreClient, Success,
+    Watch, WatchEnd, WatchEvent, Written,
 };
 use crate::exit::Exit;
 use crate::machine::{Found, Operation, Query, RangeQuery, Record, Revision, RevisionChanges};
+use crate::percolator::{self, KeyRange, Timestamp};
 use crate::security::{Security, SecurityError, SecurityFiles};
 use crate::server::failpoints::{FailpointCommand, PointStatus};
 
@@ -106,6 +107,39 @@ pub enum Verb {
     /// Make the node pause, fail or exit at a failpoint. Requires a node started with --failpoints.
     #[command(subcommand)]
     Failpoint(FailpointCommand),
+    /// Run a transaction on the sharded store. The endpoints are gateways.
+    #[command(subcommand)]
+    Txn(TxnVerb),
+}
+
+/// The transactions on the sharded store.
+#[derive(Debug, Subcommand)]
+pub enum TxnVerb {
+    /// Read keys from one snapshot.
+    Get {
+        /// The keys.
+        #[arg(required = true)]
+        keys: Vec<String>,
+    },
+    /// Read a range of keys from one snapshot.
+    Scan {
+        /// The first key.
+        #[arg(default_value = "")]
+        start: String,
+        /// The key before which to stop [default: none].
+        end: Option<String>,
+    },
+    /// Set and delete keys atomically.
+    Write {
+        /// KEY=VALUE sets a key; KEY alone deletes it.
+        #[arg(required = true, value_name = "KEY[=VALUE]")]
+        writes: Vec<String>,
+        /// Fail if one of the keys has changed since this snapshot of an earlier read [default: a new snapshot].
+        #[arg(long, value_name = "TIMESTAMP")]
+        snapshot: Option<u64>,
+    },
+    /// Print a new timestamp.
+    Timestamp,
 }
 
 /// The membership commands.
@@ -159,6 +193,8 @@ pub enum CtlError {
     Node(#[from] StatusError),
     #[error(transparent)]
     Watch(#[from] WatchEnd),
+    #[error(transparent)]
+    Transaction(#[from] percolator::Error),
     #[error("cannot print the reply: {0}")]
     Output(#[from] std::io::Error),
 }
@@ -169,6 +205,8 @@ impl From<&CtlError> for Exit {
             CtlError::Security(_) | CtlError::Address(_) => Exit::Usage,
             CtlError::Client(ClientError { definite: true, .. }) => Exit::DidNotHappen,
             CtlError::Client(ClientError { definite: false, .. }) => Exit::MayHaveHappened,
+            CtlError::Transaction(error) if error.is_definite() => Exit::DidNotHappen,
+            CtlError::Transaction(_) => Exit::MayHaveHappened,
             CtlError::Node(_) | CtlError::Watch(_) | CtlError::Output(_) => Exit::Other,
         }
     }
@@ -228,6 +266,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
         Verb::TransferLeader { id } => {
             changed(connect(single_attempt())?.perform(Request::Transfer(id.map(NodeId)), timeout).await?)
         }
+        Verb::Txn(verb) => transact(GatewayClient::connect(&endpoints, &security)?, verb, timeout).await?,
         Verb::Status => json!(node.status(None, timeout).await?),
         Verb::Snapshot => json!(node.take_snapshot(false, timeout).await?),
         Verb::Defrag => json!(node.take_snapshot(true, timeout).await?),
@@ -238,6 +277,40 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
     };
     writeln!(std::io::stdout(), "{output}")?;
     Ok(())
+}
+
+async fn transact(mut client: GatewayClient, verb: TxnVerb, timeout: Duration) -> Result<Value, CtlError> {
+    let deadline = tokio::time::Instant::now() + timeout;
+    let snapshot = match verb {
+        TxnVerb::Write { snapshot: Some(snapshot), .. } => Timestamp(snapshot),
+        _ => client.begin(deadline).await?,
+    };
+    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+    let mut values = serde_json::Map::new();
+    match verb {
+        TxnVerb::Timestamp => return Ok(json!({ "timestamp": snapshot })),
+        TxnVerb::Write { writes, .. } => {
+            let parse = |write: String| match write.split_once('=') {
+                Some((key, value)) => (key.to_owned().into(), Some(value.to_owned().into())),
+                None => (write.into(), None),
+            };
+            let committed =
+                client.commit(snapshot, writes.into_iter().map(parse).collect(), deadline).await?;
+            return Ok(json!({ "committed": committed }));
+        }
+        TxnVerb::Get { keys } => {
+            for key in keys {
+                let value = client.get(&key.clone().into(), snapshot, deadline).await?;
+                values.insert(key, json!(value.as_ref().map(text)));
+            }
+        }
+        TxnVerb::Scan { start, end } => {
+            let range = KeyRange { start: start.into(), end: end.map(Bytes::from) };
+            let rows = client.scan(range, snapshot, deadline).await?;
+            values.extend(rows.iter().map(|(key, value)| (text(key), json!(text(value)))));
+        }
+    }
+    Ok(json!({ "snapshot": snapshot, "values": values }))
 }
 
 /// Prints each revision's changes as they arrive, up to `count` revisions.

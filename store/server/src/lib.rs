@@ -7,6 +7,7 @@
 //! - [`server`]: [`server::Replica`], which joins the Raft core and the state machine without I/O, and the threads,
 //!   peer links and gRPC services around it
 //! - [`client`]: [`client::logic`], which handles routing, retries and outcomes without I/O, and its tonic transport
+//! - [`percolator`]: transactions across several Raft groups, without I/O; [`gateway`]: the service that runs them
 //! - [`security`]: TLS and tokens
 //! - [`ctl`]: the command-line client
 //! - [`api`]: the gRPC interface
@@ -19,9 +20,11 @@ pub mod client;
 pub mod ctl;
 pub mod disk;
 pub mod exit;
+pub mod gateway;
 pub mod logging;
 pub mod machine;
 pub mod options;
+pub mod percolator;
 pub mod security;
 pub mod server;
 pub mod snapshots;

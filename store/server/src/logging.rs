@@ -23,6 +23,14 @@
 //! | `snapshot_damaged` | `node`, `follower`, `index` | this node cannot read its own snapshot back to send it; it takes another |
 //! | `fatal` | `node`, `error`, `exit_code` | the process exits because of an error |
 //! | `stopping`, `stopped` | `node` | SIGTERM or SIGINT arrived; shutdown is complete |
+//!
+//! A gateway logs `listening` and `fatal` as node 0, and these:
+//!
+//! | `event` | further fields | when |
+//! | --- | --- | --- |
+//! | `lock_expired` | `txn`, `primary` (its state) | it resolves an expired lock |
+//! | `prewrite_refused`, `commit_refused` | | one of its transactions had been rolled back by another |
+//! | `collected` | `safe_point` | a round of garbage collection is complete |
 
 use tracing_subscriber::EnvFilter;
 

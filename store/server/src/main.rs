@@ -1,4 +1,4 @@
-//! The `labrys-store` binary: runs a node or a `ctl` command. See `labrys_store::{exit, logging}` for exit codes and
+//! The `labrys-store` binary: runs a node, a gateway or a `ctl` command. See `labrys_store::{exit, logging}` for exit codes and
 //! log events.
 
 use std::error::Error;
@@ -8,8 +8,9 @@ use std::process::ExitCode;
 use clap::Parser;
 use labrys_store::ctl::{self, CtlArguments};
 use labrys_store::exit::Exit;
+use labrys_store::gateway::{Gateway, GatewayOptions};
 use labrys_store::logging;
-use labrys_store::options::{Arguments, Command, resolve};
+use labrys_store::options::{Arguments, Command, GatewayFlags, resolve, resolve_gateway};
 use labrys_store::raft::Defect;
 use labrys_store::server::{Fatal, Server, ServerOptions};
 use tokio::signal::unix::{SignalKind, signal};
@@ -27,22 +28,60 @@ fn run() -> Exit {
     match arguments.command {
         Some(Command::Defects) => return list_defects(),
         Some(Command::Ctl(arguments)) => return run_ctl(*arguments),
+        Some(Command::Gateway(flags)) => return run_gateway(*flags),
         None => {}
     }
-    let allows = |variable: &str| std::env::var_os(variable).is_some_and(|value| value == "1");
-    let options = match resolve(arguments.flags, allows) {
-        Ok(options) => options,
-        Err(error) => return print_error(Exit::Usage, &error),
-    };
+    match resolve(arguments.flags, allows) {
+        Ok(options) => run_service(serve(&options)),
+        Err(error) => print_error(Exit::Usage, &error),
+    }
+}
+
+/// Returns whether an opt-in environment variable is set.
+fn allows(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| value == "1")
+}
+
+fn run_service(service: impl Future<Output = Exit>) -> Exit {
     logging::start();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     match runtime {
         Ok(runtime) => {
-            let exit = runtime.block_on(serve(&options));
+            let exit = runtime.block_on(service);
             runtime.shutdown_background();
             exit
         }
         Err(error) => print_error(Exit::System, &error),
+    }
+}
+
+fn run_gateway(flags: GatewayFlags) -> Exit {
+    let address = flags.listen.clone();
+    match resolve_gateway(flags, allows) {
+        Ok(options) => run_service(serve_gateway(&address, options)),
+        Err(error) => print_error(Exit::Usage, &error),
+    }
+}
+
+/// A gateway stops at once on a signal: it has nothing to flush, and others resolve its locks. It logs as node 0.
+async fn serve_gateway(address: &str, options: GatewayOptions) -> Exit {
+    let gateway = match Gateway::new(options) {
+        Ok(gateway) => gateway,
+        Err(error) => return print_error(Exit::Usage, &error),
+    };
+    let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
+    let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
+        return fatal(0, Exit::System, "cannot listen for signals");
+    };
+    let listener = match tokio::net::TcpListener::bind(address).await {
+        Ok(listener) => listener,
+        Err(error) => return fatal(0, Exit::Listen, &format!("cannot listen on {address}: {error}")),
+    };
+    info!(event = "listening", node = 0, address, "serving as a gateway");
+    tokio::select! {
+        Err(error) = gateway.serve(listener) => fatal(0, Exit::Other, &error),
+        _ = terminate.recv() => Exit::Success,
+        _ = interrupt.recv() => Exit::Success,
     }
 }
 
@@ -64,7 +103,7 @@ fn print_error(exit: Exit, error: &dyn Error) -> Exit {
 }
 
 fn list_defects() -> Exit {
-    let line = |defect: &Defect| format!("{:28} {}\n", defect.name(), defect.describe());
+    let line = |defect: &Defect| format!("{:38} {}\n", defect.name(), defect.describe());
     let lines: String = Defect::ALL.iter().map(line).collect();
     match std::io::stdout().write_all(lines.as_bytes()) {
         Ok(()) => Exit::Success,

@@ -5,14 +5,18 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use clap::{ArgAction, Parser, Subcommand};
 use labrys_raft::Defect;
 use thiserror::Error;
 
 use crate::client::transport::Remote;
 use crate::ctl::CtlArguments;
+use crate::gateway::GatewayOptions;
+use crate::percolator::coordinator::Settings;
 use crate::security::{Security, SecurityError, SecurityFiles};
 use crate::server::ServerOptions;
+use crate::server::clock::Clock;
 
 /// Environment variable that must be `1` to enable defects.
 pub const DEFECTS_VARIABLE: &str = "LABRYS_DEFECTS";
@@ -42,6 +46,43 @@ pub enum Command {
     Defects,
     /// Read, write, watch and administer a cluster.
     Ctl(Box<CtlArguments>),
+    /// Serve transactions across several clusters, each of which holds a range of keys.
+    Gateway(Box<GatewayFlags>),
+}
+
+/// The flags of a gateway.
+#[derive(Debug, Parser)]
+pub struct GatewayFlags {
+    /// The address to listen on.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub listen: String,
+    /// The nodes of the cluster that hands out timestamps.
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', required = true)]
+    pub oracle: Vec<String>,
+    /// The nodes of all shards, each after the number of its shard. Shards are numbered from 1, in key order.
+    #[arg(long, value_name = "SHARD=HOST:PORT,…", value_delimiter = ',', required = true, value_parser = parse_member)]
+    pub shards: Vec<(u64, String)>,
+    /// The first key of each shard but the first, in ascending order. Must be the same on all gateways, and never change.
+    #[arg(long, value_name = "KEY,…", value_delimiter = ',')]
+    pub splits: Vec<String>,
+    /// Age at which the locks of an unfinished commit may be rolled back.
+    #[arg(long, value_name = "MS", default_value_t = 1000)]
+    pub lock_ttl_ms: u64,
+    /// Age up to which a snapshot stays usable; older versions are collected.
+    #[arg(long, value_name = "MS", default_value_t = 60_000)]
+    pub retention_ms: u64,
+    /// How long to wait for one node before trying the next.
+    #[arg(long, value_name = "MS", default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
+    pub attempt_timeout_ms: u64,
+    /// TLS and token options, for both clients and nodes.
+    #[command(flatten)]
+    pub security: SecurityFiles,
+    /// Enable a deliberate bug; may be repeated. For testing only: requires LABRYS_DEFECTS=1.
+    #[arg(long, value_name = "NAME")]
+    pub defect: Vec<Defect>,
+    /// Inject the clock faults described in this file. For testing only: requires LABRYS_CLOCK_FAULTS=1.
+    #[arg(long, value_name = "FILE")]
+    pub clock_file: Option<PathBuf>,
 }
 
 /// The flags of a node.
@@ -117,15 +158,23 @@ pub struct Flags {
     pub failpoints: bool,
 }
 
+fn parse_member(pair: &str) -> Result<(u64, String), String> {
+    let (id, address) =
+        pair.split_once('=').ok_or_else(|| format!("`{pair}` is not of the form id=host:port"))?;
+    let id = id
+        .parse::<u64>()
+        .ok()
+        .filter(|id| *id > 0)
+        .ok_or_else(|| format!("`{id}` is not a number from 1"))?;
+    Remote::new(address, &Security::default()).map_err(|error| error.to_string())?;
+    Ok((id, address.to_owned()))
+}
+
 fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
     let mut peers = BTreeMap::new();
     for pair in text.split(',') {
-        let (id, address) =
-            pair.split_once('=').ok_or_else(|| format!("`{pair}` is not of the form id=host:port"))?;
-        let id =
-            id.parse::<u64>().ok().filter(|id| *id > 0).ok_or_else(|| format!("`{id}` is not a node id"))?;
-        Remote::new(address, &Security::default()).map_err(|error| error.to_string())?;
-        if peers.insert(id, address.to_owned()).is_some() {
+        let (id, address) = parse_member(pair)?;
+        if peers.insert(id, address).is_some() {
             return Err(format!("node {id} is listed twice"));
         }
     }
@@ -142,6 +191,10 @@ pub enum OptionsError {
     Security(#[from] SecurityError),
     #[error("node {0} is not in --peers")]
     NotAPeer(u64),
+    #[error("--splits must be in ascending order, without duplicates")]
+    UnorderedSplits,
+    #[error("--splits defines {0} shards, so --shards needs nodes for exactly the numbers 1 to {0}")]
+    ShardNumbers(usize),
     /// The flag deliberately breaks the store, so it needs an explicit opt-in.
     #[error("--{flag} is for testing only and requires {variable}=1 in the environment")]
     NotAllowed { flag: &'static str, variable: &'static str },
@@ -149,16 +202,13 @@ pub enum OptionsError {
 
 /// Validates the flags and builds the server's options. `allows` returns whether an opt-in environment variable is set.
 pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOptions, OptionsError> {
-    for (is_set, flag, variable) in [
+    let testing_flags = [
         (!flags.defect.is_empty(), "defect", DEFECTS_VARIABLE),
         (flags.clock_file.is_some(), "clock-file", CLOCK_FAULTS_VARIABLE),
         (flags.wall_clock, "wall-clock", CLOCK_FAULTS_VARIABLE),
         (flags.failpoints, "failpoints", FAILPOINTS_VARIABLE),
-    ] {
-        if is_set && !allows(variable) {
-            return Err(OptionsError::NotAllowed { flag, variable });
-        }
-    }
+    ];
+    check_allowed(&testing_flags, allows)?;
     let id = flags.id.ok_or(OptionsError::Missing("id"))?;
     let peers = flags.peers.ok_or(OptionsError::Missing("peers"))?;
     let data_dir = flags.data_dir.ok_or(OptionsError::Missing("data-dir"))?;
@@ -189,6 +239,56 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     Ok(server)
 }
 
+/// Like [`resolve`], for a gateway.
+pub fn resolve_gateway(
+    flags: GatewayFlags,
+    allows: impl Fn(&str) -> bool,
+) -> Result<GatewayOptions, OptionsError> {
+    let testing_flags = [
+        (!flags.defect.is_empty(), "defect", DEFECTS_VARIABLE),
+        (flags.clock_file.is_some(), "clock-file", CLOCK_FAULTS_VARIABLE),
+    ];
+    check_allowed(&testing_flags, allows)?;
+    if flags.security.tls_ca.is_some() && flags.security.tls_certificate.is_none() {
+        return Err(OptionsError::Missing("tls-certificate"));
+    }
+    let splits: Vec<Bytes> =
+        flags.splits.into_iter().filter(|key| !key.is_empty()).map(Bytes::from).collect();
+    if !splits.is_sorted_by(|one, next| one < next) {
+        return Err(OptionsError::UnorderedSplits);
+    }
+    let mut shards: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    flags.shards.into_iter().for_each(|(shard, address)| shards.entry(shard).or_default().push(address));
+    if !shards.keys().copied().eq(1..=splits.len() as u64 + 1) {
+        return Err(OptionsError::ShardNumbers(splits.len() + 1));
+    }
+    let defects = flags.defect.into_iter().collect();
+    Ok(GatewayOptions {
+        oracle: flags.oracle,
+        shards: shards.into_values().collect(),
+        settings: Settings {
+            splits,
+            lock_ttl_ms: flags.lock_ttl_ms,
+            retention_ms: flags.retention_ms,
+            defects,
+        },
+        attempt_timeout_ms: flags.attempt_timeout_ms,
+        security: Security::load(&flags.security)?,
+        clock: flags.clock_file.as_deref().map_or_else(Clock::start, Clock::start_injected),
+    })
+}
+
+/// Refuses a flag that is set without its opt-in variable.
+fn check_allowed(
+    flags: &[(bool, &'static str, &'static str)],
+    allows: impl Fn(&str) -> bool,
+) -> Result<(), OptionsError> {
+    match flags.iter().find(|(is_set, _, variable)| *is_set && !allows(variable)) {
+        Some((_, flag, variable)) => Err(OptionsError::NotAllowed { flag, variable }),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -208,6 +308,23 @@ mod tests {
             assert!(parse_peers(bad).is_err(), "{bad}");
         }
         assert!(Arguments::try_parse_from(["labrys-store", "--max-inflight-requests=0"]).is_err());
+    }
+
+    #[test]
+    fn a_gateway_needs_ordered_splits_and_nodes_for_each_shard() {
+        let shards = |more: &str| {
+            let line = format!("gateway --listen a:1 --oracle o:1 {more}");
+            resolve_gateway(GatewayFlags::parse_from(line.split(' ')), |_| false)
+                .map(|options| options.shards)
+        };
+        assert_eq!(shards("--shards 2=c:1,1=a:1,1=b:1 --splits m").unwrap(), [&["a:1", "b:1"][..], &["c:1"]]);
+        assert_eq!(shards("--shards 1=a:1,3=b:1 --splits m"), Err(OptionsError::ShardNumbers(2)));
+        assert_eq!(shards("--shards 1=a:1,2=b:1"), Err(OptionsError::ShardNumbers(1)));
+        assert_eq!(shards("--shards 1=a:1,2=b:1,3=c:1 --splits m,m"), Err(OptionsError::UnorderedSplits));
+        assert!(matches!(
+            shards("--shards 1=a:1 --defect sharded-late-prewrite"),
+            Err(OptionsError::NotAllowed { .. })
+        ));
     }
 
     #[test]

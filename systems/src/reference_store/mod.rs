@@ -6,6 +6,7 @@ mod locks;
 #[cfg(test)]
 mod one_replica;
 mod rows;
+pub mod sharded;
 mod transactions;
 mod watches;
 
@@ -76,8 +77,22 @@ fn client_options_of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Result<Clie
     })
 }
 
-/// Returns the defects that a test enables.
+/// Returns the defects that a test of a single Raft group enables. Refuses those that would have no effect.
 pub fn defects(config: &TestConfig) -> Result<Defects, ConfigError> {
+    let defects = all_defects(config)?;
+    match defects.iter().find(|defect| defect.is_sharded()) {
+        Some(defect) => Err(invalid(
+            "--defect",
+            format!(
+                "`{defect}` is a defect of the sharded store. Use labrys test --system {}",
+                sharded::NAME
+            ),
+        )),
+        None => Ok(defects),
+    }
+}
+
+fn all_defects(config: &TestConfig) -> Result<Defects, ConfigError> {
     let parse =
         |name: &String| name.parse::<Defect>().map_err(|error| invalid("--defect", error.to_string()));
     config.defect.iter().map(parse).collect()

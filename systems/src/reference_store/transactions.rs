@@ -60,8 +60,22 @@ pub(super) enum Change {
     Add(i64),
 }
 
+impl Change {
+    /// Returns the value after this change.
+    pub fn applied_to(self, before: Option<Bytes>) -> Bytes {
+        match self {
+            Change::Append(suffix) => Bytes::from([&before.unwrap_or_default()[..], &suffix[..]].concat()),
+            Change::Put(value) => value,
+            Change::Add(by) => {
+                let number = before.as_ref().and_then(|value| decode(value).as_int()).unwrap_or(0);
+                Bytes::from(number.saturating_add(by).to_string())
+            }
+        }
+    }
+}
+
 impl Access {
-    fn of(step: &Step) -> Result<Access, Outcome> {
+    pub fn of(step: &Step) -> Result<Access, Outcome> {
         let change = match step.action {
             Action::Read => None,
             Action::Append => Some(Change::Append(encode_element(&step.value)?)),
@@ -154,19 +168,11 @@ fn interactive(
             values.insert(key.clone(), value);
         }
         let before = values.get(&key).cloned().flatten();
-        let value = before.as_ref().map_or(Value::Nil, decode);
-        let after = match change {
-            None => {
-                seen.push(value);
-                continue;
-            }
-            Some(Change::Append(suffix)) => {
-                Bytes::from([&before.unwrap_or_default()[..], &suffix[..]].concat())
-            }
-            Some(Change::Put(value)) => value,
-            Some(Change::Add(by)) => Bytes::from(value.as_int().unwrap_or(0).saturating_add(by).to_string()),
+        let Some(change) = change else {
+            seen.push(before.as_ref().map_or(Value::Nil, decode));
+            continue;
         };
-        values.insert(key.clone(), Some(after));
+        values.insert(key.clone(), Some(change.applied_to(before)));
         changed.insert(key);
     }
     if changed.is_empty() {

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use labrys_bench::CheckOptions;
 use labrys_bench::simulation::SimulationOptions;
-use labrys_bench::store::{StoreOptions, StoreReport};
+use labrys_bench::store::StoreOptions;
+use labrys_bench::store::sharded::{self, ShardedOptions};
 use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 
 use crate::{docs, print_result};
@@ -26,6 +27,9 @@ enum Bench {
     /// Measure the reference store, and etcd if it is installed, under the same load
     #[command(after_help = labrys_bench::store::AFTER_HELP)]
     Store(StoreOptions),
+    /// Measure transactions on the sharded store, and its timestamp oracle
+    #[command(after_help = sharded::AFTER_HELP)]
+    Sharded(ShardedOptions),
     /// Measure the simulator
     #[command(after_help = labrys_bench::simulation::AFTER_HELP)]
     Sim(SimulationOptions),
@@ -51,18 +55,18 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
             write(&format!("check{}", only.collect::<String>()), &format!("```text\n{}```\n", report.table))?;
             Ok(u8::from(report.is_wrong))
         }
-        Bench::Store(options) => match supervisor::enter(None)? {
-            Entered::Finished { exit_code, message, .. } => {
-                message.iter().for_each(|message| eprintln!("error: {message}"));
-                Ok(exit_code)
-            }
-            Entered::Inside(namespaces) => {
-                let report = measure_store(options.clone(), namespaces)?;
-                print_result(&report.markdown(), options.json.then_some(&report))?;
-                write("store", &report.markdown())?;
-                Ok(0)
-            }
-        },
+        Bench::Store(options) => in_namespaces(|namespaces| {
+            let own = options.clone();
+            let report = on_worker(async move { labrys_bench::store::run(&own, &namespaces).await })?;
+            print_result(&report.markdown(), options.json.then_some(&report))?;
+            write("store", &report.markdown())
+        }),
+        Bench::Sharded(options) => in_namespaces(|namespaces| {
+            let own = options.clone();
+            let report = on_worker(async move { sharded::run(&own, &namespaces).await })?;
+            print_result(&report.markdown(), options.json.then_some(&report))?;
+            write("sharded", &report.markdown())
+        }),
         Bench::Sim(options) => {
             let report = labrys_bench::simulation::run(options)?;
             print_result(&report.markdown(), options.json.then_some(&report))?;
@@ -72,8 +76,19 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     }
 }
 
-fn measure_store(options: StoreOptions, namespaces: TestNamespaces) -> anyhow::Result<StoreReport> {
-    // Runs on a worker thread, where handoffs between tasks are faster.
-    let measure = async move { labrys_bench::store::run(&options, &namespaces).await };
+fn in_namespaces(measure: impl FnOnce(TestNamespaces) -> anyhow::Result<()>) -> anyhow::Result<u8> {
+    match supervisor::enter(None)? {
+        Entered::Finished { exit_code, message, .. } => {
+            message.iter().for_each(|message| eprintln!("error: {message}"));
+            Ok(exit_code)
+        }
+        Entered::Inside(namespaces) => measure(namespaces).map(|()| 0),
+    }
+}
+
+/// Runs `measure` on a worker thread, where handoffs between tasks are faster.
+fn on_worker<T: Send + 'static>(
+    measure: impl Future<Output = anyhow::Result<T>> + Send + 'static,
+) -> anyhow::Result<T> {
     tokio::runtime::Runtime::new()?.block_on(async { tokio::spawn(measure).await })?
 }

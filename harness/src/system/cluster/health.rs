@@ -16,7 +16,7 @@ use crate::system::oracles::Circumstances;
 use crate::system::roles::Member;
 use crate::system::states::{self, Follower, StateSignal};
 use crate::system::watcher::{self, Watcher};
-use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, Unhealthy, agreement};
+use crate::system::{NodeStatus, Observation, Processes, StatusSource, Unhealthy, agreement};
 
 /// Timeout for a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ pub(in crate::system) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ClusterSignals {
     /// The leader with the highest term, and that term.
     pub leader: Option<(String, u64)>,
-    /// The highest term known to have had a leader, or 0.
+    /// The highest term known to have had a leader, or 0. With several groups, the sum over them.
     pub newest_term_led: u64,
     /// Whether a follower needs entries that the leader has compacted.
     pub snapshot_in_flight: bool,
@@ -44,9 +44,9 @@ impl Cluster {
     /// Checks whether the cluster is ready for clients. Fails if it never will be, because a daemon has exited.
     pub async fn readiness(&self) -> Result<Readiness> {
         self.ensure_not_crashed().await?;
-        match self.status_of_all(None).await {
-            Some(replies) => Ok(agreement::is_ready(&replies)),
-            None => self.serves().await,
+        match self.groups_agree(agreement::is_ready).await {
+            Ok(()) => self.serves().await,
+            not_yet => Ok(not_yet),
         }
     }
 
@@ -56,13 +56,29 @@ impl Cluster {
     pub async fn recovery(&self) -> Result<Readiness> {
         self.blocking(Processes::restart_after_faults).await?;
         self.ensure_not_crashed().await?;
-        match self.status_of_all(None).await {
-            Some(replies) => Ok(agreement::has_recovered(&replies)),
-            None => match self.serves().await? {
-                Ok(()) => self.has_one_leader().await,
-                not_yet => Ok(not_yet),
-            },
+        if let Err(missing) = self.groups_agree(agreement::has_recovered).await {
+            return Ok(Err(missing));
         }
+        match self.serves().await? {
+            Ok(()) => self.has_one_leader().await,
+            not_yet => Ok(not_yet),
+        }
+    }
+
+    /// Checks a condition on the statuses of each group that has them.
+    async fn groups_agree(&self, agree: fn(&[Result<NodeStatus, String>], usize) -> Readiness) -> Readiness {
+        for group in self.group_ranges() {
+            if let Some(replies) = self.status_of(group.clone(), None).await {
+                agree(&replies, group.start)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes of each group. A cluster without roles is one group.
+    fn group_ranges(&self) -> Vec<Range<usize>> {
+        let sizes = self.members.chunk_by(|a, b| a.group == b.group).map(<[Member]>::len);
+        sizes.scan(0, |start, size| Some(std::mem::replace(start, *start + size)..*start)).collect()
     }
 
     /// Returns the nodes that last claimed to be the leader, highest term first. Does not block.
@@ -87,7 +103,10 @@ impl Cluster {
     /// Like `observe`, plus every node's digest at a common index. Call it at the end of the run, while the nodes are
     /// alive.
     pub async fn final_observations(&self) -> Result<Vec<Observation>> {
-        let mut found = self.final_digests().await;
+        let mut found = Vec::new();
+        for group in self.group_ranges() {
+            found.extend(self.final_digests(group).await);
+        }
         found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
         Ok(self.deduplicate(found))
     }
@@ -193,17 +212,21 @@ impl Cluster {
         }
     }
 
-    /// Checks that every node is up, and that nodes which serve clients but have no `ready` command reply to the workload's probe.
+    /// Checks that every node without a status is up, and that those without a `ready` command answer the workload's probe if they
+    /// have clients.
     async fn serves(&self) -> Result<Readiness> {
         let is_probed = |member: &Member| {
             member.serves_clients && member.description.ready.is_none() && self.settings.probe.is_some()
         };
-        for node in (0..self.members.len()).filter(|node| !is_probed(&self.members[*node])) {
+        let without_status = (0..self.members.len()).filter(|node| self.protocol_source(*node).is_none());
+        let (probed, others): (Vec<usize>, Vec<usize>) =
+            without_status.partition(|node| is_probed(&self.members[*node]));
+        for node in others {
             if let Err(missing) = self.is_up(node).await? {
                 return Ok(Err(missing));
             }
         }
-        Ok(match self.settings.probe.as_ref().filter(|_| self.members.iter().any(is_probed)) {
+        Ok(match self.settings.probe.as_ref().filter(|_| !probed.is_empty()) {
             Some(probe) => self.probe_each_node(probe).await,
             None => Ok(()),
         })
@@ -215,7 +238,8 @@ impl Cluster {
         let (names, nodes) = (self.node_names(), Vec::from_iter(self.members.iter().enumerate()));
         for group in nodes.chunk_by(|(_, a), (_, b)| a.group == b.group) {
             let Member { description, group: name, .. } = group[0].1;
-            let Some(leads) = &description.leads else { continue };
+            let has_status = self.protocol_source(group[0].0).is_some();
+            let Some(leads) = description.leads.as_ref().filter(|_| !has_status) else { continue };
             let mut leaders = Vec::new();
             for &(node, _) in group {
                 if self.succeeds(node..node + 1, leads).await?.is_ok() {
@@ -259,8 +283,13 @@ impl Cluster {
         let mut watcher = lock(&self.watcher);
         ask(watcher.get_or_insert_with(|| {
             let sources = (0..self.addresses.len()).map(|node| self.source(node)).collect();
-            let mut watcher =
-                Watcher::start(&self.processes, &self.node_names(), sources, self.observes_clocks);
+            let mut watcher = Watcher::start(
+                &self.processes,
+                &self.node_names(),
+                self.group_ranges(),
+                sources,
+                self.observes_clocks,
+            );
             (0..self.addresses.len())
                 .for_each(|node| watcher.follow(&self.processes, node, self.follower(node)));
             watcher
@@ -277,24 +306,27 @@ impl Cluster {
     }
 
     fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
-        // Terms and digests can be compared only within one replication group, so a system with roles does not use the protocol's status.
-        let protocol: &dyn Protocol =
-            &**self.system.protocol.as_ref().filter(|_| self.system.description.roles.is_empty())?;
+        let protocol =
+            self.system.protocol.as_ref().filter(|protocol| protocol.has_status(&self.members[node].role))?;
         protocol.status(&self.addresses[node], self.observer_address)
     }
 
-    /// Requests a fresh status from all nodes in parallel, on new connections. Returns `None` if the protocol has no
-    /// status.
-    async fn status_of_all(&self, digest_at: Option<u64>) -> Option<Vec<Result<NodeStatus, String>>> {
+    /// Requests a fresh status from `nodes` in parallel, on new connections. Returns `None` if the protocol has no status for
+    /// them.
+    async fn status_of(
+        &self,
+        nodes: Range<usize>,
+        digest_at: Option<u64>,
+    ) -> Option<Vec<Result<NodeStatus, String>>> {
         let mut requests = JoinSet::new();
-        for node in 0..self.addresses.len() {
+        for (position, node) in nodes.clone().enumerate() {
             let mut source = self.protocol_source(node)?;
-            requests.spawn(async move { (node, source.status(digest_at, STATUS_TIMEOUT).await) });
+            requests.spawn(async move { (position, source.status(digest_at, STATUS_TIMEOUT).await) });
         }
-        let mut replies = vec![Err("not asked".to_owned()); self.addresses.len()];
+        let mut replies = vec![Err("not asked".to_owned()); nodes.len()];
         while let Some(joined) = requests.join_next().await {
-            if let Ok((node, reply)) = joined {
-                replies[node] = reply;
+            if let Ok((position, reply)) = joined {
+                replies[position] = reply;
             }
         }
         Some(replies)
@@ -308,7 +340,7 @@ impl Cluster {
     }
 
     /// Removes observations that were already reported. Exits are always kept, because two different exits can look identical. The
-    /// watcher already reports each exit only once.
+    /// watcher already reports each exit only once. The first call also reports the groups.
     fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {
@@ -321,19 +353,23 @@ impl Cluster {
                     | Observation::Role { .. }
             ) || reported.insert(observation.clone())
         };
-        observations.into_iter().filter(is_new).collect()
+        let groups = self
+            .groups()
+            .into_iter()
+            .map(|group| Observation::Group { name: group.name, nodes: group.nodes });
+        groups.chain(observations).filter(is_new).collect()
     }
 
-    /// Returns the digests of all responsive nodes at the highest index that they have all applied.
-    async fn final_digests(&self) -> Vec<Observation> {
-        let replies = self.status_of_all(None).await.unwrap_or_default();
+    /// Returns the digests of all responsive nodes of a group at the highest index that they have all applied.
+    async fn final_digests(&self, group: Range<usize>) -> Vec<Observation> {
+        let replies = self.status_of(group.clone(), None).await.unwrap_or_default();
         let Some(index) = replies.into_iter().flatten().map(|status| status.applied).min() else {
             return Vec::new();
         };
-        let replies = self.status_of_all(Some(index)).await.unwrap_or_default();
+        let replies = self.status_of(group.clone(), Some(index)).await.unwrap_or_default();
         let digests = replies
             .into_iter()
-            .zip(self.node_names())
+            .zip(self.node_names().into_iter().skip(group.start))
             .filter_map(|(reply, name)| Some(watcher::digest(&name, index, reply.ok()?.digest?)));
         digests.collect()
     }

@@ -5,6 +5,7 @@
 //!   outcome unknown.
 //! - `watch`: the changes from a given revision on, in order, exactly once and grouped by revision.
 //! - `deliver`: Raft messages between nodes, which may be lost, duplicated or reordered.
+//! - `timestamps`: a batch of timestamps, if this node leads its group; see [`crate::percolator::oracle`].
 //! - `status`, `take_snapshot`, `failpoints`: administration of this node.
 
 pub mod limits;
@@ -19,14 +20,16 @@ use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use crate::machine::{ChangeBatch, RangeQuery, Revision};
+use crate::percolator::{self, KeyRange, Timestamp, Write};
 use crate::server::ClientRequest;
 
 #[allow(missing_docs, clippy::all)]
 mod generated {
     tonic::include_proto!("labrys.store.Node");
+    tonic::include_proto!("labrys.store.Gateway");
 }
 
-pub use generated::{node_client, node_server};
+pub use generated::{gateway_client, gateway_server, node_client, node_server};
 
 /// An empty message.
 pub type Nothing = ();
@@ -37,6 +40,28 @@ pub struct TimedRequest {
     /// The request.
     pub request: ClientRequest,
     /// The node does not propose the request if it has been queued for longer than this.
+    pub timeout_ms: u64,
+}
+
+/// The reply of a gateway or the oracle.
+pub type Answer<T> = Result<T, percolator::Error>;
+
+/// A request to a gateway for a page of a range.
+#[allow(missing_docs, reason = "the fields are self-explanatory")]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadRequest {
+    pub range: KeyRange,
+    pub snapshot: Timestamp,
+    pub timeout_ms: u64,
+}
+
+/// A request to a gateway to commit a transaction.
+#[allow(missing_docs, reason = "the fields are self-explanatory")]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommitRequest {
+    pub snapshot: Timestamp,
+    #[serde(deserialize_with = "limits::bounded_list")]
+    pub writes: Vec<Write>,
     pub timeout_ms: u64,
 }
 

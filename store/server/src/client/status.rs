@@ -1,4 +1,4 @@
-//! Administration of a single node: status, snapshots and failpoints.
+//! Requests to a single node: status, snapshots, failpoints and timestamps.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use tonic::{Response, Status};
 
 use super::transport::{AddressError, Connection, Remote, chain};
 use crate::api::{NodeStatus, SnapshotTaken};
+use crate::percolator::Timestamp;
 use crate::security::Security;
 use crate::server::failpoints::{FailpointCommand, PointStatus};
 
@@ -80,6 +81,14 @@ impl StatusClient {
         let mut connection = self.connection();
         let reply = tokio::time::timeout(timeout, connection.failpoints(command)).await;
         self.finish_request(reply)
+    }
+
+    /// Allocates `count` consecutive timestamps and returns the first. Fails unless the node leads its group.
+    pub async fn timestamps(&mut self, count: u32, timeout: Duration) -> Result<Timestamp, StatusError> {
+        let mut connection = self.connection();
+        let reply = tokio::time::timeout(timeout, connection.timestamps(count)).await;
+        self.finish_request(reply)?
+            .map_err(|error| StatusError { address: self.address.clone(), detail: error.to_string() })
     }
 
     fn connection(&mut self) -> Connection {

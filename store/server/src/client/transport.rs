@@ -47,7 +47,10 @@ pub struct StoreClient {
 }
 
 /// A connection to a node.
-pub(crate) type Connection = NodeClient<InterceptedService<Channel, Token>>;
+pub(crate) type Connection = NodeClient<AuthenticatedChannel>;
+
+/// A channel that adds the token to each call.
+pub(crate) type AuthenticatedChannel = InterceptedService<Channel, Token>;
 
 /// The endpoint and credentials for a node.
 #[derive(Clone)]
@@ -104,6 +107,11 @@ impl Remote {
         self.connection(self.endpoint.connect_lazy())
     }
 
+    /// Like [`Remote::connect_lazily`], for any service.
+    pub(super) fn lazy_channel(&self) -> AuthenticatedChannel {
+        InterceptedService::new(self.endpoint.connect_lazy(), self.token.clone())
+    }
+
     fn connection(&self, channel: Channel) -> Connection {
         let service = InterceptedService::new(channel, self.token.clone());
         NodeClient::new(service).max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -111,7 +119,7 @@ impl Remote {
 }
 
 /// Returns a random session id, derived from the operating system's randomness through `RandomState`.
-fn random_session() -> u128 {
+pub(crate) fn random_session() -> u128 {
     let half = || u128::from(RandomState::new().build_hasher().finish());
     half() << 64 | half()
 }
@@ -258,17 +266,20 @@ pub(crate) fn chain(error: &dyn Error) -> String {
     }
 }
 
-/// Translates a gRPC status into an attempt error.
 fn from_status(status: &Status) -> Reply {
+    Reply::failed(error_of(status), chain(status))
+}
+
+/// Translates a gRPC status into an attempt error.
+pub(super) fn error_of(status: &Status) -> AttemptError {
     let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
-    let error = match status.code() {
+    match status.code() {
         _ if causes.any(|cause| cause.is::<tonic::ConnectError>()) => AttemptError::CannotConnect,
         Code::Unauthenticated => AttemptError::Unauthenticated,
         Code::DeadlineExceeded | Code::Cancelled => AttemptError::Timeout,
         Code::Unavailable | Code::Unknown => AttemptError::ConnectionLost,
         _ => AttemptError::Status,
-    };
-    Reply::failed(error, chain(status))
+    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::api::limits::bounded_list;
+use crate::percolator::shard;
 
 labrys_raft::number! {
     /// A version of the key space. Revision 0 has no keys, and each command that changes keys creates the next revision.
@@ -96,6 +97,8 @@ pub enum Operation {
     AcquireLock { name: Bytes, lease: LeaseId },
     /// Releases a lock if it is still held under `token`.
     ReleaseLock { name: Bytes, token: LockToken },
+    /// A step of a transaction across shards. Its rows are separate from the keys of all other operations.
+    Shard(shard::Command),
 }
 
 /// One read or write of keys.

@@ -7,6 +7,7 @@ use labrys_raft::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{LeaseId, LockToken, Revision};
+use crate::percolator::shard;
 
 /// The outcome of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,8 @@ pub enum Done {
     LockReleased,
     /// No change: the lock is not held under this token.
     LockNotHeld,
+    /// The result of a step of a transaction across shards.
+    Shard(shard::Reply),
 }
 
 /// The result of a step.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::keys::RevisionChanges;
 use super::outcome::{RECORD_BYTES, RangeResult, Record, RevisionProblem};
 use super::{Machine, RangeQuery, Revision};
+use crate::percolator::shard;
 
 /// A read, at a given revision or the latest one.
 #[allow(missing_docs, reason = "the variants document their fields")]
@@ -20,6 +21,8 @@ pub enum Query {
     Get { key: Bytes, revision: Option<Revision> },
     /// Reads a range of keys in order.
     Range { range: RangeQuery, revision: Option<Revision> },
+    /// A read of a transaction across shards.
+    Shard(shard::Query),
 }
 
 /// The result of a query, with the state machine's position.
@@ -46,6 +49,8 @@ pub enum Found {
     Range(RangeResult),
     /// The requested revision cannot be read.
     Problem(RevisionProblem),
+    /// The result of [`Query::Shard`].
+    Shard(shard::Reply),
 }
 
 /// A batch of the change feed.
@@ -67,6 +72,7 @@ impl Machine {
         };
         let found = match query {
             Query::Revision => Found::Revision,
+            Query::Shard(query) => Found::Shard(self.state.shard.read(query, self.setting.defects)),
             Query::Get { key, revision } => match readable(revision) {
                 Ok(revision) => Found::Value(keys.get_at(key, revision).cloned()),
                 Err(problem) => Found::Problem(problem),

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! { record length u32, little-endian │ record in postcard } …     Head, then leases, keys, versions, changes, locks and
-//!                                                                 sessions, each in its order, then End
+//!                                                                 sessions, each in its order, the shard's items, then End
 //! ```
 //!
 //! The log position is *not* part of these bytes; the file header or the InstallSnapshot message carries it. Derived
@@ -25,6 +25,7 @@ use super::keys::{NewValue, Summary};
 use super::sessions::Session;
 use super::state::State;
 use super::{LeaseId, LockHolder, LockToken, Machine, MachineOptions, Revision, SessionId};
+use crate::percolator::shard;
 
 /// The version of the records.
 const FORMAT_VERSION: u32 = 3;
@@ -59,6 +60,7 @@ enum Record {
     Session { id: SessionId, session: Session },
     Deferred { key: Bytes, value: Option<NewValue> },
     End { records: u64 },
+    Shard(shard::Item),
 }
 
 impl Machine {
@@ -125,6 +127,7 @@ impl State {
                 self.locks.restore(name, holder);
             }
             Record::Session { id, session } => self.sessions.restore(id, session),
+            Record::Shard(item) => self.shard.restore(item),
             Record::Deferred { key, value } => {
                 self.deferred.insert(key, value);
             }
@@ -140,7 +143,7 @@ impl MachineSnapshot {
 
     /// Serializes the snapshot. It makes many small writes, so `sink` should be buffered.
     pub fn write_to(&self, sink: &mut dyn Write) -> io::Result<()> {
-        let State { applied: _, time_ms, keys, leases, locks, sessions, deferred } = &self.state;
+        let State { applied: _, time_ms, keys, leases, locks, sessions, shard, deferred } = &self.state;
         let mut records = 0;
         let mut write = |record: &Record| {
             records += 1;
@@ -174,6 +177,9 @@ impl MachineSnapshot {
         }
         for (key, value) in deferred {
             write(&Record::Deferred { key: key.clone(), value: value.clone() })?;
+        }
+        for item in shard.items() {
+            write(&Record::Shard(item))?;
         }
         write_record(sink, &Record::End { records })
     }

@@ -13,6 +13,7 @@ use super::transaction::{self, Overlay};
 use super::{
     Body, Command, Commit, LeaseId, MachineOptions, Operation, Outcome, Revision, Stamped, Step, Transaction,
 };
+use crate::percolator::shard::Shard;
 
 /// Number of changes swept per applied entry; see [`Keys::sweep`]. Only a transaction or the end of a lease can add more changes than
 /// this in one entry, so sweeping normally keeps up with writes.
@@ -45,6 +46,7 @@ pub(super) struct State {
     pub(super) leases: Leases,
     pub(super) locks: Locks,
     pub(super) sessions: Sessions,
+    pub(super) shard: Shard,
     /// Writes that the defect `txn-not-atomic` has deferred.
     pub(super) deferred: Writes,
 }
@@ -139,6 +141,7 @@ impl State {
                     Done::LeaseUnknown
                 }
             }
+            Operation::Shard(command) => Done::Shard(self.shard.apply(command, setting.defects)),
             Operation::AcquireLock { name, lease } => self.acquire(&name, lease),
             Operation::ReleaseLock { name, token } => match self.locks.release(&name, token) {
                 Some(holder) => {

@@ -22,7 +22,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_stream::{Stream, StreamExt};
 use tonic::transport::server::Connected;
+use tonic::{Request, Status};
 use tracing::debug;
+
+use crate::security::Security;
 
 /// Upper bound on the connection limit. It keeps memory use bounded when the file descriptor limit is high.
 const MAX_CONNECTIONS: usize = 16_384;
@@ -59,6 +62,15 @@ impl Usage {
         self.class.fetch_max(class as u8, Ordering::Relaxed);
         self.last_used.store(self.clock.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
     }
+}
+
+/// Checks the token of a call, and counts its connection as a client's.
+pub fn admit_client(security: &Security, call: Request<()>) -> Result<Request<()>, Status> {
+    let call = security.admit(call)?;
+    if let Some(usage) = call.extensions().get::<Arc<Usage>>() {
+        usage.record(Class::Client);
+    }
+    Ok(call)
 }
 
 struct Entry {

@@ -2,7 +2,7 @@
 
 mod addresses;
 pub mod clock;
-mod connections;
+pub(crate) mod connections;
 pub(crate) mod data_dir;
 mod disk_thread;
 pub mod failpoints;
@@ -11,6 +11,7 @@ mod log_clock;
 mod metrics;
 #[allow(clippy::disallowed_methods)] // Reads the real clock.
 mod node_loop;
+mod oracle;
 pub mod replica;
 pub mod run;
 #[allow(clippy::disallowed_methods)] // Reads the real clock.

@@ -20,12 +20,14 @@ use super::failpoints::{FailpointCommand, Failpoints, PointStatus};
 use super::links;
 use super::metrics::RequestMetrics;
 use super::node_loop::NodeHandle;
+use super::oracle::OracleService;
 use crate::api::limits::check;
 use crate::api::node_server::Node;
-use crate::api::{NodeStatus, SnapshotTaken, TimedRequest, WatchReply, WatchRequest};
+use crate::api::{Answer, NodeStatus, SnapshotTaken, TimedRequest, WatchReply, WatchRequest};
 use crate::client::logic::Reply;
 use crate::machine::Revision;
 use crate::options::FAILPOINTS_VARIABLE;
+use crate::percolator::Timestamp;
 use crate::security::Security;
 
 /// Upper bound on a request's timeout.
@@ -44,6 +46,7 @@ pub struct Services {
     pub addresses: Addresses,
     pub disk: Arc<DiskQueue>,
     pub requests: Arc<RequestMetrics>,
+    pub oracle: Arc<OracleService>,
     /// `None` unless failpoints are enabled.
     pub failpoints: Option<Arc<Failpoints>>,
     pub security: Arc<Security>,
@@ -163,6 +166,12 @@ impl Node for Services {
             self.disk.shrink().await.map_err(|_| shutting_down())?;
         }
         Ok(Response::new(SnapshotTaken { index, log_bytes: self.disk.log_bytes() }))
+    }
+
+    async fn timestamps(&self, count: Request<u32>) -> Result<Response<Answer<Timestamp>>, Status> {
+        // A caller that gives up cancels the call, which releases the oracle.
+        let deadline = Instant::now() + Duration::from_millis(MAX_TIMEOUT_MS);
+        Ok(Response::new(self.oracle.allocate(&self.handle, count.into_inner(), deadline).await))
     }
 
     /// Does not involve the node loop, which may be paused at a failpoint.

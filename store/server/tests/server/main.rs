@@ -8,6 +8,7 @@ mod cluster;
 mod common;
 mod data;
 mod failpoints;
+mod gateway;
 mod hostile;
 mod identity;
 mod limits;

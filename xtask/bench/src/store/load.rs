@@ -40,17 +40,21 @@ pub(super) struct Measured {
 const MAX_LATENCY_US: u64 = 60_000_000;
 
 /// One client's statistics, excluding the warm-up.
-struct Stats {
-    latencies_us: Histogram<u64>,
+pub(super) struct Stats {
+    pub latencies_us: Histogram<u64>,
     puts: u64,
-    errors: u64,
+    pub errors: u64,
 }
 
 impl Stats {
-    fn new() -> Stats {
+    pub fn new() -> Stats {
         let latencies_us = Histogram::new_with_max(MAX_LATENCY_US, 3)
             .unwrap_or_else(|error| unreachable!("three significant digits are supported: {error}"));
         Stats { latencies_us, puts: 0, errors: 0 }
+    }
+
+    pub fn record(&mut self, latency: Duration) {
+        self.latencies_us.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(MAX_LATENCY_US));
     }
 }
 
@@ -115,8 +119,7 @@ async fn work(
         }
         match done {
             Ok(()) => {
-                let latency = u64::try_from((now - begin).as_micros()).unwrap_or(MAX_LATENCY_US);
-                stats.latencies_us.saturating_record(latency);
+                stats.record(now - begin);
                 stats.puts += u64::from(!is_read);
             }
             Err(_) => stats.errors += 1,
@@ -124,7 +127,7 @@ async fn work(
     }
 }
 
-fn key(number: u64) -> Bytes {
+pub(super) fn key(number: u64) -> Bytes {
     Bytes::from(format!("key-{number:012}"))
 }
 

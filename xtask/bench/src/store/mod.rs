@@ -5,6 +5,7 @@
 
 mod connection;
 mod load;
+pub mod sharded;
 mod system;
 mod table;
 

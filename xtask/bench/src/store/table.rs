@@ -71,7 +71,7 @@ fn median(times: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-fn milliseconds(time_ms: f64) -> String {
+pub(super) fn milliseconds(time_ms: f64) -> String {
     match time_ms {
         time if time >= 10_000.0 => format!("{:.1} s", time / 1e3),
         time if time >= 10.0 => format!("{time:.0} ms"),

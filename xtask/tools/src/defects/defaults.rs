@@ -236,7 +236,13 @@ fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Re
 /// Runs one seed on real nodes. The black-box result counts only the checkers that do not inspect the nodes.
 fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Observation; 2]> {
     let defect = Some(vec![file.name().to_owned()]);
-    let options = TestOptions { swarm: Some(true), defect, fail_fast: Some(true), ..TestOptions::default() };
+    let options = TestOptions {
+        system: file.system(),
+        swarm: Some(true),
+        defect,
+        fail_fast: Some(true),
+        ..TestOptions::default()
+    };
     let child = run_real(options, seed.0, out);
     if let Some(error) = child.error {
         bail!(error);

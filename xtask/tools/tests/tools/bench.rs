@@ -134,3 +134,19 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
     assert!(!directory.path().join("labrys-runs/bench-store").exists(), "the nodes' data is removed");
     assert_eq!(left_since(&before), Vec::<String>::new());
 }
+
+#[test]
+#[ignore = "slow: starts three clusters of up to 17 nodes"]
+fn the_sharded_store_is_measured_on_one_two_and_four_shards() {
+    let _machine = whole_machine();
+    let directory = tempfile::tempdir().unwrap();
+    let report =
+        finish(&mut tools(directory.path(), "bench sharded --duration 2s --json")).expect_code(0).json();
+    let rows = report["rows"].as_array().unwrap();
+    let transactions = rows.iter().filter(|row| row["what"].as_str().unwrap().starts_with("transactions"));
+    assert_eq!(
+        transactions.map(|row| row["shards"].as_u64().unwrap()).collect::<Vec<_>>(),
+        [1, 1, 2, 2, 4, 4]
+    );
+    assert!(rows.iter().all(|row| row["per_second"].as_f64().unwrap() > 0.0), "{report:#}");
+}

@@ -75,6 +75,7 @@ fn reading_matches(found: &Found, query: &Query) -> bool {
         (Found::Revision, Query::Revision)
             | (Found::Value(_) | Found::Problem(_), Query::Get { .. })
             | (Found::Range(_) | Found::Problem(_), Query::Range { .. })
+            | (Found::Shard(_), Query::Shard(_))
     )
 }
 
@@ -99,6 +100,7 @@ fn done_matches(done: &Done, operation: &Operation) -> bool {
         Operation::AcquireLock { .. } => {
             matches!(done, Done::LockAcquired { .. } | Done::LockBusy { .. } | Done::LeaseUnknown)
         }
+        Operation::Shard(_) => matches!(done, Done::Shard(_)),
         Operation::ReleaseLock { .. } => matches!(done, Done::LockReleased | Done::LockNotHeld),
     }
 }

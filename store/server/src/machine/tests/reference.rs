@@ -108,6 +108,7 @@ impl Reference {
 
     pub(super) fn apply(&mut self, operation: Operation) -> Done {
         match operation {
+            Operation::Shard(_) => unreachable!("shards have their own model, in `percolator::tests`"),
             Operation::Step(one) => match self.steps(vec![one]) {
                 Ok(mut results) => Done::Step(results.remove(0)),
                 Err((_, problem)) => Done::Step(StepResult::Problem(problem)),

@@ -20,13 +20,14 @@ use tracing::{info, warn};
 
 use super::addresses::Addresses;
 use super::clock::Clock;
-use super::connections::{self, Class, Connections, Listener, Usage};
+use super::connections::{self, Connections, Listener};
 use super::data_dir::{self, Identity, OpenedDirectory};
 use super::disk_thread::{self, DiskQueue};
 use super::failpoints::{FailpointCommand, Failpoints};
 use super::links;
 use super::metrics;
 use super::node_loop::{Connect, NodeHandle, NodeLoop, NodeParts};
+use super::oracle::OracleService;
 use super::replica::Replica;
 use super::services::Services;
 use super::snapshot_thread;
@@ -131,6 +132,7 @@ impl Server {
             addresses,
             disk: Arc::clone(&disk),
             requests: Arc::default(),
+            oracle: Arc::new(OracleService::new(clock.clone(), options.raft.defects)),
             failpoints: failpoints.clone(),
             security: Arc::new(options.security),
         };
@@ -292,13 +294,7 @@ async fn serve(
     if let Some(tls) = security.server_tls() {
         server = server.tls_config(tls).map_err(|error| chain(&error))?;
     }
-    let node = InterceptedService::new(node, move |call: tonic::Request<()>| {
-        let call = security.admit(call)?;
-        if let Some(usage) = call.extensions().get::<Arc<Usage>>() {
-            usage.record(Class::Client);
-        }
-        Ok(call)
-    });
+    let node = InterceptedService::new(node, move |call| connections::admit_client(&security, call));
     server
         .max_concurrent_streams(Some(MAX_STREAMS))
         .http2_keepalive_interval(Some(Duration::from_secs(5)))

@@ -1,0 +1,240 @@
+//! The transaction protocol, as a gateway runs it. A coordinator keeps no state between requests, and may stop at any `await`.
+//!
+//! A transaction reads at a snapshot timestamp and buffers its writes. Its commit has two phases:
+//!
+//! 1. **Prewrite** locks all written keys. Each lock names one of them, the *primary*.
+//! 2. **Commit** takes a commit timestamp and replaces the primary's lock with a version. This is the commit point. The
+//!    other keys, the *secondaries*, follow in the background.
+//!
+//! Whoever meets a lock asks its primary, and rolls the lock forward or back accordingly. If the lock has expired, it first
+//! rolls back the primary. That races with the commit on a single key, and the shard's log decides. Expiry therefore
+//! affects only who aborts, never safety.
+//!
+//! **A read sees every commit below its snapshot.** Such a transaction got its commit timestamp before the snapshot was
+//! issued, and finished its prewrites before that. So the read finds its lock or its version on each key.
+//!
+//! Two differences from the paper: prewrites go to all shards in parallel, as in TiKV, which makes rollback records
+//! necessary. And a transaction is identified by a timestamp taken when its commit begins, not by its snapshot, so that its
+//! locks' time to live starts then and clients may share a snapshot.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use labrys_raft::{Defect, Defects};
+use tracing::info;
+
+use super::shard::{Command, Lock, Query, Reply, Status};
+use super::{Error, KeyRange, Page, Timestamp, Write};
+
+/// The oracle and the shards, which are numbered from 0 in key order. Calls fail once the request's deadline has passed.
+pub trait Cluster {
+    /// Returns a timestamp above all that were returned, to anyone, before this call.
+    fn timestamp(&self) -> impl Future<Output = Result<Timestamp, Error>>;
+
+    /// Runs a linearizable read.
+    fn read(&self, shard: usize, query: Query) -> impl Future<Output = Result<Reply, Error>>;
+
+    /// Runs a command. After an error, it may still be executed at any time.
+    fn write(&self, shard: usize, command: Command) -> impl Future<Output = Result<Reply, Error>>;
+
+    /// Sends a command in the background. It may be lost.
+    fn write_later(&self, shard: usize, command: Command);
+
+    /// Waits before a retry; `attempt` counts from 0.
+    fn back_off(&self, attempt: u32) -> impl Future<Output = ()>;
+}
+
+/// The configuration of a coordinator.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The first key of each shard but the first, in ascending order. All coordinators must agree on these.
+    pub splits: Vec<Bytes>,
+    /// Age at which a lock may be rolled back.
+    pub lock_ttl_ms: u64,
+    /// Age up to which a snapshot stays readable.
+    pub retention_ms: u64,
+    /// Enabled defects.
+    pub defects: Defects,
+}
+
+impl Settings {
+    fn shard_of(&self, key: &Bytes) -> usize {
+        self.splits.partition_point(|split| split <= key)
+    }
+}
+
+/// Runs requests on a cluster.
+pub struct Coordinator<'a, C> {
+    /// The cluster.
+    pub cluster: C,
+    /// The configuration.
+    pub settings: &'a Settings,
+}
+
+impl<C: Cluster> Coordinator<'_, C> {
+    /// Reads a page of `range` at `snapshot`, shard by shard.
+    pub async fn read(&self, range: KeyRange, snapshot: Timestamp) -> Result<Page, Error> {
+        let (mut rows, mut next) = (Vec::new(), Some(range.start.clone()));
+        while let Some(start) =
+            next.take_if(|_| rows.iter().map(Page::row_bytes).sum::<usize>() < Page::FULL_BYTES)
+        {
+            let shard = self.settings.shard_of(&start);
+            let split = self.settings.splits.get(shard).filter(|split| range.contains(split)).cloned();
+            let part = KeyRange { start, end: split.clone().or(range.end.clone()) };
+            let page = self.scan(shard, part, snapshot).await?;
+            rows.extend(page.rows);
+            next = page.next.or(split);
+        }
+        Ok(Page { rows, next })
+    }
+
+    /// Reads a page from one shard, once no lock hides a commit below the snapshot.
+    async fn scan(&self, shard: usize, range: KeyRange, snapshot: Timestamp) -> Result<Page, Error> {
+        let (mut now, mut waits) = (snapshot, 0);
+        loop {
+            let lock = match self.cluster.read(shard, Query::Scan { range: range.clone(), snapshot }).await? {
+                Reply::Page(page) => return Ok(page),
+                Reply::Locked(lock) => lock,
+                refusal => return Err(error_of(refusal)),
+            };
+            if !self.resolve(lock, now).await? {
+                self.cluster.back_off(waits).await;
+                (now, waits) = (self.cluster.timestamp().await?, waits + 1);
+            }
+        }
+    }
+
+    /// Commits the writes of a transaction that read at `snapshot`, and returns its commit timestamp. The last write to a key wins.
+    pub async fn commit(&self, snapshot: Timestamp, writes: Vec<Write>) -> Result<Timestamp, Error> {
+        let writes: BTreeMap<Bytes, Option<Bytes>> = writes.into_iter().collect();
+        let Some(primary) = writes.keys().next().cloned() else { return Ok(snapshot) };
+        let txn = self.cluster.timestamp().await?;
+        if snapshot > txn {
+            return Err(Error::Invalid(format!("the snapshot {snapshot} is in the future")));
+        }
+        let mut by_shard: BTreeMap<usize, Vec<Write>> = BTreeMap::new();
+        for write in writes {
+            by_shard.entry(self.settings.shard_of(&write.0)).or_default().push(write);
+        }
+        let keys = |shard: usize| by_shard[&shard].iter().map(|(key, _)| key.clone()).collect();
+        let primary_shard = self.settings.shard_of(&primary);
+
+        let decide = async {
+            let prewrite = |(shard, writes): (&usize, &Vec<Write>)| {
+                let (primary, writes) = (primary.clone(), writes.clone());
+                self.prewrite(*shard, Command::Prewrite { txn, snapshot, primary, writes }, txn)
+            };
+            let prewrites: Vec<_> = by_shard.iter().map(prewrite).collect();
+            join_all(prewrites).await.into_iter().collect::<Result<(), Error>>()?;
+            let at = self.cluster.timestamp().await?;
+            self.commit_primary(primary_shard, Command::Commit { txn, at, keys: keys(primary_shard) }).await
+        };
+        let outcome = decide.await;
+
+        // Only an optimization: whoever meets a remaining lock does the same.
+        for &shard in by_shard.keys() {
+            match &outcome {
+                Ok(_) if shard == primary_shard => {}
+                Ok(at) => {
+                    self.cluster.write_later(shard, Command::Commit { txn, at: *at, keys: keys(shard) })
+                }
+                Err(Error::Unknown(_)) => {}
+                Err(_) => self.cluster.write_later(shard, Command::Rollback { txn, keys: keys(shard) }),
+            }
+        }
+        outcome
+    }
+
+    /// Locks the keys of one shard. A live lock is a conflict: writers never wait, so they cannot deadlock.
+    async fn prewrite(&self, shard: usize, prewrite: Command, now: Timestamp) -> Result<(), Error> {
+        loop {
+            match self.cluster.write(shard, prewrite.clone()).await? {
+                Reply::Done => return Ok(()),
+                Reply::Locked(lock) => {
+                    if !self.resolve(lock.clone(), now).await? {
+                        return Err(Error::Conflict(lock.key));
+                    }
+                }
+                refusal => return Err(error_of(refusal)),
+            }
+        }
+    }
+
+    /// The commit point. Nobody else commits a primary, so this is the only step whose failure leaves the outcome unknown.
+    async fn commit_primary(&self, shard: usize, commit: Command) -> Result<Timestamp, Error> {
+        match self.cluster.write(shard, commit).await {
+            Ok(Reply::Status(Status::Committed(at))) => Ok(at),
+            Ok(Reply::Status(Status::RolledBack)) => {
+                info!(event = "commit_refused", "a transaction was rolled back before its commit point");
+                Err(Error::RolledBack)
+            }
+            Ok(other) => Err(Error::Unknown(format!("the primary's shard answered {other:?}"))),
+            Err(error) => Err(Error::Unknown(error.to_string())),
+        }
+    }
+
+    /// Removes another transaction's lock, as its primary decides. Returns false if that transaction may still commit.
+    async fn resolve(&self, Lock { key, txn, primary }: Lock, now: Timestamp) -> Result<bool, Error> {
+        let is_expired = now > txn.plus_ms(self.settings.lock_ttl_ms);
+        let primary_shard = self.settings.shard_of(&primary);
+        let reply = if is_expired {
+            self.cluster.write(primary_shard, Command::Rollback { txn, keys: vec![primary.clone()] }).await?
+        } else {
+            self.cluster.read(primary_shard, Query::Status { txn, key: primary.clone() }).await?
+        };
+        let Reply::Status(status) = reply else { return Err(error_of(reply)) };
+        if is_expired {
+            info!(event = "lock_expired", txn = txn.0, primary = ?status, "resolving an expired lock");
+        }
+        let (shard, is_primary, keys) = (self.settings.shard_of(&key), key == primary, vec![key]);
+        let command = match status {
+            Status::Pending => return Ok(false),
+            Status::Forgotten => return Ok(true),
+            _ if is_primary => return Ok(true),
+            _ if is_expired && self.settings.defects.has(Defect::ShardedSecondaryRolledBack) => {
+                Command::Rollback { txn, keys }
+            }
+            Status::Committed(at) => Command::Commit { txn, at, keys },
+            Status::RolledBack => Command::Rollback { txn, keys },
+        };
+        self.cluster.write(shard, command).await.map(|_| true)
+    }
+
+    /// Drops the versions that no snapshot within the retention time needs, and returns the safe point.
+    ///
+    /// A primary's version is the only proof that its secondaries must be rolled forward. So each step finishes on all shards
+    /// before the next begins: refuse new locks below the safe point, resolve the existing ones, and only then collect.
+    pub async fn collect_garbage(&self) -> Result<Timestamp, Error> {
+        let now = self.cluster.timestamp().await?;
+        let safe_point = now.minus_ms(self.settings.retention_ms);
+        let shards = 0..=self.settings.splits.len();
+        for shard in shards.clone() {
+            self.cluster.write(shard, Command::RaiseSafePoint(safe_point)).await?;
+        }
+        for shard in shards.clone() {
+            while let Reply::Locked(lock) = self.cluster.read(shard, Query::LockBelow(safe_point)).await? {
+                if !self.resolve(lock.clone(), now).await? {
+                    return Err(Error::Conflict(lock.key));
+                }
+            }
+        }
+        for shard in shards {
+            self.cluster.write(shard, Command::Collect(safe_point)).await?;
+        }
+        Ok(safe_point)
+    }
+}
+
+/// Returns the error for a shard's refusal.
+fn error_of(refusal: Reply) -> Error {
+    match refusal {
+        Reply::Conflict(key) => Error::Conflict(key),
+        Reply::TooOld => Error::TooOld,
+        Reply::Status(Status::RolledBack) => {
+            info!(event = "prewrite_refused", "a prewrite arrived after its rollback");
+            Error::RolledBack
+        }
+        other => Error::Unavailable(format!("unexpected reply from a shard: {other:?}")),
+    }
+}

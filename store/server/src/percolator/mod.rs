@@ -1,0 +1,130 @@
+//! Transactions across shards with snapshot isolation, by Percolator (Peng and Dabek, "Large-scale Incremental Processing
+//! Using Distributed Transactions and Notifications", OSDI 2010). `docs/sharded.md` is the guide.
+//!
+//! - [`shard`]: locks, versions and rollback records, as a part of each Raft group's state machine
+//! - [`coordinator`]: reads, two-phase commit, lock resolution and garbage collection, as a gateway runs them
+//! - [`oracle`]: strictly increasing timestamps below a persisted bound
+//!
+//! Nothing here has a socket or a clock. The coordinator and the oracle are `async` over small traits, so their tests
+//! choose the interleaving.
+
+pub mod coordinator;
+pub mod oracle;
+pub mod shard;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+labrys_raft::number! {
+    /// A timestamp from the oracle. Timestamps are unique, and advance by about one per microsecond.
+    Timestamp
+}
+
+impl Timestamp {
+    /// The amount by which timestamps advance in a millisecond.
+    const PER_MS: u64 = 1000;
+
+    /// Returns the timestamp `ms` milliseconds later.
+    #[must_use]
+    pub fn plus_ms(self, ms: u64) -> Timestamp {
+        Timestamp(self.0.saturating_add(ms.saturating_mul(Timestamp::PER_MS)))
+    }
+
+    /// Returns the timestamp `ms` milliseconds earlier, or 0.
+    #[must_use]
+    pub fn minus_ms(self, ms: u64) -> Timestamp {
+        Timestamp(self.0.saturating_sub(ms.saturating_mul(Timestamp::PER_MS)))
+    }
+}
+
+/// A key and its new value; `None` deletes the key.
+pub type Write = (Bytes, Option<Bytes>);
+
+/// A range of keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRange {
+    /// Inclusive start.
+    pub start: Bytes,
+    /// Exclusive end; `None` for no end.
+    pub end: Option<Bytes>,
+}
+
+impl KeyRange {
+    /// Returns the range from `first` to `last`, both included.
+    pub fn inclusive(first: &Bytes, last: &Bytes) -> KeyRange {
+        KeyRange { start: first.clone(), end: Some(successor(last)) }
+    }
+
+    /// Returns whether `key` is in the range.
+    pub fn contains(&self, key: &Bytes) -> bool {
+        self.start <= *key && self.end.as_ref().is_none_or(|end| key < end)
+    }
+}
+
+/// Returns the smallest key above `key`.
+fn successor(key: &Bytes) -> Bytes {
+    Bytes::from([&key[..], &[0]].concat())
+}
+
+/// A prefix of the rows in a range.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Page {
+    /// Keys and values, in order.
+    pub rows: Vec<(Bytes, Bytes)>,
+    /// The key at which to continue, if the page ends before the range does.
+    pub next: Option<Bytes>,
+}
+
+impl Page {
+    /// A page takes no further rows once it has this size.
+    const FULL_BYTES: usize = 1024 * 1024;
+
+    fn row_bytes((key, value): &(Bytes, Bytes)) -> usize {
+        key.len() + value.len() + 64
+    }
+}
+
+/// The failure of a read or a commit. A commit has certainly had no effect, except after [`Error::Unknown`].
+#[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Error {
+    /// Another transaction has written this key since the snapshot, or is committing it.
+    #[error("write conflict on the key `{}`", String::from_utf8_lossy(.0))]
+    Conflict(Bytes),
+    /// The transaction's locks expired, and another transaction rolled it back.
+    #[error("the transaction's locks expired, and it was rolled back")]
+    RolledBack,
+    /// The snapshot is below the safe point of garbage collection.
+    #[error("the snapshot is older than the retention time")]
+    TooOld,
+    /// The request is too large, or its snapshot is not from the oracle.
+    #[error("invalid request: {0}")]
+    Invalid(String),
+    /// A gateway, a shard or the oracle did not answer in time.
+    #[error("unavailable: {0}")]
+    Unavailable(String),
+    /// The transaction may have committed, or may yet.
+    #[error("the outcome of the commit is unknown: {0}")]
+    Unknown(String),
+}
+
+impl Error {
+    /// Returns the stable name, on which tools may rely.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Error::Conflict(_) => "conflict",
+            Error::RolledBack => "rolled-back",
+            Error::TooOld => "too-old",
+            Error::Invalid(_) => "invalid",
+            Error::Unavailable(_) => "unavailable",
+            Error::Unknown(_) => "unknown",
+        }
+    }
+
+    /// Returns whether the request is guaranteed never to take effect.
+    pub fn is_definite(&self) -> bool {
+        !matches!(self, Error::Unknown(_))
+    }
+}

@@ -1,0 +1,339 @@
+//! The rows of one shard: locks, committed versions and rollback records.
+//!
+//! Each [`Command`] is one entry of the shard's Raft log, so it is atomic. A transaction is identified by a timestamp, `txn`,
+//! which lies between its snapshot and its commit timestamp. On each key that it writes, it moves one way:
+//!
+//! ```text
+//! nothing ──prewrite──► lock ──commit──► version
+//!    └─────rollback───────┴──rollback──► rollback record
+//! ```
+//!
+//! The shard does not know which key is a transaction's primary. That is a convention of the [`super::coordinator`].
+//!
+//! Complexity: O(log n) per key, plus the key's versions since `txn` for [`Status`]. Cloning is O(1).
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+use labrys_raft::{Defect, Defects};
+use serde::{Deserialize, Serialize};
+
+use super::{KeyRange, Page, Timestamp, Write, successor};
+use crate::api::limits::bounded_list;
+
+/// A change of a shard.
+#[allow(missing_docs, reason = "the variants document their fields")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Locks all keys of `writes` and stages their values, or does nothing if any of them has changed since `snapshot`.
+    Prewrite {
+        txn: Timestamp,
+        snapshot: Timestamp,
+        primary: Bytes,
+        #[serde(deserialize_with = "bounded_list")]
+        writes: Vec<Write>,
+    },
+    /// Turns the transaction's locks on `keys` into versions at the timestamp `at`, unless it has lost one of them.
+    Commit {
+        txn: Timestamp,
+        at: Timestamp,
+        #[serde(deserialize_with = "bounded_list")]
+        keys: Vec<Bytes>,
+    },
+    /// Replaces the transaction's locks on `keys` with rollback records, unless it has committed one of them.
+    Rollback {
+        txn: Timestamp,
+        #[serde(deserialize_with = "bounded_list")]
+        keys: Vec<Bytes>,
+    },
+    /// Refuses reads and prewrites with a snapshot below this timestamp from now on.
+    RaiseSafePoint(Timestamp),
+    /// Drops what only snapshots below this timestamp need. No shard may still have, or accept, a lock below it.
+    Collect(Timestamp),
+}
+
+/// A read of a shard.
+#[allow(missing_docs, reason = "the variants document their fields")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Query {
+    /// Reads a page of `range` at `snapshot`.
+    Scan { range: KeyRange, snapshot: Timestamp },
+    /// Reads the state of a transaction on one key.
+    Status { txn: Timestamp, key: Bytes },
+    /// Finds any lock of a transaction below this timestamp.
+    LockBelow(Timestamp),
+}
+
+/// The result of a command or a query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// The command was executed, or there is no lock to find.
+    Done,
+    /// The result of a scan.
+    Page(Page),
+    /// The transaction's state after a commit or rollback, or the state that refused its prewrite.
+    Status(Status),
+    /// This lock must be resolved first.
+    Locked(Lock),
+    /// This key has a version above the snapshot.
+    Conflict(Bytes),
+    /// The snapshot is below the safe point.
+    TooOld,
+}
+
+/// The state of a transaction on one key. On its primary key, this is the state of the whole transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Status {
+    /// The key is locked, or its prewrite has not arrived.
+    Pending,
+    /// Committed at this timestamp.
+    Committed(Timestamp),
+    /// Rolled back.
+    RolledBack,
+    /// Decided so long ago that the record may have been collected. No lock of the transaction is left.
+    Forgotten,
+}
+
+/// A lock on a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lock {
+    /// The locked key.
+    pub key: Bytes,
+    /// The transaction that holds the lock.
+    pub txn: Timestamp,
+    /// The key whose state decides the transaction.
+    pub primary: Bytes,
+}
+
+/// One item of a shard's state. Part of the snapshot format.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Item {
+    Marks { safe_point: Timestamp, collected: Timestamp },
+    Lock(Lock, Option<Bytes>),
+    Version { key: Bytes, at: Timestamp, txn: Timestamp, value: Option<Bytes> },
+    Rollback(Timestamp, Bytes),
+    Uncollected(Timestamp, Bytes),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Version {
+    txn: Timestamp,
+    value: Option<Bytes>,
+}
+
+/// The state of a shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shard {
+    /// Locks with their staged values, by key.
+    locks: OrdMap<Bytes, (Lock, Option<Bytes>)>,
+    /// Committed values and tombstones, by key and commit timestamp.
+    versions: OrdMap<(Bytes, Timestamp), Version>,
+    /// Rollback records, as transaction and key.
+    rollbacks: OrdSet<(Timestamp, Bytes)>,
+    /// The versions that garbage collection has yet to visit, oldest first.
+    uncollected: OrdSet<(Timestamp, Bytes)>,
+    safe_point: Timestamp,
+    /// The highest timestamp of a [`Command::Collect`].
+    collected: Timestamp,
+}
+
+impl Shard {
+    /// Executes a command.
+    pub fn apply(&mut self, command: Command, defects: Defects) -> Reply {
+        match command {
+            Command::Prewrite { txn, snapshot, primary, writes } => {
+                let refusal = |(key, _): &Write| self.refuse_prewrite(key, txn, snapshot, defects);
+                if let Some(refusal) = writes.iter().find_map(refusal) {
+                    return refusal;
+                }
+                for (key, value) in writes {
+                    self.locks.insert(key.clone(), (Lock { key, txn, primary: primary.clone() }, value));
+                }
+            }
+            Command::Commit { txn, at, keys } => return Reply::Status(self.commit(txn, at, keys, defects)),
+            Command::Rollback { txn, keys } => return Reply::Status(self.roll_back(txn, keys)),
+            Command::RaiseSafePoint(safe_point) => self.safe_point = self.safe_point.max(safe_point),
+            Command::Collect(below) => self.collect(below.min(self.safe_point)),
+        }
+        Reply::Done
+    }
+
+    /// Answers a query.
+    pub fn read(&self, query: &Query, defects: Defects) -> Reply {
+        match query {
+            Query::Scan { range, snapshot } => self.scan(range, *snapshot, defects),
+            Query::Status { txn, key } => Reply::Status(self.status(key, *txn)),
+            Query::LockBelow(limit) => {
+                let found = self.locks.values().find(|(lock, _)| lock.txn < *limit);
+                found.map_or(Reply::Done, |(lock, _)| Reply::Locked(lock.clone()))
+            }
+        }
+    }
+
+    /// Returns the reason why `txn` must not lock `key`, if there is one.
+    fn refuse_prewrite(
+        &self,
+        key: &Bytes,
+        txn: Timestamp,
+        snapshot: Timestamp,
+        defects: Defects,
+    ) -> Option<Reply> {
+        if snapshot < self.safe_point {
+            return Some(Reply::TooOld);
+        }
+        // A delayed prewrite must not revive a transaction whose other keys are already rolled back.
+        if self.rollbacks.contains(&(txn, key.clone())) && !defects.has(Defect::ShardedLatePrewrite) {
+            return Some(Reply::Status(Status::RolledBack));
+        }
+        // The first committer wins.
+        if self.version_at(key, Timestamp(u64::MAX)).is_some_and(|(at, _)| at > snapshot) {
+            return Some(Reply::Conflict(key.clone()));
+        }
+        let (lock, _) = self.locks.get(key)?;
+        (lock.txn != txn).then(|| Reply::Locked(lock.clone()))
+    }
+
+    fn commit(&mut self, txn: Timestamp, at: Timestamp, keys: Vec<Bytes>, defects: Defects) -> Status {
+        // The locks may have expired since the prewrite, and another transaction may have rolled them back.
+        let unlocked = keys.iter().filter(|key| !self.is_locked_by(key, txn));
+        let lost = unlocked.map(|key| self.status(key, txn)).find(|status| *status != Status::Committed(at));
+        if let Some(status) = lost
+            && !defects.has(Defect::ShardedCommitSkipsLockCheck)
+        {
+            return status;
+        }
+        for key in keys {
+            if let Some(value) = self.unlock(&key, txn) {
+                self.uncollected.insert((at, key.clone()));
+                self.versions.insert((key, at), Version { txn, value });
+            }
+        }
+        Status::Committed(at)
+    }
+
+    fn roll_back(&mut self, txn: Timestamp, keys: Vec<Bytes>) -> Status {
+        let is_too_late = |status: &Status| matches!(status, Status::Committed(_) | Status::Forgotten);
+        if let Some(status) = keys.iter().map(|key| self.status(key, txn)).find(is_too_late) {
+            return status;
+        }
+        for key in keys {
+            self.unlock(&key, txn);
+            // Written even if there was no lock: the prewrite may still be in flight.
+            self.rollbacks.insert((txn, key));
+        }
+        Status::RolledBack
+    }
+
+    fn status(&self, key: &Bytes, txn: Timestamp) -> Status {
+        let mut later = self.versions.range((key.clone(), txn)..).take_while(|((other, _), _)| other == key);
+        if let Some(((_, at), _)) = later.find(|(_, version)| version.txn == txn) {
+            Status::Committed(*at)
+        } else if self.rollbacks.contains(&(txn, key.clone())) {
+            Status::RolledBack
+        } else if txn < self.collected && !self.is_locked_by(key, txn) {
+            Status::Forgotten
+        } else {
+            Status::Pending
+        }
+    }
+
+    fn scan(&self, range: &KeyRange, snapshot: Timestamp, defects: Defects) -> Reply {
+        if snapshot < self.safe_point {
+            return Reply::TooOld;
+        }
+        let page = self.page(range, snapshot);
+        let covered = KeyRange { start: range.start.clone(), end: page.next.clone().or(range.end.clone()) };
+        let locks = self.locks.range(range.start.clone()..).map(|(_, (lock, _))| lock);
+        // An older transaction may already have a commit timestamp below the snapshot. A newer one cannot get one.
+        match locks.take_while(|lock| covered.contains(&lock.key)).find(|lock| lock.txn < snapshot) {
+            Some(lock) if !defects.has(Defect::ShardedReadIgnoresLock) => Reply::Locked(lock.clone()),
+            _ => Reply::Page(page),
+        }
+    }
+
+    /// Returns the committed rows at `snapshot`, regardless of locks.
+    fn page(&self, range: &KeyRange, snapshot: Timestamp) -> Page {
+        let key_from = |from: Bytes| self.versions.get_next(&(from, Timestamp(0))).map(|((key, _), _)| key);
+        let keys = std::iter::successors(key_from(range.start.clone()), |key| key_from(successor(key)));
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for key in keys.take_while(|key| range.contains(key)) {
+            if bytes >= Page::FULL_BYTES {
+                return Page { rows, next: Some(key.clone()) };
+            }
+            if let Some((_, Version { value: Some(value), .. })) = self.version_at(key, snapshot) {
+                let row = (key.clone(), value.clone());
+                bytes += Page::row_bytes(&row);
+                rows.push(row);
+            }
+        }
+        Page { rows, next: None }
+    }
+
+    /// Keeps only the newest version of each key below `below`, and not even that if it is a tombstone.
+    /// O(commits and rollbacks since the last collection).
+    fn collect(&mut self, below: Timestamp) {
+        self.collected = self.collected.max(below);
+        while let Some((at, key)) = pop_below(&mut self.uncollected, below) {
+            if let Some((replaced, _)) = self.version_at(&key, Timestamp(at.0.saturating_sub(1))) {
+                self.versions.remove(&(key.clone(), replaced));
+            }
+            let own = (key, at);
+            if self.versions.get(&own).is_some_and(|version| version.value.is_none()) {
+                self.versions.remove(&own);
+            }
+        }
+        // The safe point now refuses the prewrites that these records refused.
+        while pop_below(&mut self.rollbacks, below).is_some() {}
+    }
+
+    /// Returns the newest version of `key` up to `snapshot`, with its commit timestamp.
+    fn version_at(&self, key: &Bytes, snapshot: Timestamp) -> Option<(Timestamp, &Version)> {
+        let ((found, at), version) = self.versions.get_prev(&(key.clone(), snapshot))?;
+        (found == key).then_some((*at, version))
+    }
+
+    fn is_locked_by(&self, key: &Bytes, txn: Timestamp) -> bool {
+        self.locks.get(key).is_some_and(|(lock, _)| lock.txn == txn)
+    }
+
+    /// Removes the lock on `key` if `txn` holds it, and returns its staged value.
+    fn unlock(&mut self, key: &Bytes, txn: Timestamp) -> Option<Option<Bytes>> {
+        self.is_locked_by(key, txn).then(|| self.locks.remove(key))?.map(|(_, value)| value)
+    }
+
+    /// Returns the whole state, for a snapshot. An unused shard has no items.
+    pub(crate) fn items(&self) -> impl Iterator<Item = Item> {
+        let Shard { locks, versions, rollbacks, uncollected, safe_point, collected } = self;
+        let marks = Item::Marks { safe_point: *safe_point, collected: *collected };
+        let version = |((key, at), Version { txn, value }): (&(Bytes, Timestamp), &Version)| Item::Version {
+            key: key.clone(),
+            at: *at,
+            txn: *txn,
+            value: value.clone(),
+        };
+        ((*safe_point > Timestamp(0)).then_some(marks).into_iter())
+            .chain(locks.values().cloned().map(|(lock, value)| Item::Lock(lock, value)))
+            .chain(versions.iter().map(version))
+            .chain(rollbacks.iter().cloned().map(|(txn, key)| Item::Rollback(txn, key)))
+            .chain(uncollected.iter().cloned().map(|(at, key)| Item::Uncollected(at, key)))
+    }
+
+    /// Adds an item of a snapshot.
+    pub(crate) fn restore(&mut self, item: Item) {
+        match item {
+            Item::Marks { safe_point, collected } => {
+                (self.safe_point, self.collected) = (safe_point, collected)
+            }
+            Item::Lock(lock, value) => drop(self.locks.insert(lock.key.clone(), (lock, value))),
+            Item::Version { key, at, txn, value } => {
+                drop(self.versions.insert((key, at), Version { txn, value }))
+            }
+            Item::Rollback(txn, key) => drop(self.rollbacks.insert((txn, key))),
+            Item::Uncollected(at, key) => drop(self.uncollected.insert((at, key))),
+        }
+    }
+}
+
+fn pop_below(set: &mut OrdSet<(Timestamp, Bytes)>, limit: Timestamp) -> Option<(Timestamp, Bytes)> {
+    set.get_min().filter(|(at, _)| *at < limit)?;
+    set.remove_min()
+}
