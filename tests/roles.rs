@@ -57,7 +57,8 @@ fn the_sharded_store_keeps_its_total_when_a_gateway_and_two_leaders_are_killed()
     let kill = |target| format!("{{ at-ms = 1000, duration-ms = 500, kind = 'kill', target = '{target}' }}");
     let faults = ["one of gateway", "leader of oracle", "leader of shard-2"].map(kill).join(", ");
     let campaign = format!(
-        "system = 'labrys-sharded'\nworkload = 'bank'\nswarm = false\ntime-limit = '3s'\nrate = 100\nfaults = [{faults}]"
+        "system = 'labrys-sharded'\nworkload = 'bank'\nswarm = false\ntime-limit = '3s'\nrate = 100\n\
+         operation-timeout = '20s'\noption = ['retention-ms=60000']\nfaults = [{faults}]"
     );
     fs::write(directory.path().join("campaign.toml"), campaign).unwrap();
     let run = run(directory.path(), "test campaign.toml --json").expect_code(0).run_directory();

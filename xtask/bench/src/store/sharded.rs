@@ -108,6 +108,8 @@ enum Load {
 pub async fn run(options: &ShardedOptions, namespaces: &TestNamespaces) -> anyhow::Result<ShardedReport> {
     let directory = std::path::absolute(&options.directory)?;
     std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+    // Only this subdirectory is removed at the end: the user's directory may hold other files.
+    let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&directory)?.keep();
     let testbed = NetnsTestbed::build(namespaces, MAX_NODES, &directory.join("hosts"))?;
     let mut report = ShardedReport { machine: machine(&directory), rows: Vec::new() };
     for shards in SHARDS {
@@ -128,6 +130,8 @@ pub async fn run(options: &ShardedOptions, namespaces: &TestNamespaces) -> anyho
     if let Err(error) = std::fs::remove_dir_all(&directory) {
         eprintln!("labrys: warning: {}: {error}", directory.display());
     }
+    // This fails, as it should, if the user's directory holds anything else.
+    let _ = std::fs::remove_dir(&options.directory);
     Ok(report)
 }
 
@@ -135,9 +139,6 @@ pub async fn run(options: &ShardedOptions, namespaces: &TestNamespaces) -> anyho
 async fn start(testbed: &NetnsTestbed, shards: usize, directory: &Path) -> anyhow::Result<Cluster> {
     let mut system = labrys_systems::find(NAME)?;
     system.description.roles.get_mut("shard").context("the system has no shards")?.groups = shards;
-    if directory.exists() {
-        std::fs::remove_dir_all(directory).with_context(|| directory.display().to_string())?;
-    }
     let mut places = Vec::new();
     for host in testbed.hosts().into_iter().take(system.description.node_count().unwrap_or(0)) {
         let directory = directory.join(host.name());
