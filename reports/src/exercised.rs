@@ -20,7 +20,8 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
         return lines;
     }
     // The first election does not count as a change of leader. If the system does not report its leader, this list is empty.
-    let changes_ns: Vec<u64> = facts.nodes.leader_changes(&facts.leaders).iter().map(|leader| leader.time_ns).collect();
+    let changes_ns: Vec<u64> =
+        facts.nodes.leader_changes(&facts.leaders).iter().map(|leader| leader.time_ns).collect();
     let reports_leader = !facts.leaders.is_empty();
     let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
     let retried_writes =
