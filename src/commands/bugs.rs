@@ -150,7 +150,7 @@ fn test(bug: &Bug, arguments: &Arguments, series: &Series, runner: &Runner) -> R
 fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
     for is_control in [false, true] {
         let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
-        if install && system.contains('@') {
+        if install {
             labrys_systems::install(&system).map_err(|error| error.to_string())?;
         }
         let found = labrys_systems::find(&system).map_err(|error| error.to_string())?;

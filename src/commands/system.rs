@@ -58,10 +58,10 @@ enum Command {
     },
     /// Check a description: start the system, use it, kill a node and isolate one
     Check(CheckArguments),
-    /// Install a version of a built-in system, for `--system NAME@VERSION`
+    /// Install the driver of a system's client, and a version for `--system NAME@VERSION`
     Install {
-        /// For example, etcd@3.5.1
-        #[arg(value_name = "NAME@VERSION")]
+        /// For example, zookeeper or etcd@3.5.1
+        #[arg(value_name = "NAME[@VERSION]|PATH")]
         system: String,
     },
     /// Reproduce published bugs of the built-in systems
@@ -200,13 +200,12 @@ fn check(arguments: &CheckArguments) -> Outcome {
     system.check_workload(workload).map_err(|problem| Failure::usage(invalid("--workload", problem)))?;
     if let Some(directory) = &arguments.directory {
         return match supervisor::enter(None)? {
-            Entered::Inside(namespaces) => check_inside(
-                arguments,
-                &system,
-                &Source::load(workload).map_err(Failure::usage)?,
-                &namespaces,
-                directory,
-            ),
+            Entered::Inside(namespaces) => {
+                let system = labrys_systems::for_workload(system.unpacked(&directory.join("system"))?, workload);
+                let workload = workload.replace("{system}", &system.directory.to_string_lossy());
+                let workload = Source::load(&workload).map_err(Failure::usage)?;
+                check_inside(arguments, &system, &workload, &namespaces, directory)
+            }
             Entered::Finished { exit_code, .. } => Ok(exit_code),
         };
     }
@@ -235,8 +234,7 @@ fn check_inside(
     namespaces: &TestNamespaces,
     directory: &Path,
 ) -> Outcome {
-    let system = system.unpacked(&directory.join("system"))?;
-    let program = find_programs(&system)?.swap_remove(0);
+    let program = find_programs(system)?.swap_remove(0);
     let nodes = arguments.nodes.map(usize::from).or(system.description.defaults.nodes).unwrap_or(3);
     let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("nodes"))?;
     let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
@@ -247,7 +245,7 @@ fn check_inside(
         ..ClusterSettings::new(program, Seed(1)).for_workload(workload, &system.description)
     };
     let hosts = testbed.hosts().into_iter().zip(directories).collect();
-    let cluster = Cluster::new(&system, hosts, &settings)?;
+    let cluster = Cluster::new(system, hosts, &settings)?;
     let works = crate::runtime()?.block_on(
         Trial::new(&cluster, arguments.recovery_timeout).with_workload(workload).run(|step| {
             let (sign, text) = match &step.finding {

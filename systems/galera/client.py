@@ -1,93 +1,77 @@
-"""Labrys client for MariaDB Galera Cluster (docs/clients.md): registers and transactions, one table row for each key."""
-import json, socket, struct, sys
+"""Labrys client for MariaDB Galera Cluster (docs/clients.md), on PyMySQL, with one table row for each key or account."""
+import json, signal, sys
+import labrys, pymysql
 
 address, port = sys.argv[1], int(sys.argv[2])
-# Errors that imply a rollback: record changed, node not ready, lock wait timeout, and deadlock or certification conflict.
-NOT_READY = 1047
-ROLLED_BACK = (1020, NOT_READY, 1205, 1213)
+# Errors that imply a rollback: record changed, lock wait timeout, deadlock or certification conflict, and node not ready.
+CONFLICTS = (1020, 1205, 1213)
+ROLLED_BACK = (*CONFLICTS, 1047)
+ACCOUNTS = "abcde"
+db, may_commit = None, False
 
-class Refused(Exception):
-    """An error returned by the server."""
+def time_out(*_):
+    raise TimeoutError("no reply")
 
-class MariaDb:
-    """A minimal implementation of the MariaDB protocol: one statement at a time."""
-    def __init__(self, timeout):
-        self.socket = socket.create_connection((address, port), 0.5)
-        self.socket.settimeout(timeout)
-        self.replies = self.socket.makefile("rb")
-        self.receive()
-        # Protocol 4.1, no password, CLIENT_FOUND_ROWS: an update counts matched rows even if their value is unchanged.
-        self.send(1, struct.pack("<IIB23x", 0x8202, 1 << 24, 45) + b"root\0\0")
-        self.receive()
-
-    def send(self, number, body):
-        self.socket.sendall(struct.pack("<I", len(body) | number << 24) + body)
-
-    def receive(self):
-        head = self.replies.read(4)
-        length = int.from_bytes(head[:3], "little")
-        body = self.replies.read(length)
-        if not body or len(body) < length:
-            raise OSError("connection lost")
-        if body[0] == 0xFF:
-            raise Refused(int.from_bytes(body[1:3], "little"), body[9:].decode())
-        return body
-
-    def execute(self, statement):
-        """Returns the first column of a query's last row, or the number of rows that were changed."""
-        self.send(0, b"\x03" + statement.encode())
-        head = self.receive()
-        if head[0] == 0:
-            return head[1]
-        row, ends = None, 0
-        while ends < 2:
-            # One EOF packet ends the column definitions, and a second ends the rows.
-            body = self.receive()
-            if body[0] == 0xFE and len(body) < 9:
-                ends += 1
-            elif ends:
-                row = body[{0xFC: 3, 0xFD: 4}.get(body[0], 1):].decode()
-        return row
-
-def step(db, action, key, value):
+def step(action, key, value=None):
     """Runs one step and returns the value read or written. Lists are stored with leading commas: `,5,6`."""
     if action == "r":
-        found = db.execute(f"SELECT value FROM test.registers WHERE id = {key}")
+        db.execute(f"SELECT value FROM registers WHERE id = {key}")
+        found = (db.fetchone() or [None])[0]
         return found and json.loads(f"[{found[1:]}]" if found[0] == "," else found)
     new, changed = (f",{value}", "CONCAT(value, VALUES(value))") if action == "append" else (value, "VALUES(value)")
-    db.execute(f"INSERT INTO test.registers VALUES ({key}, '{new}') ON DUPLICATE KEY UPDATE value = {changed}")
+    db.execute(f"INSERT INTO registers VALUES ({key}, '{new}') ON DUPLICATE KEY UPDATE value = {changed}")
     return value
 
-def perform(db, f, key, value):
-    """Returns the completion. Once `db.commits` is set, an error may follow a successful commit."""
-    if f == "txn":
+def bank(op):
+    """A row holds an account's net change. A transfer reads it and writes it back, so a lost update changes the total."""
+    row = {account: len(ACCOUNTS) * op.key + number for number, account in enumerate(ACCOUNTS)}
+    if op.f == "read":
+        return {account: initial + (step("r", row[account]) or 0) for account, initial in op.value.items()}
+    for account, sign in ((op.value["from"], -1), (op.value["to"], 1)):
+        step("w", row[account], (step("r", row[account]) or 0) + sign * op.value["amount"])
+    return op.value
+
+def perform(op):
+    global may_commit
+    is_read = op.f == "read" or op.f == "txn" and all(action == "r" for action, _, _ in op.value)
+    if op.f == "txn" or isinstance(op.value, dict):
         db.execute("BEGIN")
         try:
-            steps = [[action, key, step(db, action, key, value)] for action, key, value in value]
-            db.commits = any(action != "r" for action, _, _ in value)
-            db.execute("COMMIT")
-        except Refused:
-            db.execute("ROLLBACK")
+            result = [[action, key, step(action, key, value)] for action, key, value in op.value] if op.f == "txn" else bank(op)
+        except pymysql.Error as error:
+            if error.args[0] in CONFLICTS:
+                db.execute("ROLLBACK")
             raise
-        return {"type": "ok", "value": steps}
-    db.commits = f != "read"
-    if f == "cas":
-        found = db.execute(f"UPDATE test.registers SET value = '{value[1]}' WHERE id = {key} AND value = '{value[0]}'")
-        return {"type": "ok"} if found else {"type": "fail", "error": "precondition-failed"}
-    return {"type": "ok", "value": step(db, "r" if f == "read" else "w", key, value)}
+        may_commit = not is_read
+        db.execute("COMMIT")
+        return result
+    may_commit = not is_read
+    if op.f != "cas":
+        return step("r" if is_read else "w", op.key, op.value)
+    if not db.execute(f"UPDATE registers SET value = '{op.value[1]}' WHERE id = {op.key} AND value = '{op.value[0]}'"):
+        raise labrys.Fail("precondition-failed")
 
-db = None
-for line in sys.stdin:
-    op = json.loads(line)
+def execute(op):
+    global db, may_commit
+    may_commit = False
+    # The driver's timeouts are fixed for a connection.
+    signal.setitimer(signal.ITIMER_REAL, op.timeout * 0.9)
     try:
-        db = db or MariaDb(op["timeout_ms"] / 1000)
-        db.socket.settimeout(op["timeout_ms"] / 1000)
-        db.commits = False
-        answer = perform(db, op["f"], op.get("key"), op["value"])
-    except (OSError, Refused) as error:
-        is_unknown = db and db.commits and error.args[0] not in ROLLED_BACK
-        answer = {"type": "info" if is_unknown else "fail", "error": str(error)}
-        # Closing the connection rolls back the open transaction. A node that is not ready may reject the `ROLLBACK` too, and the
-        # next `BEGIN` would then implicitly commit this transaction's writes.
-        db = None if isinstance(error, OSError) or error.args[0] == NOT_READY else db
-    print(json.dumps(answer), flush=True)
+        # With FOUND_ROWS, an update counts a matched row even if its value is unchanged.
+        db = db or pymysql.connect(
+            host=address, port=port, user="root", database="test", autocommit=True, connect_timeout=0.5, ssl_disabled=True,
+            client_flag=pymysql.constants.CLIENT.FOUND_ROWS,
+        ).cursor()
+        return perform(op)
+    except (OSError, pymysql.Error) as error:
+        if error.args[0] not in CONFLICTS:
+            # Dropping the connection rolls back the open transaction, which the next `BEGIN` would implicitly commit.
+            db = None
+        if may_commit and error.args[0] not in ROLLED_BACK:
+            raise
+        raise labrys.Fail(str(error))
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+
+signal.signal(signal.SIGALRM, time_out)
+labrys.client(execute)

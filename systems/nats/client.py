@@ -1,119 +1,134 @@
-"""Labrys client for the NATS JetStream key-value store (docs/clients.md). Given a replica count, creates the bucket instead."""
-import base64, json, os, socket, sys, time
+"""Labrys client for NATS JetStream (docs/clients.md), on nats-py. Given a number of replicas and a workload, creates its stream instead."""
+import asyncio, json, sys, time
+import nats
+from nats.js import api
+from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
-address, port, direct = sys.argv[1], int(sys.argv[2]), sys.argv[3] == "true"
+server, reads = sys.argv[1:3]
+WRONG_LAST_SEQUENCE = (10071, 10164)
+connection, js, consumers = None, None, set()
 
-class Nats:
-    """A minimal implementation of the NATS client protocol: one request at a time."""
-    def __init__(self, timeout):
-        self.socket = socket.create_connection((address, port), 0.5)
-        self.socket.settimeout(timeout)
-        self.lines = self.socket.makefile("rb")
-        self.lines.readline()
-        self.inbox = "_INBOX." + os.urandom(8).hex()
-        self.count = 0
-        options = {"verbose": False, "headers": True, "no_responders": True, "lang": "labrys", "version": "1"}
-        self.socket.sendall(f"CONNECT {json.dumps(options)}\r\nSUB {self.inbox}.* 1\r\n".encode())
+async def connect(timeout):
+    """Connects to the client's own node. Without reconnection, the driver never sends a request twice."""
+    global connection, js
 
-    def request(self, subject, body=b"", headers=""):
-        """Sends a request and returns the headers and the body of its reply."""
-        self.count += 1
-        reply = f"{self.inbox}.{self.count}"
-        headers = f"NATS/1.0\r\n{headers}\r\n".encode()
-        line = f"HPUB {subject} {reply} {len(headers)} {len(headers) + len(body)}\r\n"
-        self.socket.sendall(line.encode() + headers + body + b"\r\n")
-        while True:
-            line = self.lines.readline()
-            words = line.split()
-            if not words or not line.endswith(b"\n"):
-                raise OSError("connection lost")
-            if words[0] == b"PING":
-                self.socket.sendall(b"PONG\r\n")
-            if words[0] not in (b"MSG", b"HMSG"):
-                continue
-            length = int(words[-1])
-            data = self.lines.read(length + 2)[:-2]
-            if len(data) < length:
-                raise OSError("connection lost")
-            split = int(words[-2]) if words[0] == b"HMSG" else 0
-            if words[1].decode() == reply:
-                return data[:split].decode(), data[split:]
+    async def ignore(_):
+        pass
 
-class Refused(Exception):
-    """The server rejected the request."""
+    if connection is None or not connection.is_connected:
+        connection = await nats.connect(
+            server, allow_reconnect=False, connect_timeout=0.5, max_reconnect_attempts=1, reconnect_time_wait=0, error_cb=ignore
+        )
+    js = connection.jetstream(timeout=timeout)
 
-def status_code(headers):
-    """Returns the code in the status line, e.g. `NATS/1.0 404 Message Not Found`, or None."""
-    words = headers.partition("\r\n")[0].split()
-    return words[1] if len(words) > 1 else None
-
-def get(nats, key):
-    """Returns the value and its sequence number."""
-    if direct:
-        headers, body = nats.request(f"$JS.API.DIRECT.GET.KV_labrys.$KV.labrys.{key}")
-        if status_code(headers) == "404":
-            return None, 0
-        if "Nats-Sequence" not in headers:
-            raise Refused(headers)
-        return int(body), int(headers.split("Nats-Sequence: ")[1].split()[0])
-    _, body = nats.request("$JS.API.STREAM.MSG.GET.KV_labrys", json.dumps({"last_by_subj": f"$KV.labrys.{key}"}).encode())
-    found = json.loads(body or b'{"error": "no responders"}')
-    if "message" in found:
-        return int(base64.b64decode(found["message"]["data"])), found["message"]["seq"]
-    # Message not found, or stream not found: a lost bucket has lost all its keys.
-    if isinstance(found["error"], dict) and found["error"].get("err_code") in (10037, 10059):
-        return None, 0
-    raise Refused(found)
-
-def perform(nats, f, key, value):
-    if f == "read":
-        return {"type": "ok", "value": get(nats, key)[0]}
-    headers = ""
-    if f == "cas":
-        found, sequence = get(nats, key)
-        if found != value[0]:
-            # A direct read may be stale, so a mismatch proves nothing about the current value.
-            return {"type": "fail", "error": "another value" if direct else "precondition-failed"}
-        headers, value = f"Nats-Expected-Last-Subject-Sequence: {sequence}\r\n", value[1]
-    status, body = nats.request(f"$KV.labrys.{key}", str(value).encode(), headers)
-    answer = json.loads(body) if body else {}
-    if "seq" in answer and "error" not in answer:
-        return {"type": "ok"}
-    # No responders, or wrong last sequence. Any other error may follow a successful write.
-    is_refused = status_code(status) == "503" or answer.get("error", {}).get("err_code") == 10071
-    return {"type": "fail" if is_refused else "info", "error": str(answer or status)}
-
-def create(replicas):
-    """Creates the bucket, retrying until the servers have elected a leader."""
-    bucket = {
-        "name": "KV_labrys", "subjects": ["$KV.labrys.>"], "num_replicas": replicas, "max_msgs_per_subject": 1,
-        "discard": "new", "allow_direct": direct, "allow_rollup_hdrs": True, "deny_delete": True,
-    }
-    answer = None
-    for _ in range(300):
+async def create(replicas, workload):
+    """Creates the stream, retrying until the servers have elected a leader."""
+    # A key-value bucket is a stream that keeps the last message of each subject.
+    bucket = dict(max_msgs_per_subject=1, discard="new", allow_direct=reads == "direct")
+    settings = {"kafka": {}, "queue": dict(retention="workqueue")}.get(workload, bucket)
+    deadline = time.monotonic() + 60
+    while True:
         try:
-            answer = json.loads(Nats(5).request("$JS.API.STREAM.CREATE.KV_labrys", json.dumps(bucket).encode())[1] or "{}")
-            if "config" in answer:
-                return
-        except OSError as error:
-            answer = error
-        time.sleep(0.1)
-    sys.exit(f"the bucket was not created: {answer}")
+            await connect(2)
+            return await js.add_stream(name="labrys", subjects=["kv.>", "log.>", "jobs.>"], num_replicas=replicas, **settings)
+        except (OSError, nats.errors.Error) as error:
+            if time.monotonic() > deadline:
+                sys.exit(f"the stream was not created: {error!r}")
+            await asyncio.sleep(0.1)
 
-if len(sys.argv) > 4:
-    create(int(sys.argv[4]))
-    sys.exit()
-nats = None
-for line in sys.stdin:
-    op = json.loads(line)
-    sent = False
+async def harmless(call):
+    """Awaits a call whose effects the history cannot show, so that any error is a `fail`."""
     try:
-        nats = nats or Nats(op["timeout_ms"] / 1000)
-        nats.socket.settimeout(op["timeout_ms"] / 1000)
-        sent = True
-        answer = perform(nats, op["f"], op["key"], op["value"])
-    except (OSError, Refused) as error:
-        unknown = sent and isinstance(error, OSError) and op["f"] != "read"
-        answer = {"type": "info" if unknown else "fail", "error": str(error)}
-        nats = None
-    print(json.dumps(answer), flush=True)
+        return await call
+    except (OSError, nats.errors.Error) as error:
+        raise labrys.Fail(repr(error))
+
+async def publish(subject, value, revision=None):
+    """Returns the message's sequence number, or None if the subject's last one is not `revision`."""
+    headers = None if revision is None else {api.Header.EXPECTED_LAST_SUBJECT_SEQUENCE.value: str(revision)}
+    try:
+        return (await js.publish(subject, json.dumps(value).encode(), headers=headers)).seq
+    except NoStreamResponseError:
+        raise labrys.Fail("no responders")
+    except APIError as error:
+        if error.err_code not in WRONG_LAST_SEQUENCE:
+            raise
+
+async def get(subject):
+    """Returns the value and its revision. A lost stream has lost all its keys."""
+    try:
+        message = await js.get_msg("labrys", subject=subject, direct=reads == "direct")
+        return json.loads(message.data), int(message.seq)
+    except NotFoundError:
+        return None, 0
+
+async def register(op):
+    subject = f"kv.{op.key}"
+    if op.f == "write":
+        await publish(subject, op.value)
+        return op.value
+    for _ in range(5):
+        value, revision = await harmless(get(subject))
+        if op.f == "read":
+            # Only writes go through Raft. Writing the same value back proves that it was still current.
+            if reads != "confirmed" or await publish(subject, value, revision):
+                return value
+        elif value != op.value[0]:
+            # Not `precondition-failed`: this read may be stale.
+            raise labrys.Fail("another value")
+        elif await publish(subject, op.value[1], revision):
+            return op.value
+    raise labrys.Fail("contention")
+
+async def fetch(subject, offset):
+    records = []
+    try:
+        while len(records) < 8:
+            message = await js.get_msg("labrys", seq=max(offset, 1), subject=subject, next=True)
+            records.append([message.seq, json.loads(message.data)])
+            offset = message.seq + 1
+    except NotFoundError:
+        pass
+    return records
+
+async def dequeue(key):
+    name = f"queue-{key}"
+    if name not in consumers:
+        await js.add_consumer("labrys", durable_name=name, filter_subject=f"jobs.{key}", ack_policy="explicit", ack_wait=2)
+        consumers.add(name)
+    # The driver's `fetch` cannot tell an empty queue from a timeout.
+    request = json.dumps({"batch": 1, "no_wait": True}).encode()
+    inbox = await connection.subscribe(connection.new_inbox())
+    try:
+        await connection.publish(f"$JS.API.CONSUMER.MSG.NEXT.labrys.{name}", request, reply=inbox.subject)
+        message = await inbox.next_msg(1)
+    finally:
+        await inbox.unsubscribe()
+    if message.data:
+        # A lost acknowledgement leads to a redelivery, which `total-queue` allows.
+        await message.ack()
+        return json.loads(message.data)
+    state = await js.consumer_info("labrys", name)
+    if message.headers.get("Status") != "404" or state.num_ack_pending or state.num_pending:
+        raise labrys.Fail("messages are pending")
+
+async def perform(op):
+    await harmless(connect(op.timeout * 0.9))
+    if op.f == "produce":
+        return await publish(f"log.{op.key}", op.value)
+    if op.f == "fetch":
+        return await fetch(f"log.{op.key}", op.value)
+    if op.f == "enqueue":
+        await publish(f"jobs.{op.key}", op.value)
+        return op.value
+    return await (dequeue(op.key) if op.f == "dequeue" else register(op))
+
+loop = asyncio.new_event_loop()
+if len(sys.argv) > 3:
+    loop.run_until_complete(create(int(sys.argv[3]), sys.argv[4]))
+    loop.run_until_complete(connection.close())
+else:
+    import labrys
+
+    # A `dequeue` removes a message only if it returns it.
+    labrys.client(lambda op: loop.run_until_complete(asyncio.wait_for(perform(op), op.timeout * 0.9)), reads=["read", "fetch", "dequeue"])

@@ -1,58 +1,57 @@
-"""Labrys client for PostgreSQL (docs/clients.md): registers and transactions, one table row for each key."""
-import json, re, socket, struct, sys
+"""Labrys client for PostgreSQL (docs/clients.md), on libpq through psycopg2, with one table row for each key.
 
-own, primary, port, reads, commit, consistency = sys.argv[1:]
+`primaries` lists the nodes that may be the primary. The client keeps to the first one that accepts writes, starting with its own.
+"""
+import json, re, select, sys, time
+import labrys, psycopg2
+from psycopg2 import extensions
+
+own, primaries, port, reads, commit, consistency = sys.argv[1:]
+primaries = sorted(primaries.split(","), key=lambda address: address != own)
 if commit == "mixed":
-    commit = "local" if own == primary else "remote_apply"
+    commit = "local" if own in primaries else "remote_apply"
 # PostgreSQL's REPEATABLE READ is snapshot isolation. Standbys support nothing stricter.
 LEVELS = {"snapshot-isolation": "REPEATABLE READ", "serializable": "SERIALIZABLE"}
 LEVEL = LEVELS.get(re.sub("^(strong-session|strong|strict)-", "", consistency))
-# SQLSTATEs that imply a rollback: write on a standby, serialization failure, deadlock.
-ROLLED_BACK = ("25006", "40001", "40P01")
+# SQLSTATEs that imply a rollback: serialization failure and deadlock.
+CONFLICTS = ("40001", "40P01")
+connections, deadline = {}, 0
 
-class Refused(Exception):
-    """An error returned by the server, or a rejection by this client."""
+def wait(connection):
+    """Gives libpq's calls a deadline. The driver closes the connection if this raises an exception."""
+    while (state := connection.poll()) != extensions.POLL_OK:
+        wanted = ([connection], []) if state == extensions.POLL_READ else ([], [connection])
+        if not any(select.select(*wanted, [], max(deadline - time.monotonic(), 0))):
+            raise TimeoutError("no reply")
 
-class PostgreSql:
-    """A minimal implementation of the PostgreSQL protocol: one statement at a time."""
-    def __init__(self, address, timeout):
-        self.socket = socket.create_connection((address, int(port)), 0.5)
-        self.socket.settimeout(timeout)
-        self.replies = self.socket.makefile("rb")
-        settings = f"user\0postgres\0database\0postgres\0synchronous_commit\0{commit}\0\0"
-        self.call(b"", struct.pack("!i", 3 << 16) + settings.encode())
+def connect(is_local):
+    global deadline
+    end, problem = deadline, None
+    for address in [own] if is_local else list(primaries):
+        deadline = min(end, time.monotonic() + 1)
+        try:
+            connection = psycopg2.connect(
+                host=address, port=port, user="postgres", sslmode="disable", gssencmode="disable",
+                target_session_attrs="any" if is_local else "read-write", options=f"-c synchronous_commit={commit}",
+            )
+            connection.autocommit = True
+            return connection.cursor()
+        except (OSError, psycopg2.Error) as error:
+            problem = error
+            if not is_local:
+                primaries.append(primaries.pop(0))
+        finally:
+            deadline = end
+    raise labrys.Fail(f"cannot connect: {problem}".strip())
 
-    def execute(self, statement):
-        return self.call(b"Q", statement.encode() + b"\0")
-
-    def call(self, kind, body):
-        """Returns the first column of a query's last row, or the number of rows that were changed."""
-        self.socket.sendall(kind + struct.pack("!i", len(body) + 4) + body)
-        result, error = None, None
-        while True:
-            head = self.replies.read(5)
-            if len(head) < 5:
-                raise OSError(f"connection lost: {error}")
-            kind, length = struct.unpack("!ci", head)
-            body = self.replies.read(length - 4)
-            if len(body) < length - 4:
-                raise OSError(f"connection lost: {error}")
-            if kind == b"E":
-                fields = {field[:1]: field[1:].decode() for field in body.split(b"\0")}
-                error = Refused(fields[b"C"], fields[b"M"])
-            elif kind == b"D":
-                result = body[6:].decode()
-            elif kind == b"C" and body.startswith((b"INSERT", b"UPDATE")):
-                result = int(body[:-1].split()[-1])
-            elif kind == b"Z":
-                if error:
-                    raise error
-                return result
+def query(db, statement):
+    db.execute(statement)
+    return (db.fetchone() or [None])[0]
 
 def step(db, action, key, value):
     """Runs one step and returns the value read or written. Lists are stored with leading commas: `,5,6`."""
     if action == "r":
-        found = db.execute(f"SELECT value FROM registers WHERE key = {key}")
+        found = query(db, f"SELECT value FROM registers WHERE key = {key}")
         return found and json.loads(f"[{found[1:]}]" if found[0] == "," else found)
     new, changed = (f",{value}", "registers.value || excluded.value") if action == "append" else (value, "excluded.value")
     db.execute(f"INSERT INTO registers VALUES ({key}, '{new}') ON CONFLICT (key) DO UPDATE SET value = {changed}")
@@ -61,54 +60,57 @@ def step(db, action, key, value):
 def insert(db, key, rows):
     """Inserts a row if there is none. Each key owns a range of eight rows."""
     first = 8 * key
-    if db.execute(f"SELECT key FROM registers WHERE key BETWEEN {first} AND {first + 7}"):
-        raise Refused("not-empty")
+    if query(db, f"SELECT key FROM registers WHERE key BETWEEN {first} AND {first + 7}") is not None:
+        raise labrys.Fail("not-empty")
     row = next(row for row in rows if row)
     db.execute(f"INSERT INTO registers VALUES ({first + row}, '{row}')")
     return rows
 
-def perform(db, f, key, value):
-    """Returns the completion. Once `db.commits` is set, an error may follow a successful commit."""
-    if f == "generate":
-        db.commits = True
-        return {"type": "ok", "value": int(db.execute("SELECT nextval('ids')"))}
-    if f in ("txn", "insert"):
-        if LEVEL is None:
-            raise Refused(f"unsupported isolation level: {consistency}")
-        db.execute(f"BEGIN ISOLATION LEVEL {db.level}")
+def statements(db, op):
+    if op.f == "generate":
+        return query(db, "SELECT nextval('ids')")
+    if op.f == "insert":
+        return insert(db, op.key, op.value)
+    if op.f == "txn":
+        return [[action, key, step(db, action, key, value)] for action, key, value in op.value]
+    if op.f == "cas":
+        db.execute(f"UPDATE registers SET value = '{op.value[1]}' WHERE key = {op.key} AND value = '{op.value[0]}'")
+        if not db.rowcount:
+            raise labrys.Fail("another value" if reads == "confirmed" else "precondition-failed")
+        return op.value
+    return step(db, {"read": "r", "write": "w", "add": "append"}[op.f], op.key, op.value)
+
+def execute(op):
+    global deadline
+    deadline = time.monotonic() + op.timeout * 0.9
+    is_read = op.f == "read" or op.f == "txn" and all(action == "r" for action, _, _ in op.value)
+    is_local = is_read and reads == "own" and own not in primaries
+    level = "REPEATABLE READ" if is_local else LEVEL if op.f in ("txn", "insert") else "READ COMMITTED"
+    if level is None:
+        raise labrys.Fail(f"unsupported isolation level: {consistency}")
+    db = connections[is_local] = connections.get(is_local) or connect(is_local)
+    node, may_commit = db.connection.info.host, False
+    try:
         try:
-            if f == "insert":
-                result = insert(db, key, value)
-            else:
-                result = [[action, key, step(db, action, key, value)] for action, key, value in value]
-            db.commits = f == "insert" or any(action != "r" for action, _, _ in value)
-            db.execute("COMMIT")
-        except Refused:
+            db.execute(f"BEGIN ISOLATION LEVEL {level}")
+            result = statements(db, op)
+        except (labrys.Fail, extensions.TransactionRollbackError):
             db.execute("ROLLBACK")
             raise
-        return {"type": "ok", "value": result}
-    db.commits = f != "read"
-    if f == "cas":
-        found = db.execute(f"UPDATE registers SET value = '{value[1]}' WHERE key = {key} AND value = '{value[0]}'")
-        return {"type": "ok"} if found else {"type": "fail", "error": "precondition-failed"}
-    return {"type": "ok", "value": step(db, "r" if f == "read" else "w", key, value)}
+        if is_read and reads == "confirmed":
+            # A record in the log makes the commit wait for a standby, which a deposed primary no longer has.
+            db.execute("SELECT pg_logical_emit_message(true, '', '')")
+        may_commit = not is_read
+        db.execute("COMMIT")
+        return labrys.Result(result, node=node)
+    except (OSError, psycopg2.Error) as error:
+        code = getattr(error, "pgcode", None)
+        if code not in CONFLICTS:
+            # This also rolls back the open transaction.
+            connections.pop(is_local).connection.close()
+        if may_commit and code not in CONFLICTS:
+            raise
+        raise labrys.Fail(code or repr(error), node=node)
 
-def is_read(op):
-    return op["f"] == "read" or op["f"] == "txn" and all(action == "r" for action, _, _ in op["value"])
-
-connections = {}
-for line in sys.stdin:
-    op = json.loads(line)
-    address = own if reads == "own" and is_read(op) else primary
-    db = connections.get(address)
-    try:
-        db = connections[address] = db or PostgreSql(address, op["timeout_ms"] / 1000)
-        db.socket.settimeout(op["timeout_ms"] / 1000)
-        db.commits, db.level = False, LEVEL if address == primary else "REPEATABLE READ"
-        answer = perform(db, op["f"], op.get("key"), op["value"])
-    except (OSError, Refused) as error:
-        is_unknown = db and db.commits and error.args[0] not in ROLLED_BACK
-        answer = {"type": "info" if is_unknown else "fail", "error": str(error)}
-        # Closing the connection rolls back the open transaction.
-        connections[address] = None if isinstance(error, OSError) else db
-    print(json.dumps({**answer, "node": address}), flush=True)
+extensions.set_wait_callback(wait)
+labrys.client(execute, reads=["read"])

@@ -12,6 +12,7 @@
 #![warn(missing_docs)]
 
 pub mod bugs;
+mod drivers;
 pub mod etcd;
 mod http;
 #[cfg(test)]
@@ -25,13 +26,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use include_dir::{Dir, include_dir};
-use labrys_harness::config::{ATTACHED, ClockBy, ConfigError, NETNS, TestConfig, TestOptions, invalid};
+use labrys_harness::config::{ATTACHED, ClockBy, ConfigError, NETNS, NO_WORKLOAD, TestConfig, TestOptions, invalid};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
 use labrys_harness::swarm;
-use labrys_harness::system::{ClientKind, Condition, Description, Protocol, System, Variables};
+use labrys_harness::system::{ClientKind, Condition, Description, Protocol, System, Variables, find_programs};
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
+use labrys_workloads::register;
 
 static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR");
 
@@ -90,14 +92,16 @@ fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), Conf
         return Err(invalid("--system", problem));
     };
     labrys_sanitize::fs::check_name(version).map_err(|problem| invalid("--system", problem))?;
-    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
-    let cache = std::env::var_os("XDG_CACHE_HOME")
-        .map(PathBuf::from)
-        .or_else(home)
-        .unwrap_or_else(std::env::temp_dir);
-    let directory = cache.join("labrys").join(format!("{}-{version}", system.name));
+    let directory = cache().join(format!("{}-{version}", system.name));
     let variables = version_variables(version, &directory);
     Ok((PathBuf::from(variables.fill(&versions.program)), directory))
+}
+
+/// Returns the directory of everything that [`install`] installs.
+fn cache() -> PathBuf {
+    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
+    cache.unwrap_or_else(std::env::temp_dir).join("labrys")
 }
 
 fn version_variables(version: &str, directory: &Path) -> Variables {
@@ -107,25 +111,34 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
     variables
 }
 
-/// Installs `NAME@VERSION` for [`find`] unless it is already installed. Returns the path of the program.
+/// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are already installed. Returns the path of
+/// the node program.
+///
+/// # Errors
+/// An installer failed, or another program that the system needs is missing.
 pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
     let failed = |problem: String| invalid("install", problem);
-    let (base_name, version) = name.split_once('@').ok_or_else(|| unknown(name))?;
-    if !names().contains(&base_name) {
-        return Err(unknown(base_name));
+    let versioned = name.split_once('@').filter(|(plain, _)| names().contains(plain));
+    let system = find_unversioned(versioned.map_or(name, |(plain, _)| plain))?;
+    if let Some((_, version)) = versioned {
+        let (program, directory) = program_of(&system, version)?;
+        if let Some(versions) = system.description.versions.as_ref().filter(|_| !program.exists()) {
+            run(&version_variables(version, &directory).fill_line(&versions.install)).map_err(failed)?;
+        }
+        if !program.exists() {
+            return Err(failed(format!("the installer of {name} did not create {}", program.display())));
+        }
     }
-    let system = find_unversioned(base_name)?;
-    let (program, directory) = program_of(&system, version)?;
-    if program.exists() {
-        return Ok(program);
-    }
-    let line = system.description.versions.map(|versions| versions.install).unwrap_or_default();
-    let line = version_variables(version, &directory).fill_line(&line);
-    let status = std::process::Command::new(&line[0]).args(&line[1..]).status();
-    match status {
-        Ok(status) if status.success() && program.exists() => Ok(program),
-        Ok(status) => Err(failed(format!("`{}`: {status}, and no {}", line.join(" "), program.display()))),
-        Err(error) => Err(failed(format!("`{}`: {error}", line.join(" ")))),
+    drivers::install(&system.description).map_err(failed)?;
+    Ok(find_programs(&find(name)?).map_err(|error| failed(error.to_string()))?.swap_remove(0))
+}
+
+/// Runs an installer, whose output goes to the terminal.
+fn run(line: &[String]) -> Result<(), String> {
+    match std::process::Command::new(&line[0]).args(&line[1..]).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("`{}`: {status}", line[0])),
+        Err(error) => Err(format!("`{}`: {error}", line[0])),
     }
 }
 
@@ -177,7 +190,9 @@ fn system(
     mut description: Description,
     (directory, files): Location,
 ) -> Result<System, ConfigError> {
-    description.anchor_paths(&directory);
+    // A built-in system has no directory until a run unpacks it.
+    description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
+    drivers::require(&mut description, name);
     let protocol = match &description.client {
         ClientKind::Program(_) | ClientKind::None => None,
         ClientKind::Protocol { name: protocol, settings } => {
@@ -204,6 +219,17 @@ fn protocol_of(
         defaults.set(option, described.default.clone().unwrap_or_default());
     }
     make(settings, &defaults).map_err(|problem| format!("`client`: {problem}"))
+}
+
+/// Returns the system with the client for `workload`. A built-in client has only registers, and leaves the rest to `other-client`.
+pub fn for_workload(mut system: System, workload: &str) -> System {
+    let has_registers = labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
+    let is_other = !has_registers && workload != NO_WORKLOAD;
+    if let Some(command) = system.description.other_client.take_if(|_| is_other) {
+        system.description.client = ClientKind::Program(command);
+        drivers::require(&mut system.description, &system.name);
+    }
+    system
 }
 
 /// Resolves `options` into a complete configuration and its system, applying the system's defaults. `fresh_seed` is used if no
@@ -242,6 +268,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let workload = options.workload.clone().unwrap_or_else(|| TestConfig::defaults().workload);
     options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
     let config = options.resolve(fresh_seed)?;
+    let system = for_workload(system, &config.workload);
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
@@ -295,8 +322,8 @@ mod tests {
             ),
             ("system = 'etcd'\ndefect = ['bad-luck']", "--defect: `etcd` has no bugs to enable"),
             (
-                "system = 'etcd'\nworkload = 'lease'",
-                "--workload: `etcd` does not support `lease`. Use register",
+                "system = 'etcd'\nworkload = 'kafka'",
+                "--workload: `etcd` does not support `kafka`. Use register",
             ),
             (
                 &at_failpoint("lunch", "exit"),
@@ -346,18 +373,18 @@ mod tests {
             resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0.nemesis
         };
         assert_eq!(nemesis("nemesis = ['all']"), ["all"]);
-        let of_etcd = nemesis("system = 'etcd'\nnemesis = ['all=3s']");
+        let of_example = nemesis("system = 'example'\nnemesis = ['all=3s']");
         assert!(
-            of_etcd.contains(&"kill=3s".to_owned()) && !of_etcd.contains(&"clock=3s".to_owned()),
-            "{of_etcd:?}"
+            of_example.contains(&"kill=3s".to_owned()) && !of_example.contains(&"clock=3s".to_owned()),
+            "{of_example:?}"
         );
         let by_library = nemesis("system = 'redis'\nnemesis = ['all']\nclock-by = 'libfaketime'");
         assert!(by_library.contains(&"clock".to_owned()), "{by_library:?}");
         assert!(
-            !of_etcd.iter().any(|kind| kind.starts_with("membership") || kind.starts_with("application"))
+            !of_example.iter().any(|kind| kind.starts_with("membership") || kind.starts_with("application"))
         );
-        let refused = of("system = 'etcd'\nnemesis = ['membership']").err().map(|error| error.to_string());
-        assert!(refused.unwrap_or_default().starts_with("--nemesis: `etcd` has no `commands`"));
+        let refused = of("system = 'example'\nnemesis = ['membership']").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--nemesis: `example` has no `commands`"));
         let refused = of("system = 'etcd'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
         assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `etcd` has no commands"));
     }
@@ -395,6 +422,29 @@ mod tests {
             }
         }
         (0..100).for_each(|seed| drop(run("labrys-store", SIMULATOR, seed)));
+    }
+
+    #[test]
+    fn only_workloads_beyond_registers_use_the_other_client_and_need_its_driver() {
+        let of_redis = |workload: &str| {
+            let system = of(&format!("system = 'redis'\nworkload = '{workload}'")).expect(workload);
+            let Description { client, needs, .. } = system.description;
+            (matches!(client, ClientKind::Program(_)), needs.iter().any(|path| path.ends_with("python-packages")))
+        };
+        assert_eq!(["register", "sessions", "lock"].map(of_redis), [(false, false), (false, false), (true, true)]);
+    }
+
+    #[test]
+    fn the_workload_files_of_built_in_systems_are_among_their_files() {
+        let mut count = 0;
+        for name in names() {
+            let system = find(name).unwrap_or_else(|error| panic!("{error}"));
+            for workload in system.description.workloads.iter().filter(|name| name.ends_with(".py")) {
+                count += 1;
+                assert!(system.files.iter().any(|(file, _)| format!("{{system}}/{file}") == *workload), "{workload}");
+            }
+        }
+        assert!(count > 0);
     }
 
     #[test]

@@ -1,106 +1,176 @@
-"""Labrys client for ZooKeeper (docs/clients.md), with one znode per key."""
-import json, socket, struct, sys
+"""Labrys client for ZooKeeper (docs/clients.md), on Kazoo, with one znode per key. It uses one node and never retries a request."""
+import json, logging, sys, threading, time
+import labrys
+from kazoo.client import KazooClient
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, RolledBackError, RuntimeInconsistency
+from kazoo.protocol.states import Callback
 
-address, port, reads = sys.argv[1], int(sys.argv[2]), sys.argv[3]
-CREATE, GET, SET, SYNC = 1, 4, 5, 9
-NO_NODE, BAD_VERSION, NODE_EXISTS = -101, -103, -110
+server, reads = sys.argv[1:]
+logging.disable()
+deadline = 0
 
-def text(value):
-    data = str(value).encode()
-    return struct.pack("!i", len(data)) + data
+def session():
+    """Starts a session. Its timeout exceeds the TTL of every lock."""
+    client = KazooClient(server, timeout=4, connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 0.3})
+    return client, client.start_async()
 
-class Session:
-    """A minimal implementation of the ZooKeeper protocol: one request at a time."""
-    def __init__(self, timeout):
-        self.socket = socket.create_connection((address, port), 0.5)
-        self.socket.settimeout(timeout)
-        self.replies = self.socket.makefile("rb")
-        self.count = 0
-        self.send(struct.pack("!iqiqi", 0, 0, 10000, 0, 16) + bytes(16))
-        self.receive()
+def remaining():
+    return max(deadline - time.monotonic(), 0.001)
 
-    def send(self, body):
-        self.socket.sendall(struct.pack("!i", len(body)) + body)
+def wait(request):
+    return request.get(timeout=remaining())
 
-    def receive(self):
-        head = self.replies.read(4)
-        length = struct.unpack("!i", head)[0] if len(head) == 4 else 0
-        body = self.replies.read(length)
-        if not body or len(body) < length:
-            raise OSError("connection lost")
-        return body
-
-    def call(self, kind, body):
-        """Sends a request and returns the error code and the rest of the reply."""
-        self.count += 1
-        self.send(struct.pack("!ii", self.count, kind) + body)
-        while True:
-            reply = self.receive()
-            number, _, code = struct.unpack("!iqi", reply[:16])
-            if number == self.count:
-                return code, reply[16:]
-
-def get(session, path):
-    """Returns the value and its version."""
-    code, reply = session.call(GET, text(path) + b"\0")
-    if code == NO_NODE:
-        return None, None
-    if code:
-        raise OSError(f"error {code}")
-    length = struct.unpack("!i", reply[:4])[0]
-    return int(reply[4:4 + length]), struct.unpack("!i", reply[4 + length + 32:4 + length + 36])[0]
-
-def create(session, path, value):
-    """Creates a znode and returns the error code."""
-    anyone = struct.pack("!ii", 1, 31) + text("world") + text("anyone")
-    return session.call(CREATE, text(path) + text(value) + anyone + struct.pack("!i", 0))[0]
-
-def change(session, path, value, version=-1):
-    """Sets a znode's data and returns the error code. Version -1 matches any version."""
-    return session.call(SET, text(path) + text(value) + struct.pack("!i", version))[0]
-
-def perform(session, f, key, value):
-    path = f"/r{key}"
-    if f == "read":
-        if reads == "sync" and session.call(SYNC, text(path))[0]:
-            raise OSError("no sync")
-        return {"type": "ok", "value": get(session, path)[0]}
-    if f == "write":
-        code = change(session, path, value)
-        if code == NO_NODE:
-            code = create(session, path, value)
-        if code == NODE_EXISTS:
-            code = change(session, path, value)
-    else:
-        found, version = get(session, path)
-        if found != value[0]:
-            # This read may be stale, so a mismatch proves nothing about the current value.
-            return {"type": "fail", "error": "another value"}
-        # Condition on the version, because another client may have written since the read.
-        code = create(session, path, value[1]) if found is None else change(session, path, value[1], version)
-    if code == 0:
-        return {"type": "ok"}
-    return {"type": "fail" if code in (BAD_VERSION, NO_NODE, NODE_EXISTS) else "info", "error": f"error {code}"}
-
-def mode():
-    """Returns the server's mode: `leader`, `follower`, or None."""
-    connection = socket.create_connection((address, port), 0.5)
-    connection.sendall(b"srvr")
-    lines = connection.makefile().read().splitlines()
-    return next((line[6:] for line in lines if line.startswith("Mode: ")), None)
-
-if reads == "mode":
-    sys.exit(0 if mode() in sys.argv[4:] else 1)
-session = None
-for line in sys.stdin:
-    op = json.loads(line)
-    sent = False
+def harmless(function, *arguments):
+    """Calls a function whose effects the history cannot show, so that any error is a `fail`."""
     try:
-        session = session or Session(op["timeout_ms"] / 1000)
-        session.socket.settimeout(op["timeout_ms"] / 1000)
-        sent = True
-        answer = perform(session, op["f"], op["key"], op["value"])
-    except OSError as error:
-        answer = {"type": "info" if sent and op["f"] != "read" else "fail", "error": str(error)}
-        session = None
-    print(json.dumps(answer), flush=True)
+        return function(*arguments)
+    except Exception as error:
+        raise labrys.Fail(repr(error))
+
+def encode(value):
+    return json.dumps(value).encode()
+
+def ensure(path):
+    try:
+        wait(zk.create_async(path, encode(None)))
+    except NodeExistsError:
+        pass
+
+def get(path, watch=None):
+    """Returns the value and its version, from the client's own node."""
+    try:
+        data, stat = wait(zk.get_async(path, watch))
+        return json.loads(data or "null"), stat.version
+    except NoNodeError:
+        return None, None
+
+def read(path):
+    """Like `get`, but first lets the node catch up. Only a write needs a quorum: a deposed leader still answers `sync`."""
+    if reads == "write":
+        try:
+            wait(zk.set_async("/barrier", b""))
+        except NoNodeError:
+            ensure("/barrier")
+    elif reads == "sync":
+        wait(zk.sync_async(path))
+    return get(path)
+
+def commit(transaction, error):
+    """Commits a `multi`. It fails with `error` if one of its conditions is false."""
+    for result in wait(transaction.commit_async()):
+        if isinstance(result, (BadVersionError, NodeExistsError, NoNodeError)):
+            raise labrys.Fail(error)
+        if isinstance(result, Exception) and not isinstance(result, (RolledBackError, RuntimeInconsistency)):
+            raise result
+
+def write_if(path, value, version, error):
+    """Writes if the znode has this version, or is missing for None. Returns the new version."""
+    try:
+        if version is None:
+            wait(zk.create_async(path, encode(value)))
+            return 0
+        return wait(zk.set_async(path, encode(value), version)).version
+    except (BadVersionError, NodeExistsError, NoNodeError):
+        raise labrys.Fail(error)
+
+def transact(steps):
+    """Reads the keys, and commits a `multi` that checks all their versions. A read-only one also goes through the quorum."""
+    found = {}
+    for key in {key for _, key, _ in steps}:
+        found[key] = harmless(get, f"/{key}")
+        if found[key][1] is None:
+            harmless(ensure, f"/{key}")
+            found[key] = None, 0
+    values, transaction = {key: value for key, (value, _) in found.items()}, zk.transaction()
+    for key, (_, version) in found.items():
+        transaction.check(f"/{key}", version)
+    for step in steps:
+        f, key, value = step
+        if f == "r":
+            step[2] = values[key]
+        else:
+            values[key] = [*(values[key] or []), value] if f == "append" else value
+            transaction.set_data(f"/{key}", encode(values[key]))
+    commit(transaction, "conflict")
+    return steps
+
+def acquire(path, ttl):
+    """The lock recipe: the lowest ephemeral child holds the lock. It has its own session, which ends after the TTL."""
+    if get(path)[1] is None:
+        ensure(path)
+    if wait(zk.get_children_async(path)):
+        return None
+    holder, connected = session()
+    token = None
+    try:
+        if connected.wait(remaining()):
+            own = wait(holder.create_async(f"{path}/", ephemeral=True, sequence=True)).rpartition("/")[2]
+            token = int(own) + 1 if own == min(wait(holder.get_children_async(path))) else None
+        return token
+    finally:
+        end = threading.Timer(ttl if token else 0, lambda: (holder.stop(), holder.close()))
+        end.daemon = True
+        end.start()
+
+def lock(op, path):
+    if op.f == "acquire":
+        token = harmless(acquire, path, op.value / 1000)
+        if token is None:
+            raise labrys.Fail("held")
+        return token
+    transaction = zk.transaction()
+    if op.f == "release":
+        transaction.delete(f"{path}/{op.value - 1:010}")
+    else:
+        transaction.check(f"{path}/{op.value[0] - 1:010}", 0)
+        transaction.set_data(path, encode(op.value[1]))
+    commit(transaction, "not-holder")
+
+def watch(path, seconds):
+    """Reads with a watch and reads again. Reports the versions, and whether the notification came before the second reply."""
+    events, delivered = [], threading.Event()
+    first = get(path, lambda event: events.append(event.type))[1]
+    time.sleep(seconds)
+    second = get(path)[1]
+    # Kazoo runs callbacks on another thread, in order of arrival.
+    zk.handler.dispatch_callback(Callback("watch", delivered.set, ()))
+    is_delivered, seen = delivered.wait(remaining()), list(events)
+    if not is_delivered or "NONE" in seen:
+        raise labrys.Fail("disconnected")
+    return {"first": first, "second": second, "notified": bool(seen), "third": get(path)[1]}
+
+def execute(op):
+    global deadline
+    deadline, path = time.monotonic() + op.timeout * 0.9, f"/{op.key}"
+    # Kazoo would queue the request until it has reconnected.
+    if not is_connected.wait(min(0.3, remaining())):
+        raise labrys.Fail("not connected")
+    if op.f == "txn":
+        return transact(op.value)
+    if op.f in ("acquire", "release", "write-if-held"):
+        return lock(op, path)
+    if op.f == "watch":
+        return watch(path, op.value)
+    if op.f == "generate":
+        return int(wait(zk.create_async(f"{path}/", sequence=True, makepath=True)).rpartition("/")[2])
+    if op.f == "read":
+        return read(path)[0]
+    if op.f == "get":
+        value, version = read(path)
+        return None if version is None else labrys.Result(value, etag=version)
+    if op.f in ("create", "put"):
+        return labrys.Result(etag=write_if(path, op.value, op.fields.get("if_match"), "precondition-failed"))
+    if op.f == "cas":
+        value, version = harmless(get, path)
+        if value != op.value[0]:
+            # Not `precondition-failed`: this read may be stale.
+            raise labrys.Fail("another value")
+        write_if(path, op.value[1], version, "conflict")
+        return op.value
+    try:
+        wait(zk.set_async(path, encode(op.value)))
+    except NoNodeError:
+        write_if(path, op.value, None, "conflict")
+
+zk, is_connected = session()
+labrys.client(execute, reads=["read", "get", "watch"])

@@ -51,6 +51,11 @@ pub struct Description {
     /// The clients: a built-in protocol, or the command of a program.
     #[serde(default)]
     pub client: ClientKind,
+    /// The command of a client program for the workloads that the built-in `client` does not support.
+    pub other_client: Option<Vec<String>>,
+    /// Requirements for pip, such as the client's driver. `labrys system install` provides them.
+    #[serde(default)]
+    pub python_packages: Vec<String>,
     /// The workloads that the clients support: names, or files relative to the description.
     #[serde(default = "register_only")]
     pub workloads: Vec<String>,
@@ -414,8 +419,12 @@ impl Description {
         }
         self.commands(&Variables::default()).map_err(|error| format!("`commands`: {}", error.message()))?;
         let known = Variables::names_of(self);
-        let lines =
-            [("start", Some(&self.start)), ("ready", self.ready.as_ref()), ("leads", self.leads.as_ref())];
+        let lines = [
+            ("start", Some(&self.start)),
+            ("ready", self.ready.as_ref()),
+            ("leads", self.leads.as_ref()),
+            ("other-client", self.other_client.as_ref()),
+        ];
         let given = lines.into_iter().filter_map(|(field, line)| Some((field, line?)));
         let lists = [("prepare", &self.prepare), ("form-cluster", &self.form_cluster)];
         let of_lists =

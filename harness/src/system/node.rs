@@ -104,6 +104,7 @@ pub(super) fn variables_of(
             ("program", path(&program(system, member, directory, settings))),
             ("system", path(&system_directory(system, directory, settings))),
             ("seed", settings.seed.fork(&system.short_name()).fork_index(node as u64).to_string()),
+            ("workload", settings.workload.to_owned()),
             ("consistency", settings.consistency.clone()),
             ("clock-file", path(&directory.join("clock.json"))),
         ];

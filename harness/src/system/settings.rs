@@ -60,6 +60,8 @@ pub struct ClusterSettings {
     /// An operation that tests whether a node is ready. It is not recorded in the history. If this is `None`, a node is ready once it
     /// accepts connections.
     pub probe: Option<Op>,
+    /// The name of the workload, if it is built in.
+    pub workload: &'static str,
     /// Whether the workload is a file. If so, an `ok` reply without a value is recorded as nil. Otherwise it is recorded with the
     /// operation's argument.
     pub has_own_workload: bool,
@@ -83,6 +85,7 @@ impl ClusterSettings {
             has_uploaded_files: false,
             running: None,
             probe: Some(register_probe()),
+            workload: "",
             has_own_workload: false,
         }
     }
@@ -91,7 +94,8 @@ impl ClusterSettings {
     pub fn for_workload(self, workload: &Source, description: &Description) -> ClusterSettings {
         let (probe, has_own_workload) =
             (workload.probe(description.supports_register()), matches!(workload, Source::Program(_)));
-        ClusterSettings { probe, has_own_workload, ..self }
+        let workload = if let Source::BuiltIn(entry) = workload { entry.name } else { "" };
+        ClusterSettings { probe, workload, has_own_workload, ..self }
     }
 
     /// Returns a node's client port.

@@ -12,6 +12,7 @@
 //! | `{program}` | the path of its program |
 //! | `{system}` | the directory of the description |
 //! | `{seed}` | a per-node seed, derived from the run's seed |
+//! | `{workload}` | the name of the workload; empty for a file |
 //! | `{consistency}` | the isolation level that transactions must satisfy, or the guarantee of sessions |
 //! | `{clock-file}` | the file that changes its clock |
 //!
@@ -31,7 +32,7 @@ use labrys_workloads::register::RegisterOp;
 
 use super::Description;
 
-const NODE_VARIABLES: [&str; 18] = [
+const NODE_VARIABLES: [&str; 19] = [
     "role",
     "group",
     "group-number",
@@ -48,6 +49,7 @@ const NODE_VARIABLES: [&str; 18] = [
     "program",
     "system",
     "seed",
+    "workload",
     "consistency",
     "clock-file",
 ];

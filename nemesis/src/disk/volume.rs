@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use labrys_seed::Rng;
@@ -185,8 +185,8 @@ impl Volume {
         Ok(ino)
     }
 
-    pub fn make_directory(&mut self, directory: Ino, name: &OsStr) -> io::Result<Ino> {
-        fs::create_dir(self.path_of(directory, name)?)?;
+    pub fn make_directory(&mut self, directory: Ino, name: &OsStr, mode: u32) -> io::Result<Ino> {
+        fs::DirBuilder::new().mode(mode | 0o700).create(self.path_of(directory, name)?)?;
         Ok(self.add(directory, name, false))
     }
 

@@ -1,0 +1,66 @@
+"""Labrys client for Redis (docs/clients.md), on redis-py without retries. Usage: client.py sentinel|cluster ADDRESS PORT."""
+import sys
+import labrys, redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+mode, address, port = sys.argv[1], sys.argv[2], int(sys.argv[3])
+# KEYS are the register, its lock and the lock's last token.
+HELD = "if redis.call('GET', KEYS[2]) ~= ARGV[1] then return false end "
+SCRIPTS = {
+    "cas": ("precondition-failed", "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return false end return redis.call('SET', KEYS[1], ARGV[2])"),
+    "acquire": ("held", """
+        if not redis.call('SET', KEYS[2], '', 'NX', 'PX', ARGV[1]) then return false end
+        local token = redis.call('INCR', KEYS[3])
+        redis.call('SET', KEYS[2], token, 'KEEPTTL')
+        return token"""),
+    "write-if-held": ("not-holder", HELD + "return redis.call('SET', KEYS[1], ARGV[2])"),
+    "release": ("not-holder", HELD + "return redis.call('DEL', KEYS[2])"),
+}
+# Redis returns these before it executes anything.
+REJECTIONS = (redis.BusyLoadingError, redis.ReadOnlyError, redis.exceptions.ClusterDownError, redis.exceptions.MovedError)
+db = None
+
+def connect(timeout):
+    settings = dict(protocol=2, socket_timeout=timeout, socket_connect_timeout=0.5, retry=Retry(NoBackoff(), 0))
+    if mode == "cluster":
+        return redis.RedisCluster(address, port, require_full_coverage=False, dynamic_startup_nodes=False, **settings)
+    primary = redis.Redis(*redis.Redis(address, port, **settings).sentinel_get_master_addr_by_name("main"), **settings)
+    primary.ping()
+    return primary
+
+def perform(op):
+    # The braces put the three keys in one hash slot.
+    keys = [f"{{{op.key}}}{suffix}" for suffix in ("", ":lock", ":token")]
+    if op.f == "add":
+        db.sadd(f"set-{keys[0]}", op.value)
+        return op.value
+    if op.f == "read" and op.value == []:
+        return sorted(map(int, db.smembers(f"set-{keys[0]}")))
+    if op.f == "read":
+        value = db.get(keys[0])
+        return value and int(value)
+    if op.f == "write":
+        db.set(keys[0], op.value)
+        return op.value
+    error, script = SCRIPTS[op.f]
+    result = db.eval(script, len(keys), *keys, *(op.value if isinstance(op.value, list) else [op.value]))
+    if not result:
+        raise labrys.Fail(error)
+    return result if op.f == "acquire" else op.value
+
+def execute(op):
+    global db
+    try:
+        db = db or connect(op.timeout * 0.9)
+    except Exception as error:
+        raise labrys.Fail(repr(error))
+    try:
+        return perform(op)
+    except (redis.RedisError, redis.exceptions.RedisClusterException) as error:
+        db = None
+        if isinstance(error, REJECTIONS) or " connecting to " in str(error):
+            raise labrys.Fail(repr(error))
+        raise
+
+labrys.client(execute, reads=["read"])
