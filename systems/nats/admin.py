@@ -1,24 +1,26 @@
-"""Usage: admin.py SERVER COMMAND. Changes the stream's Raft group, for application faults."""
-import asyncio, json, random, sys
-import nats
+"""Usage: admin.py ADDRESS:PORT COMMAND. Changes the stream's Raft group, for application faults, which run without the driver."""
+import json, random, socket, sys
 
-async def main(server, command):
-    connection = await nats.connect(server, allow_reconnect=False, connect_timeout=1, max_reconnect_attempts=1, reconnect_time_wait=0)
+node, command = sys.argv[1:]
+server = socket.create_connection(node.split(":"), 1)
+lines = server.makefile("rb")
+inbox = f"_INBOX.{random.getrandbits(64)}"
+server.sendall(f'CONNECT {{"verbose": false}}\r\nSUB {inbox} 1\r\n'.encode())
 
-    async def call(subject, **request):
-        reply = json.loads((await connection.request(f"$JS.API.STREAM.{subject}", json.dumps(request).encode() if request else b"", 1)).data)
-        if "error" in reply:
-            sys.exit(str(reply["error"]))
-        return reply
+def call(subject, **request):
+    body = json.dumps(request) if request else ""
+    server.sendall(f"PUB $JS.API.STREAM.{subject}.labrys {inbox} {len(body)}\r\n{body}\r\n".encode())
+    next(line for line in lines if line.startswith(b"MSG "))
+    reply = json.loads(lines.readline())
+    if "error" in reply:
+        sys.exit(str(reply["error"]))
+    return reply
 
-    if command == "step-down":
-        await call("LEADER.STEPDOWN.labrys")
-    else:
-        # One change at a time: removing a second peer before the first replacement has caught up may lose data.
-        followers = (await call("INFO.labrys"))["cluster"]["replicas"]
-        if not all(follower["current"] for follower in followers):
-            sys.exit("a follower is behind")
-        await call("PEER.REMOVE.labrys", peer=random.choice(followers)["name"])
-    await connection.close()
-
-asyncio.run(main(*sys.argv[1:]))
+if command == "step-down":
+    call("LEADER.STEPDOWN")
+else:
+    # One change at a time: removing a second peer before the first replacement has caught up may lose data.
+    followers = call("INFO")["cluster"]["replicas"]
+    if not all(follower["current"] for follower in followers):
+        sys.exit("a follower is behind")
+    call("PEER.REMOVE", peer=random.choice(followers)["name"])

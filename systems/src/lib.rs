@@ -373,18 +373,18 @@ mod tests {
             resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0.nemesis
         };
         assert_eq!(nemesis("nemesis = ['all']"), ["all"]);
-        let of_example = nemesis("system = 'example'\nnemesis = ['all=3s']");
+        let of_etcd = nemesis("system = 'etcd'\nnemesis = ['all=3s']");
         assert!(
-            of_example.contains(&"kill=3s".to_owned()) && !of_example.contains(&"clock=3s".to_owned()),
-            "{of_example:?}"
+            of_etcd.contains(&"kill=3s".to_owned()) && !of_etcd.contains(&"clock=3s".to_owned()),
+            "{of_etcd:?}"
         );
         let by_library = nemesis("system = 'redis'\nnemesis = ['all']\nclock-by = 'libfaketime'");
         assert!(by_library.contains(&"clock".to_owned()), "{by_library:?}");
-        assert!(
-            !of_example.iter().any(|kind| kind.starts_with("membership") || kind.starts_with("application"))
-        );
-        let refused = of("system = 'example'\nnemesis = ['membership']").err().map(|error| error.to_string());
-        assert!(refused.unwrap_or_default().starts_with("--nemesis: `example` has no `commands`"));
+        assert!(of_etcd.contains(&"application=3s".to_owned()), "{of_etcd:?}");
+        assert!(!of_etcd.iter().any(|kind| kind.starts_with("membership")), "{of_etcd:?}");
+        assert!(!by_library.iter().any(|kind| kind.starts_with("application")), "{by_library:?}");
+        let refused = of("system = 'etcd'\nnemesis = ['membership']").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--nemesis: `etcd` has no `commands`"));
         let refused = of("system = 'etcd'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
         assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `etcd` has no commands"));
     }
