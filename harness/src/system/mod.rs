@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
-use labrys_nemesis::{Family, FaultKind};
+use labrys_nemesis::Family;
 use labrys_testbed::Upload;
 
 use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, NO_WORKLOAD, TestConfig, is_path};
@@ -105,8 +105,7 @@ impl System {
         let has_clock = self.description.when.contains_key(&Condition::ClockFile)
             || config.clock_by == ClockBy::Libfaketime
             || config.testbed != NETNS;
-        let has_commands = self.description.commands.is_some();
-        if has_commands && has_clock {
+        if self.has_commands_for(Some(Family::Membership)) && has_clock {
             return Ok(config);
         }
         let mut nemesis = Vec::new();
@@ -118,11 +117,21 @@ impl System {
                 continue;
             };
             let all = TestConfig { nemesis: vec!["all".to_owned()], ..config.clone() }.fault_kinds()?;
-            let works = all.iter().filter(|kind| has_commands || !needs_commands(kind));
+            let works = all.iter().filter(|kind| self.has_commands_for(kind.family()));
             let works = works.filter(|kind| has_clock || kind.family() != Some(Family::Clock));
             nemesis.extend(works.map(|kind| format!("{kind}{interval}")));
         }
         Ok(TestConfig { nemesis, ..config })
+    }
+
+    /// Returns whether the description has the commands that faults of this family need, if any.
+    fn has_commands_for(&self, family: Option<Family>) -> bool {
+        let commands = self.description.commands.as_ref();
+        match family {
+            Some(Family::Application) => commands.is_some(),
+            Some(Family::Membership) => commands.is_some_and(|known| known.get("membership").is_some()),
+            _ => true,
+        }
     }
 
     /// Rejects a configuration that this system does not support.
@@ -149,17 +158,16 @@ impl System {
         config.check_target_names(&self.description.groups(&config.node_names()))?;
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
-        let unsupported = config.fault_kinds()?.into_iter().find(needs_commands);
-        if let Some(kind) =
-            unsupported.filter(|_| self.description.commands.is_none() && config.commands.0.is_empty())
-        {
+        let unsupported = config.fault_kinds()?.into_iter().find(|kind| {
+            let has_own = kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
+            !has_own && !self.has_commands_for(kind.family())
+        });
+        if let Some(kind) = unsupported {
             let problem =
-                format!("`{}` has no `commands` in its description, so `{kind}` does not work", self.name);
+                format!("`{}` has no `commands` for `{kind}` in its description", self.name);
             return Err(invalid("--nemesis", problem));
         }
-        let can_remove =
-            self.description.commands.as_ref().is_some_and(|known| known.get("membership").is_some());
-        if config.inbound_cut == InboundCut::Removed && !can_remove {
+        if config.inbound_cut == InboundCut::Removed && !self.has_commands_for(Some(Family::Membership)) {
             let problem =
                 format!("`{}` has no commands that remove a member. Use leader or follower", self.name);
             return Err(invalid("--inbound-cut", problem));
@@ -227,9 +235,4 @@ fn base_level(level: Level) -> &'static str {
         .iter()
         .find_map(|prefix| name.strip_prefix(prefix))
         .unwrap_or(name)
-}
-
-/// Returns whether a fault kind needs the description's `commands`.
-fn needs_commands(kind: &FaultKind) -> bool {
-    matches!(kind.family(), Some(Family::Application | Family::Membership))
 }
