@@ -1,7 +1,9 @@
-"""Range reads and range deletions are atomic, and see all of a multi-key transaction or none of it."""
+"""Range reads and range deletions are atomic, and see all of a multi-key transaction or none of it.
+
+The built-in model `ordered-kv` fits, but searches all keys at once. This one checks each prefix by itself.
+"""
 import collections, itertools, os
 
-model = "ordered-kv"
 ready = {"f": "get", "key": "none/a", "range_end": "none/b", "limit": 0}
 NAMES, CLIENTS_PER_PREFIX, OPERATIONS_PER_PREFIX = "abcd", 5, 100
 # An attached cluster still has the keys of earlier runs.
@@ -21,7 +23,26 @@ def generate(random, client):
         elif roll < 0.6:
             op = yield {"f": "delete", "key": start, "range_end": end}
         else:
-            op = yield {"f": "batch", "value": [["put", prefix + name, next(values)] for name in random.sample(NAMES, random.randint(1, 3))]}
+            op = yield {"f": "batch", "key": prefix, "value": [["put", prefix + name, next(values)] for name in random.sample(NAMES, random.randint(1, 3))]}
         # Each unknown outcome doubles the search, so move on to the next prefix after a few.
         if op.unknown:
             progress[group] += OPERATIONS_PER_PREFIX // 4
+
+initial = ()  # sorted pairs of a key and its value
+
+def partition(op):
+    return op.key.rpartition("/")[0]
+
+def read_only(op):
+    return op.f == "get"
+
+def step(state, op):
+    if op.f == "batch":
+        yield tuple(sorted({**dict(state), **{key: value for _, key, value in op.value}}.items()))
+        return
+    inside = [pair for pair in state if op.key <= pair[0] < op["range_end"]]
+    if op.f == "get":
+        if op.unknown or op.result == inside[:op["limit"] or None]:
+            yield state
+    elif op.unknown or op.result == len(inside):
+        yield tuple(pair for pair in state if pair not in inside)
