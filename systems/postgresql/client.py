@@ -6,7 +6,8 @@ import json, re, select, sys, time
 import labrys, psycopg2
 from psycopg2 import extensions
 
-own, primaries, port, reads, commit, consistency = sys.argv[1:]
+own, primaries, port, reads, commit, consistency, names = sys.argv[1:]
+names = dict(pair.split("=") for pair in names.split(","))
 primaries = sorted(primaries.split(","), key=lambda address: address != own)
 if commit == "mixed":
     commit = "local" if own in primaries else "remote_apply"
@@ -89,7 +90,7 @@ def execute(op):
     if level is None:
         raise labrys.Fail(f"unsupported isolation level: {consistency}")
     db = connections[is_local] = connections.get(is_local) or connect(is_local)
-    node, may_commit = db.connection.info.host, False
+    node, may_commit = names[db.connection.info.host], False
     try:
         try:
             db.execute(f"BEGIN ISOLATION LEVEL {level}")
