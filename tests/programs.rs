@@ -86,9 +86,14 @@ fn each_example_accepts_a_correct_history_and_rejects_one_more_operation() {
 fn the_checker_of_zookeepers_watches_rejects_each_anomaly() {
     let directory = tempfile::tempdir().unwrap();
     fs::copy(root().join("systems/zookeeper/watches.py"), directory.path().join("watches.py")).unwrap();
-    for (second, notified, third, code) in
-        [(2, true, 2, 0), (1, true, 2, 0), (1, false, 2, UNKNOWN), (2, false, 2, INVALID), (1, true, 1, INVALID), (0, true, 2, INVALID)]
-    {
+    for (second, notified, third, code) in [
+        (2, true, 2, 0),
+        (1, true, 2, 0),
+        (1, false, 2, UNKNOWN),
+        (2, false, 2, INVALID),
+        (1, true, 1, INVALID),
+        (0, true, 2, INVALID),
+    ] {
         let result = json!({"first": 1, "second": second, "notified": notified, "third": third});
         write_history(directory.path(), [json!({"f": "watch", "key": 0, "result": result})].iter());
         run(directory.path(), "check history.jsonl --model watches.py").expect_code(code);

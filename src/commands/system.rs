@@ -201,7 +201,8 @@ fn check(arguments: &CheckArguments) -> Outcome {
     if let Some(directory) = &arguments.directory {
         return match supervisor::enter(None)? {
             Entered::Inside(namespaces) => {
-                let system = labrys_systems::for_workload(system.unpacked(&directory.join("system"))?, workload);
+                let system =
+                    labrys_systems::for_workload(system.unpacked(&directory.join("system"))?, workload);
                 let workload = workload.replace("{system}", &system.directory.to_string_lossy());
                 let workload = Source::load(&workload).map_err(Failure::usage)?;
                 check_inside(arguments, &system, &workload, &namespaces, directory)

@@ -26,11 +26,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use include_dir::{Dir, include_dir};
-use labrys_harness::config::{ATTACHED, ClockBy, ConfigError, NETNS, NO_WORKLOAD, TestConfig, TestOptions, invalid};
+use labrys_harness::config::{
+    ATTACHED, ClockBy, ConfigError, NETNS, NO_WORKLOAD, TestConfig, TestOptions, invalid,
+};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
 use labrys_harness::swarm;
-use labrys_harness::system::{ClientKind, Condition, Description, Protocol, System, Variables, find_programs};
+use labrys_harness::system::{
+    ClientKind, Condition, Description, Protocol, System, Variables, find_programs,
+};
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
 use labrys_workloads::register;
@@ -429,9 +433,15 @@ mod tests {
         let of_redis = |workload: &str| {
             let system = of(&format!("system = 'redis'\nworkload = '{workload}'")).expect(workload);
             let Description { client, needs, .. } = system.description;
-            (matches!(client, ClientKind::Program(_)), needs.iter().any(|path| path.ends_with("python-packages")))
+            (
+                matches!(client, ClientKind::Program(_)),
+                needs.iter().any(|path| path.ends_with("python-packages")),
+            )
         };
-        assert_eq!(["register", "sessions", "lock"].map(of_redis), [(false, false), (false, false), (true, true)]);
+        assert_eq!(
+            ["register", "sessions", "lock"].map(of_redis),
+            [(false, false), (false, false), (true, true)]
+        );
     }
 
     #[test]
@@ -441,7 +451,10 @@ mod tests {
             let system = find(name).unwrap_or_else(|error| panic!("{error}"));
             for workload in system.description.workloads.iter().filter(|name| name.ends_with(".py")) {
                 count += 1;
-                assert!(system.files.iter().any(|(file, _)| format!("{{system}}/{file}") == *workload), "{workload}");
+                assert!(
+                    system.files.iter().any(|(file, _)| format!("{{system}}/{file}") == *workload),
+                    "{workload}"
+                );
             }
         }
         assert!(count > 0);

@@ -163,8 +163,7 @@ impl System {
             !has_own && !self.has_commands_for(kind.family())
         });
         if let Some(kind) = unsupported {
-            let problem =
-                format!("`{}` has no `commands` for `{kind}` in its description", self.name);
+            let problem = format!("`{}` has no `commands` for `{kind}` in its description", self.name);
             return Err(invalid("--nemesis", problem));
         }
         if config.inbound_cut == InboundCut::Removed && !self.has_commands_for(Some(Family::Membership)) {

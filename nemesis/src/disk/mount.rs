@@ -155,7 +155,15 @@ impl Filesystem for Mounted {
         reply_with!(reply, done, found => reply.attr(&NO_CACHE, &found));
     }
 
-    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        reply: ReplyEntry,
+    ) {
         let created = self.at_point(request, ("mkdir", parent, Some(name)), |disk| {
             disk.check_faults(Operation::Grow, request)?;
             let ino = disk.volume.make_directory(parent.0, name, mode & !umask & 0o7777)?;
