@@ -6,7 +6,7 @@
 //! | `read` of a bank | a snapshot, and one read of a range that spans both shards |
 //! | `generate` | a timestamp |
 //!
-//! Values are stored as in [`super::client`]. Only the error `unknown` is `info`.
+//! Values are stored as by the client of a single group. Only the error `unknown` is `info`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
