@@ -6,7 +6,7 @@ RUN cargo build --profile dist --locked
 
 FROM docker.io/library/debian:trixie-slim
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends iproute2 iptables \
+    && apt-get install --yes --no-install-recommends ca-certificates iproute2 iptables skopeo umoci \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /labrys/target/dist/labrys /labrys/target/dist/labrys-store /usr/local/bin/
 WORKDIR /work

@@ -87,6 +87,13 @@ enum Command {
     /// Serve the disk of a node; started by `labrys test`
     #[command(name = processes::DISK, hide = true)]
     DiskProcess { commands: PathBuf },
+    /// Execute a program in the image of a node; the interpreter of a launcher
+    #[command(name = processes::CONTAINER, hide = true)]
+    ContainerProcess {
+        /// The launcher and its arguments
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<std::ffi::OsString>,
+    },
     /// Delay, reorder and corrupt packets; started by the nemesis
     #[command(name = processes::PACKETS, hide = true)]
     PacketProcess { commands: PathBuf },
@@ -168,6 +175,7 @@ fn run(command: Command) -> Outcome {
         Command::Agent(arguments) => commands::agent::run(&arguments),
         Command::NemesisProcess { setup } => processes::serve_nemesis(&setup),
         Command::DiskProcess { commands } => processes::serve_disk(&commands),
+        Command::ContainerProcess { words } => processes::enter_image(&words),
         Command::PacketProcess { commands } => processes::change_packets(&commands),
         Command::CpuProcess { commands } => processes::limit_cpu_time(&commands),
     }

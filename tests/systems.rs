@@ -1,6 +1,7 @@
 //! Other systems under test: descriptions, clients in several languages, and the errors when they do not work.
 
 mod common;
+mod images;
 
 use std::fs;
 use std::path::Path;
@@ -25,10 +26,11 @@ fn check(directory: &Path, code: i32, options: &[&str], steps: &[&str]) {
     finish(check.args(options).env("TMPDIR", directory)).expect_code(code).expect_words(steps);
 }
 
-const ALL_STEPS: [&str; 5] = [
+const ALL_STEPS: [&str; 6] = [
     "ok       write and read",
     "ok       compare and set",
     "ok       lose the reply to a write: the client correctly returned `info`",
+    "ok       lose the first reply to a cas: the client correctly returned `info`",
     "ok       refuse connections: the client returned `fail`",
     "ok       kill and restart a node",
 ];
@@ -184,6 +186,40 @@ fn a_mistake_in_a_client_is_reported_with_its_step_and_its_error() {
         fs::write(&client, correct.replace(from, to)).unwrap();
         check(directory.path(), ENVIRONMENT, &["--recovery-timeout", timeout], steps);
     }
+}
+
+#[requires("python3")]
+#[test]
+fn a_driver_that_takes_a_list_of_seeds_and_retries_a_cas_is_caught() {
+    const DRIVER: &str = r#"
+import json, sys, labrys
+from http.client import HTTPConnection
+
+def execute(op):
+    for seed in sys.argv[1].split(",") * int(sys.argv[2]):
+        server = HTTPConnection(seed)
+        try:
+            server.request(*(["GET", f"/{op.key}"] if op.f == "read" else ["PUT", f"/{op.key}", json.dumps(op.value).encode()]))
+            response = server.getresponse()
+        except OSError:
+            continue
+        if response.status == 409:
+            raise labrys.Fail("precondition-failed")
+        return json.load(response) if op.f == "read" else op.value
+    raise OSError("no seed answered")
+
+labrys.client(execute, reads=["read"])
+"#;
+    let directory = example();
+    fs::write(directory.path().join("my-db/driver.py"), DRIVER).unwrap();
+    let description = directory.path().join("my-db/system.toml");
+    let text = fs::read_to_string(&description)
+        .unwrap()
+        .replace("{client} {address}:{port}", "python3 driver.py {seeds} {client}");
+    fs::write(description, text + "[lists.seeds]\neach = '{address}:{port}'").unwrap();
+    check(directory.path(), 0, &["--option", "client=1"], &ALL_STEPS[..4]);
+    let caught = "FAILED   lose the first reply to a cas: the cas happened, but the client returned `fail`";
+    check(directory.path(), ENVIRONMENT, &["--option", "client=2"], &[ALL_STEPS[2], caught]);
 }
 
 #[requires("python3")]

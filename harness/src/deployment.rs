@@ -14,8 +14,8 @@ use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
 use crate::faults::planned;
 use crate::run_directory::RunDirectory;
 use crate::system::{
-    AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_programs,
-    not_found,
+    AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_program,
+    find_programs, not_found,
 };
 use crate::workload::Source;
 
@@ -42,10 +42,10 @@ impl Deployment {
         }
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
         // Also look up the programs of clients and commands, to report a missing one before anything starts.
-        let program: PathBuf = match find_programs(system) {
+        let program: PathBuf = match find_programs(system).and_then(|_| find_program(system)) {
             // An attached cluster's program need not be installed on this machine.
             Err(_) if config.testbed == ATTACHED => system.description.program().into(),
-            found => found?.swap_remove(0),
+            found => found?,
         };
         let testbed = build_testbed(config, namespaces, directory, &run_tag, system.upload(&program))?;
         let set_up = set_up(config, system, workload, &testbed, program, directory.clients_log());

@@ -12,6 +12,7 @@ use std::sync::{Arc, LazyLock};
 use labrys_nemesis::{DiskKind, Family, Host, find_libfaketime, try_partition};
 use labrys_testbed::LocalHost;
 use labrys_testbed::disks::{self, Disks};
+use labrys_testbed::image::INSTALL_IMAGE_TOOLS;
 use labrys_testbed::probe::{
     Diagnosis, ProbeResult, UNUSED_ADDRESS, degraded, enough, missing, not_tested, probe,
 };
@@ -37,6 +38,7 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     }
     probes.extend([
         probe("ssh", "nodes on other machines (--testbed ssh)", false, ssh()),
+        probe("images", "nodes that run container images", false, image_tools()),
         probe("cgroups", "the fault `resource-memory`, which otherwise uses rlimits", false, cgroups()),
         probe("disk-space", "logs, histories and the nodes' data", true, disk_space(out)),
         probe("open-files", "connections of clients and nodes", true, open_files()),
@@ -53,6 +55,7 @@ const REQUIREMENTS: &[Requirement] = &[
     ("network-namespaces", "the network of each node", true, network_namespaces),
     ("fuse", "power cuts and disk faults", false, fuse),
     ("ext4", "power cuts with disk = 'ext4'", false, ext4),
+    ("overlay", "nodes that run container images", false, overlay),
     ("iptables", "partitions", true, || {
         partition(false, INSTALL_IPTABLES)?;
         Ok(attempt("iptables", &["--version"], INSTALL_IPTABLES)?.trim().to_owned())
@@ -194,6 +197,22 @@ fn ssh() -> ProbeResult {
         .map_err(|error| missing(format!("ssh: {error}"), "sudo apt-get install openssh-client"))?;
     // ssh prints its version on standard error.
     Ok(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+}
+
+fn image_tools() -> ProbeResult {
+    let version = |tool| Ok(attempt(tool, &["--version"], INSTALL_IMAGE_TOOLS)?.trim().to_owned());
+    Ok(format!("{}, {}", version("skopeo")?, version("umoci")?))
+}
+
+/// Checks that the kernel can mount the writable layer of an image.
+fn overlay() -> ProbeResult {
+    const FIX: &str = "sudo modprobe overlay. Without root, Linux 5.11 or newer is needed";
+    let script = format!(
+        "mkdir -p {SCRATCH} && cd {SCRATCH} && mkdir -p lower upper work root && \
+         mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work overlay root && umount root"
+    );
+    attempt("sh", &["-c", &script], FIX)?;
+    Ok("mounted a writable layer".to_owned())
 }
 
 /// Finds the memory controller, in either version of cgroups.

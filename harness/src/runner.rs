@@ -202,6 +202,7 @@ async fn run_on(
     active.run_final_reads(has_recovered).await?;
     enter(Phase::TearingDown);
     active.stop_observing(&deployment.cluster, &mut warnings).await?;
+    active.record_unprotected_data(&deployment.cluster, &mut warnings)?;
     warnings.extend(deployment.tear_down().await);
     let stopped_early = stopped_early.or(active.record_interrupt(ran_for, time_limit)?);
     if let Some(error) = &nemesis_error {
@@ -352,6 +353,17 @@ impl ActiveRun {
                 fault.fault.family(),
                 fault.at_ms,
             ));
+        }
+        Ok(())
+    }
+
+    /// Reports data that the run's disk faults could not reach. If a node has no other data, they tested nothing there.
+    fn record_unprotected_data(&self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
+        match cluster.has_disk_faults().then(|| cluster.unprotected_data()).flatten() {
+            Some(found) if found.is_all_data => {
+                self.recorder.record(finding("data-in-volumes", Validity::Unknown, &found.message))?;
+            }
+            found => warnings.extend(found.map(|found| found.message)),
         }
         Ok(())
     }

@@ -462,3 +462,13 @@ fn with_mask(rule: &str) -> String {
     });
     words.collect::<Vec<_>>().join(" ")
 }
+
+/// Returns the groups of a cluster of seven: the shards n1 to n3 and n4 to n6, and the gateway n7.
+pub(crate) fn groups() -> Vec<crate::Group> {
+    let group = |name: &str, role: &str, numbers: std::ops::Range<u8>| crate::Group {
+        name: name.to_owned(),
+        role: role.to_owned(),
+        nodes: numbers.map(|number| format!("n{number}")).collect(),
+    };
+    vec![group("shard-1", "shard", 1..4), group("shard-2", "shard", 4..7), group("gateway", "gateway", 7..8)]
+}

@@ -176,6 +176,11 @@ impl FaultKind {
         !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.name())
     }
 
+    /// Returns whether it is a sequence about one leader and its majority, rather than one that visits every node.
+    pub(crate) fn stays_in_group(&self) -> bool {
+        self.is_sequence() && !["kill-rolling", "upgrade"].contains(&self.name())
+    }
+
     /// Generates the faults of one window. The result is empty for the kind `none`, or if the cluster is too small.
     pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
         match self.spec.generate {

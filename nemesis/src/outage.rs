@@ -9,11 +9,14 @@
 //! therefore planned whole or not at all, and no other fault takes a node down while it runs. The exception is a very long sequence, whose
 //! steps are treated as single faults.
 //!
-//! Pure. O(n²) per fault, where n is the number of faults that are active at the same time.
+//! In a system with roles, each group has its own budget, and a fault must fit those of all groups that it may hit. A group of one or
+//! two nodes has no majority that a plan could preserve, so only faults that name it, or hit all nodes, count against it.
+//!
+//! Pure. O(n²) per fault and group, where n is the number of faults that are active at the same time.
 
 use crate::faults::{ClockChange, DiskFault, Fault, LinkFault, PartitionShape};
 use crate::planner::{MINIMUM_INTERVAL_MS, NO_LIMIT, PlanConfig, Scheduled};
-use crate::resolve::largest_minority;
+use crate::resolve::{Group, largest_minority};
 use crate::target::{Operator, Quantity, Target};
 
 /// A network delay is assumed to prevent elections if it is at least `failover_ms / SEVERE_DELAY_DIVISOR`.
@@ -77,16 +80,23 @@ pub(crate) fn longest_exclusive_ms(config: &PlanConfig) -> u64 {
 
 /// Returns whether the budget applies to the fault: a limit is set, and the fault takes a node down or leaves clients without a leader.
 fn is_limited(fault: &Fault, config: &PlanConfig) -> bool {
-    config.outage_percent < NO_LIMIT && (nodes_lost(fault, config) > 0 || leaderless_ms(fault, 1, 1) > 0)
+    config.outage_percent < NO_LIMIT
+        && (nodes_lost(fault, config, None) > 0 || leaderless_ms(fault, 1, 1) > 0)
 }
 
 pub(crate) fn ends_ms(fault: &Scheduled) -> u64 {
     fault.at_ms.saturating_add(fault.duration_ms)
 }
 
+/// The budgets of all groups.
 #[derive(Clone)]
-pub(crate) struct Outages<'a> {
+pub(crate) struct Outages<'a>(Vec<Budget<'a>>);
+
+#[derive(Clone)]
+struct Budget<'a> {
     config: &'a PlanConfig,
+    /// `None` is the whole cluster of a system without roles.
+    group: Option<&'a Group>,
     /// Maximum share of the time for the outages of each [`Category`].
     each_percent: u64,
     /// Total outage time of each [`Category`] so far.
@@ -114,23 +124,26 @@ struct Loss {
 
 impl Outages<'_> {
     pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
-        Outages {
-            config,
-            each_percent: config.outage_percent.into(),
-            spent_ms: [0; 2],
-            until_ms: 0,
-            active: Vec::new(),
-        }
+        let groups = config.groups.iter().map(Some).chain(config.groups.is_empty().then_some(None));
+        let each_percent = config.outage_percent.into();
+        let budget =
+            |group| Budget { config, group, each_percent, spent_ms: [0; 2], until_ms: 0, active: Vec::new() };
+        Outages(groups.map(budget).collect())
     }
 
     /// Caps single faults and sequences at three quarters of the budget each, so that neither starves the other.
-    pub(crate) fn shared(self) -> Self {
-        Outages { each_percent: self.each_percent * 3 / 4, ..self }
+    pub(crate) fn shared(mut self) -> Self {
+        self.0.iter_mut().for_each(|budget| budget.each_percent = budget.each_percent * 3 / 4);
+        self
     }
 
-    /// Returns the time from which the cluster has a majority and a leader again.
+    /// Returns the time from which every group has a majority and a leader again.
     pub(crate) fn until_ms(&self) -> u64 {
-        self.until_ms
+        self.0.iter().map(|budget| budget.until_ms).fold(0, u64::max)
+    }
+
+    fn spent_ms(&self) -> Vec<[u64; 2]> {
+        self.0.iter().map(|budget| budget.spent_ms).collect()
     }
 
     /// Adds the fault, shortening it if necessary; `None` if it does not fit at all.
@@ -146,7 +159,8 @@ impl Outages<'_> {
 
     /// Returns whether a whole sequence fits the budget. If it does, ends the active faults and adds the sequence.
     pub(crate) fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
-        let mut trial = Outages { active: Vec::new(), ..self.clone() };
+        let mut trial = self.clone();
+        trial.0.iter_mut().for_each(|budget| budget.active.clear());
         let fits = faults.iter().all(|fault| trial.add(fault, Category::Sequence));
         if fits {
             *self = trial;
@@ -157,7 +171,43 @@ impl Outages<'_> {
     /// Returns whether a sequence would add no outage time.
     pub(crate) fn costs_nothing(&self, faults: &[Scheduled]) -> bool {
         let mut trial = self.clone();
-        trial.add_sequence(faults) && trial.spent_ms == self.spent_ms
+        trial.add_sequence(faults) && trial.spent_ms() == self.spent_ms()
+    }
+
+    /// Adds a fault to the budgets of all groups that it may hit, or to none.
+    fn add(&mut self, fault: &Scheduled, category: Category) -> bool {
+        let mut trial = self.clone();
+        let fits =
+            trial.0.iter_mut().all(|budget| !budget.counts(&fault.fault) || budget.add(fault, category));
+        if fits {
+            *self = trial;
+        }
+        fits
+    }
+}
+
+impl Budget<'_> {
+    fn node_count(&self) -> usize {
+        self.group.map_or(self.config.node_count, |group| group.nodes.len())
+    }
+
+    /// Returns how many nodes may be down without an outage. Two nodes of a role are taken to be spares of each other.
+    fn tolerated_losses(&self) -> usize {
+        let others = self.node_count().saturating_sub(1);
+        if self.group.is_some() && others == 1 { 1 } else { others / 2 }
+    }
+
+    /// Returns whether a fault counts against this budget.
+    fn counts(&self, fault: &Fault) -> bool {
+        let has_majority = self.node_count() > 2;
+        match (self.group, fault.target()) {
+            (None, _) => true,
+            (_, None) => has_majority,
+            (group, Some(target)) => {
+                let is_aimed = *target == Target::All || !target.names().is_empty();
+                (has_majority || is_aimed) && max_nodes(target, self.node_count(), group) > 0
+            }
+        }
     }
 
     /// Adds a fault and returns `true` if it fits the budget. The budget grows with time: when this fault's outage ends, the total outage
@@ -170,7 +220,7 @@ impl Outages<'_> {
         // heals. That outage is not counted, because a fifth of all plans would otherwise have no room for the sequence.
         let is_membership_step =
             matches!((category, &fault.fault), (Category::Sequence, Fault::Membership { .. }));
-        let nodes = if is_membership_step { 0 } else { nodes_lost(&fault.fault, self.config) };
+        let nodes = if is_membership_step { 0 } else { nodes_lost(&fault.fault, self.config, self.group) };
         let determines_nodes =
             |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
         let nodes_key = fault.fault.target().filter(determines_nodes).map(|target| (at_ms, target.clone()));
@@ -189,7 +239,6 @@ impl Outages<'_> {
         let is_too_much = exceeds(self.spent_ms.iter().sum(), self.config.outage_percent.into())
             || exceeds(self.spent_ms[category as usize], self.each_percent);
         if added_ms > 0 && is_too_much {
-            self.active.pop();
             return false;
         }
         self.spent_ms[category as usize] += added_ms;
@@ -211,7 +260,7 @@ impl Outages<'_> {
         let mut lost: usize = ends.iter().map(|(_, nodes)| nodes).sum();
         let mut back_ms = at_ms;
         for (ends_ms, nodes) in ends {
-            if lost <= self.config.node_count.saturating_sub(1) / 2 {
+            if lost <= self.tolerated_losses() {
                 break;
             }
             lost -= nodes;
@@ -221,10 +270,10 @@ impl Outages<'_> {
     }
 }
 
-/// Returns the maximum number of nodes that a fault makes unavailable.
-fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
-    let count = config.node_count;
-    let target = fault.target().map_or(0, |target| max_nodes(target, count));
+/// Returns the maximum number of nodes that a fault makes unavailable in a group, or in the whole cluster.
+fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usize {
+    let count = group.map_or(config.node_count, |group| group.nodes.len());
+    let target = fault.target().map_or(0, |target| max_nodes(target, count, group));
     match fault {
         Fault::Partition(cut) => match &cut.shape {
             shape if shape.cuts_client_links() => 0,
@@ -235,6 +284,8 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
             | PartitionShape::Links(_)
             | PartitionShape::DataLinks(_) => count / 2,
             PartitionShape::MinorityThird | PartitionShape::LeaderMinority => largest_minority(count),
+            // The whole group is cut off from the other groups.
+            _ if group.is_some() && target == count && fault.target() != Some(&Target::All) => count,
             // The smaller side is lost.
             _ => target.min(count - target),
         },
@@ -284,16 +335,20 @@ fn has_leader(target: &Target) -> bool {
     }
 }
 
-/// Returns the maximum size of a target in a cluster of `count` nodes.
-fn max_nodes(target: &Target, count: usize) -> usize {
+/// Returns the maximum size of a target in a cluster, or in a group, of `count` nodes.
+fn max_nodes(target: &Target, count: usize, group: Option<&Group>) -> usize {
     let others = count.saturating_sub(1);
-    let max_of = |target: &Target| max_nodes(target, count);
+    let max_of = |target: &Target| max_nodes(target, count, group);
     let nodes = match target {
         Target::One | Target::Leader | Target::Primaries => 1,
         Target::Minority => largest_minority(count),
         Target::Majority | Target::Followers | Target::NotLeader => others,
         Target::All => count,
-        Target::Named(names) => names.len(),
+        Target::Named(names) => match group {
+            Some(group) if names.contains(&group.name) || names.contains(&group.role) => count,
+            Some(group) => group.nodes.iter().filter(|node| names.contains(node)).count(),
+            None => names.len(),
+        },
         Target::Numbers(numbers) => numbers.len(),
         Target::Of(quantity, of) => max_of(of).min(match quantity {
             Quantity::One | Quantity::Leader => 1,
@@ -333,7 +388,7 @@ mod tests {
     fn outage_ms(faults: &[Scheduled], config: &PlanConfig) -> u64 {
         let (mut lost, mut has_no_leader) = (vec![0; LIMIT_MS as usize], vec![false; LIMIT_MS as usize]);
         for fault in faults {
-            let nodes = nodes_lost(&fault.fault, config);
+            let nodes = nodes_lost(&fault.fault, config, None);
             let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, FAILOVER_MS);
             for now_ms in fault.at_ms..LIMIT_MS.min(fault.at_ms + fault.duration_ms.max(without_leader_ms)) {
                 let since_ms = now_ms - fault.at_ms;
@@ -384,7 +439,7 @@ mod tests {
         let faults = faults.map(|fault| Scheduled::at(2_000, 9_000, fault));
         let mut outages = Outages::new(&config);
         assert!(outages.add_sequence(&faults));
-        assert_eq!(outages.spent_ms, [0, FAILOVER_MS]);
+        assert_eq!(outages.spent_ms(), [[0, FAILOVER_MS]]);
         // If the pause and the partition counted as two lost nodes, the pauses would be outages and be limited by the budget.
         let planned = plan(Seed(1), &PlanConfig { kinds: kinds("pause-partitioned"), ..config }).faults;
         let pauses = planned.iter().filter(|fault| matches!(fault.fault, Fault::Pause { .. }));
@@ -460,7 +515,7 @@ mod tests {
                 |fault| Scheduled { sequence_at_ms: Some(2_000), ..Scheduled::at(2_000, 9_000, fault) };
             let mut outages = Outages::new(&config);
             assert!(outages.add_sequence(&[cut, removal].map(step)));
-            outages.spent_ms
+            outages.spent_ms()[0]
         };
         assert_eq!([spent_ms([1, 2]), spent_ms([3, 4])], [[0, FAILOVER_MS], [0, 0]]);
     }
@@ -478,6 +533,25 @@ mod tests {
     }
 
     #[test]
+    fn each_group_has_its_own_majority_and_budget() {
+        let config = PlanConfig { groups: crate::fake::groups(), ..config("none", 7) };
+        // Each pause lasts 4 s if it is no outage, and must otherwise be shortened.
+        let durations_ms = |targets: &[&str]| -> Vec<u64> {
+            let mut outages = Outages::new(&config);
+            let pause =
+                |target: &&str| Scheduled::at(4_000, 4_000, Fault::Pause { target: target.parse().unwrap() });
+            targets
+                .iter()
+                .map(|target| outages.fit(pause(target)).map_or(0, |fault| fault.duration_ms))
+                .collect()
+        };
+        assert_eq!(durations_ms(&["n1", "one of shard-2"]), [4_000, 4_000]);
+        assert_eq!(durations_ms(&["n1", "one of shard-1"]), [4_000, 1_000], "two of seven, but two of three");
+        assert_eq!(durations_ms(&["one", "one"]), [4_000, 1_000], "they may be in the same shard");
+        assert_eq!(durations_ms(&["shard-2", "gateway", "n1"]), [1_000, 1_000, 4_000]);
+    }
+
+    #[test]
     fn a_target_counts_as_its_maximum_size() {
         for (target, expected) in [
             ("one", 1),
@@ -488,7 +562,7 @@ mod tests {
             ("n1 + n2 + n3", 3),
             ("followers & leader", 1),
         ] {
-            assert_eq!(max_nodes(&target.parse().unwrap(), 5), expected, "{target}");
+            assert_eq!(max_nodes(&target.parse().unwrap(), 5, None), expected, "{target}");
         }
     }
 }

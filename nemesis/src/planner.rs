@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use crate::faults::Fault;
 use crate::kinds::FaultKind;
 use crate::outage::{Outages, ends_ms, is_exclusive, longest_exclusive_ms, within_budget};
+use crate::resolve::{Group, sequence_groups};
 use crate::sequences::{SequenceStep, Window};
 use crate::trigger::Trigger;
 
@@ -109,6 +110,8 @@ pub struct PlanConfig {
     pub fault_free_ms: u64,
     /// Size of the cluster.
     pub node_count: usize,
+    /// The replication groups of a system with roles; otherwise empty.
+    pub groups: Vec<Group>,
     /// Maximum share of the time during which faults may leave the cluster without a majority or a leader; 100 for no limit.
     pub outage_percent: u8,
 }
@@ -130,8 +133,15 @@ impl PlanConfig {
             fault_period_ms: interval_ms.saturating_mul(6),
             fault_free_ms: interval_ms,
             node_count,
+            groups: Vec::new(),
             outage_percent: NO_LIMIT,
         }
+    }
+
+    /// Returns a window for a kind. Most sequences run within [one group](sequence_groups).
+    fn window(&self, kind: &FaultKind, duration_ms: u64) -> Window {
+        let group = sequence_groups(&self.groups).first().copied().filter(|_| kind.stays_in_group());
+        Window { node_count: group.map_or(self.node_count, |group| group.nodes.len()), duration_ms }
     }
 
     fn times(&self, kind: &FaultKind) -> Timing {
@@ -313,7 +323,7 @@ pub fn kinds_without_faults(seed: Seed, config: &PlanConfig) -> Vec<(FaultKind, 
 }
 
 fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'static str {
-    let window = Window { node_count: config.node_count, duration_ms: config.times(kind).typical_ms() };
+    let window = config.window(kind, config.times(kind).typical_ms());
     let without_limit = PlanConfig { kinds: vec![kind.clone()], outage_percent: NO_LIMIT, ..config.clone() };
     if kind.generate(&mut seed.rng(), window).is_empty() {
         "the cluster is too small for one"
@@ -366,7 +376,7 @@ fn fallback_window(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Opti
     // The fault is drawn before its start and duration, because another order would change the plans of existing seeds. A sequence
     // depends on its duration, so the fault is then generated again from a copy of the random stream.
     let mut before = rng.clone();
-    let _ = kind.generate(rng, Window { node_count: config.node_count, duration_ms: room_ms.max(1) });
+    let _ = kind.generate(rng, config.window(kind, room_ms.max(1)));
     let at_ms = from_ms + rng.random_range(0..=room_ms / 2);
     let duration_ms = config.times(kind).draw_window(kind, rng).min(until_ms - at_ms);
     Some(in_window(kind, &mut before, config, at_ms, duration_ms))
@@ -380,7 +390,7 @@ fn in_window(
     at_ms: u64,
     duration_ms: u64,
 ) -> Vec<Scheduled> {
-    let parts = kind.generate(rng, Window { node_count: config.node_count, duration_ms });
+    let parts = kind.generate(rng, config.window(kind, duration_ms));
     let scheduled = parts.into_iter().map(|SequenceStep { offset_ms, duration_ms, fault }| Scheduled {
         sequence_at_ms: kind.is_sequence().then_some(at_ms),
         ..Scheduled::at(at_ms.saturating_add(offset_ms), duration_ms, fault)
@@ -645,7 +655,7 @@ mod tests {
             let intervals_ms = BTreeMap::from([("kill".to_owned(), interval_ms / 3)]);
             PlanConfig {
                 kinds, interval_ms, failover_ms, intervals_ms, time_limit_ms, fault_free_start_ms, fault_free_end_ms, fault_period_ms, fault_free_ms, node_count,
-                outage_percent
+                outage_percent, groups: Vec::new()
             }
         }
     }

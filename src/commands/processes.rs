@@ -2,6 +2,7 @@
 //! removed.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::Path;
 
 use anyhow::Context;
@@ -15,6 +16,7 @@ use labrys_testbed::hosts_from;
 use crate::exit::{Failure, Outcome};
 
 pub const DISK: &str = labrys_testbed::disks::DISK_PROCESS;
+pub const CONTAINER: &str = labrys_testbed::image::CONTAINER_PROCESS;
 pub const PACKETS: &str = "packet-process";
 pub const CPU: &str = "cpu-process";
 
@@ -54,6 +56,12 @@ fn serve_faults(setup: &Path) -> anyhow::Result<()> {
 /// Serves the disk of a node, with power cuts and other faults.
 pub fn serve_disk(commands: &Path) -> Outcome {
     run_disk(commands).map(|()| 0).map_err(Failure::environment)
+}
+
+/// Becomes a program in an image. `words` are a launcher and its arguments.
+pub fn enter_image(words: &[OsString]) -> Outcome {
+    let (code, error) = labrys_testbed::image::launch(Path::new(&words[0]), &words[1..]);
+    Err(Failure { code, error })
 }
 
 pub fn change_packets(commands: &Path) -> Outcome {

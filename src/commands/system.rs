@@ -7,9 +7,10 @@ use std::time::Duration;
 use labrys_harness::config::{ConfigError, invalid};
 use labrys_harness::swarm;
 use labrys_harness::system::trial::{Finding, Trial};
-use labrys_harness::system::{Cluster, ClusterSettings, System, find_programs};
+use labrys_harness::system::{Cluster, ClusterSettings, System, find_program, find_programs};
 use labrys_harness::workload::Source;
 use labrys_seed::Seed;
+use labrys_systems::compose;
 use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
 use serde_json::json;
@@ -22,6 +23,7 @@ const EXAMPLES: &str = "\
 Examples:
   labrys system list           what Labrys can test
   labrys system new my-db      start a description from a working example
+  labrys system new my-db --from compose.yaml
   labrys system check my-db    check the description, step by step
   labrys test --system my-db   test it
 
@@ -48,12 +50,12 @@ enum Command {
         #[arg(value_name = "NAME|PATH")]
         system: String,
     },
-    /// Start a description of your own system by copying a built-in one
+    /// Start a description of your own system from a built-in one, or from a Compose file
     New {
         /// Directory to create
         directory: PathBuf,
-        /// Built-in system to copy
-        #[arg(long, value_name = "NAME", default_value = "example")]
+        /// Built-in system to copy, or Compose file to translate
+        #[arg(long, value_name = "NAME|FILE", default_value = "example")]
         from: String,
     },
     /// Check a description: start the system, use it, kill a node and isolate one
@@ -62,6 +64,12 @@ enum Command {
     Install {
         /// For example, zookeeper or etcd@3.5.1
         #[arg(value_name = "NAME[@VERSION]|PATH")]
+        system: String,
+    },
+    /// Fetch the container images of a system again
+    Pull {
+        /// A name from `labrys system list`, or the path of a description
+        #[arg(value_name = "NAME|PATH")]
         system: String,
     },
     /// Reproduce published bugs of the built-in systems
@@ -126,6 +134,19 @@ pub fn run(arguments: Arguments) -> Outcome {
             println!("{}", program.display());
             Ok(0)
         }
+        Command::Pull { system } => {
+            let system = labrys_systems::find(&system).map_err(Failure::usage)?;
+            if system.description.images().is_empty() {
+                return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
+            }
+            fetch_images(&system, true).map(|()| 0)
+        }
+        Command::New { directory, .. } if directory.exists() => {
+            Err(Failure::usage(anyhow::anyhow!("{} exists. Use a new directory", directory.display())))
+        }
+        Command::New { directory, from } if from.ends_with(".yaml") || from.ends_with(".yml") => {
+            translate(Path::new(&from), &directory)
+        }
         Command::New { directory, from } => copy(&from, &directory),
         Command::Check(arguments) => check(&arguments),
     }
@@ -151,7 +172,9 @@ fn show(system: &System) -> Outcome {
     for group in description.groups(&names) {
         println!("group {}: {}", group.name, group.nodes.join(", "));
     }
+    description.images().iter().for_each(|image| println!("image: {image}"));
     match find_programs(system) {
+        Ok(programs) if programs.is_empty() => {}
         Ok(programs) => {
             let paths: Vec<String> = programs.iter().map(|path| path.display().to_string()).collect();
             println!("programs: {}", paths.join(", "));
@@ -174,9 +197,6 @@ fn show(system: &System) -> Outcome {
 }
 
 fn copy(name: &str, directory: &Path) -> Outcome {
-    if directory.exists() {
-        return Err(Failure::usage(anyhow::anyhow!("{} exists. Use a new directory", directory.display())));
-    }
     let files = labrys_systems::files(name).map_err(Failure::usage)?;
     // The README describes the original system and links into this repository.
     for (file, content) in files.into_iter().filter(|(file, _)| !file.ends_with(".md")) {
@@ -186,6 +206,31 @@ fn copy(name: &str, directory: &Path) -> Outcome {
     }
     println!("\nEdit these files, then run: labrys system check {}", directory.display());
     Ok(0)
+}
+
+fn translate(compose_file: &Path, directory: &Path) -> Outcome {
+    let translation = compose::translate(compose_file, directory, &|name| std::env::var(name).ok())
+        .map_err(|problem| Failure::usage(anyhow::anyhow!("{}: {problem}", compose_file.display())))?;
+    let path = directory.join(labrys_systems::DESCRIPTION);
+    write_file(&path, &translation.description)?;
+    println!("{}\n", path.display());
+    translation.roles.iter().for_each(|role| println!("{role}"));
+    if !translation.notes.is_empty() {
+        println!("\nNot translated, or to be checked:");
+        translation.notes.iter().for_each(|note| println!("  - {note}"));
+    }
+    println!("\nEdit the client in this file, then run: labrys system check {}", directory.display());
+    Ok(0)
+}
+
+/// Caches the images of a system. Inside the test's namespaces, the parent process has done that.
+pub(super) fn fetch_images(system: &System, refresh: bool) -> Result<(), Failure> {
+    if supervisor::test_namespaces()?.is_some() {
+        return Ok(());
+    }
+    system
+        .fetch_images(refresh, |name| eprintln!("labrys: note: fetching the image {name}"))
+        .map_err(Failure::environment)
 }
 
 fn check(arguments: &CheckArguments) -> Outcome {
@@ -210,6 +255,7 @@ fn check(arguments: &CheckArguments) -> Outcome {
             Entered::Finished { exit_code, .. } => Ok(exit_code),
         };
     }
+    fetch_images(&system, false)?;
     let directory = tempfile::Builder::new().prefix("labrys-check-").tempdir()?;
     let mut inside: Vec<OsString> = std::env::args_os().skip(1).collect();
     inside.extend(["--directory".into(), directory.path().into()]);
@@ -235,7 +281,7 @@ fn check_inside(
     namespaces: &TestNamespaces,
     directory: &Path,
 ) -> Outcome {
-    let program = find_programs(system)?.swap_remove(0);
+    let program = find_programs(system).and_then(|_| find_program(system))?;
     let nodes = arguments.nodes.map(usize::from).or(system.description.defaults.nodes).unwrap_or(3);
     let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("nodes"))?;
     let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());

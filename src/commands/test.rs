@@ -157,6 +157,7 @@ fn run_in_namespaces(
     json: bool,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
+    super::system::fetch_images(system, false)?;
     // The original arguments cannot be reused: they may name a pipe that was already read, and the seed may be random.
     let mut inside: Vec<OsString> = vec!["test".into(), "--resolved".into(), config.to_toml().into()];
     inside.extend(json.then(|| "--json".into()));

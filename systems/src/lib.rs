@@ -12,6 +12,7 @@
 #![warn(missing_docs)]
 
 pub mod bugs;
+pub mod compose;
 mod drivers;
 pub mod etcd;
 mod http;
@@ -273,6 +274,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
     let config = options.resolve(fresh_seed)?;
     let system = for_workload(system, &config.workload);
+    let config = TestConfig { groups: system.description.groups(&config.node_names()), ..config };
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))

@@ -7,13 +7,14 @@
 //! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
 //! - [`Testbed::attached`]: a cluster that is already running. [`RunningProcess`] says how to find its processes.
 //!
-//! [`disks`] mounts fault-injecting disks, [`lifecycle`] records the starts and exits of daemons, and [`TestbedIdentity`] lets a later
+//! [`image`] runs container images on local nodes. [`disks`] mounts fault-injecting disks, [`lifecycle`] records the starts and exits of daemons, and [`TestbedIdentity`] lets a later
 //! process find out whether a testbed still exists.
 //!
 //! This crate knows nothing about the system under test and does not plan faults.
 
 pub mod agent;
 pub mod disks;
+pub mod image;
 pub mod lifecycle;
 pub mod probe;
 pub mod process;

@@ -25,10 +25,13 @@ const FOR_TESTS: &[Package] = &[
     ("jq", "jq"),
     ("openssh-client", "ssh"),
     ("python3", "python3"),
+    ("skopeo", "skopeo"),
+    ("umoci", "umoci"),
 ];
 
 /// Servers that the tests start themselves.
 const SERVERS: &[Package] = &[
+    ("docker-registry", "docker-registry"),
     ("etcd-server", "etcd"),
     ("nats-server", "nats-server"),
     ("openssh-server", "sshd"),

@@ -106,6 +106,9 @@ macro_rules! options {
             /// Simulator-only options.
             #[serde(skip_serializing_if = "SimulationOptions::is_default")]
             pub simulation: SimulationOptions,
+            /// The replication groups. They come from the system's description, and are empty until that has been loaded.
+            #[serde(skip)]
+            pub groups: Vec<labrys_nemesis::Group>,
         }
 
         impl TestOptions {
@@ -136,6 +139,7 @@ macro_rules! options {
                 let mut config = TestConfig {
                     $($field: self.$field.unwrap_or_else(|| $default(fresh_seed)),)+
                     simulation: self.simulation.unwrap_or_default(),
+                    groups: Vec::new(),
                 };
                 if !nodes_was_given && !config.hosts.machines.is_empty() {
                     config.nodes = config.hosts.machines.len();

@@ -69,6 +69,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
         fault_period_ms: if config.fault_free.is_zero() { 0 } else { milliseconds(config.fault_free_every) },
         fault_free_ms: milliseconds(config.fault_free),
         outage_percent: config.outage_budget,
+        groups: config.groups.clone(),
         ..defaults
     })
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
-use super::{LogPatterns, Role};
+use super::{ContainerOptions, LogPatterns, Role};
 use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
@@ -22,9 +22,21 @@ pub struct Description {
     pub summary: String,
     /// The command that installs the system's programs, shown in error messages.
     pub install: Option<String>,
-    /// The command that starts a node. Signals go to this process, so it must not be a wrapper shell.
+    /// The command that starts a node. Signals go to this process, so it must not be a wrapper shell. With an image, it replaces the
+    /// image's command, and so follows the entrypoint.
     #[serde(default)]
     pub start: Vec<String>,
+    /// The container image that a node runs, in place of an installed program: a name, or an archive relative to the description.
+    pub image: Option<String>,
+    /// Settings for the image.
+    #[serde(default)]
+    pub container: ContainerOptions,
+    /// Names that resolve to a node's address, for nodes and clients.
+    #[serde(default)]
+    pub host_names: Vec<String>,
+    /// In the description of a role, its [`Role::variables`].
+    #[serde(skip)]
+    pub member_variables: BTreeMap<String, Vec<String>>,
     /// Other programs that must be installed.
     #[serde(default)]
     pub needs: Vec<String>,
@@ -120,6 +132,7 @@ pub struct Description {
     /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
     /// The program that an upgrade fault switches a node to. With `--system NAME@VERSION`, the default is the normally installed program.
+    /// If the description has an `image`, this is an image too.
     pub upgrade_to: Option<String>,
     /// Patterns that say which lines in the nodes' logs are failures.
     #[serde(default)]
@@ -325,12 +338,21 @@ impl Description {
         Ok(description)
     }
 
-    /// Returns the node program as written in `start`, or else that of the first role.
+    /// Returns the node program as written in `start`, or else that of the first role. Empty if all nodes run images.
     pub fn program(&self) -> &str {
-        self.start
-            .first()
-            .or_else(|| self.roles.values().find_map(|role| role.start.as_ref()?.first()))
-            .map_or("", String::as_str)
+        let programs = self.programs();
+        let common =
+            programs.iter().find(|program| self.start.first().is_some_and(|first| first == *program));
+        common.or(programs.first()).copied().unwrap_or_default()
+    }
+
+    /// Returns the program of each role that does not run an image.
+    pub(super) fn programs(&self) -> Vec<&str> {
+        let roles = self.roles.values().filter(|role| role.image.is_none());
+        let lines = roles.map(|role| role.start.as_ref().unwrap_or(&self.start));
+        let lines =
+            lines.chain(self.roles.is_empty().then_some(&self.start)).filter(|_| self.image.is_none());
+        lines.filter_map(|line| line.first()).map(String::as_str).collect()
     }
 
     /// Rejects an unknown option or a disallowed value.
@@ -388,7 +410,12 @@ impl Description {
             ));
         }
         if self.roles.is_empty() {
-            self.check_node()?;
+            self.check_node(true)?;
+        }
+        if self.upgrade_to.is_some() && self.image.is_none() && self.program().is_empty() {
+            return Err("`upgrade-to` replaces the `image` at the top of the description, and there is none. Move the image of the roles \
+                to upgrade there"
+                .to_owned());
         }
         self.logs.check()?;
         self.states.iter().try_for_each(|(name, state)| state.check(name))?;
@@ -396,11 +423,14 @@ impl Description {
     }
 
     /// Checks the description of one kind of node: a system without roles, or a single role merged with the common fields.
-    pub(super) fn check_node(&self) -> Result<(), String> {
-        if self.program().is_empty() {
+    pub(super) fn check_node(&self, serves_clients: bool) -> Result<(), String> {
+        if self.image.is_none() && self.program().is_empty() {
             return Err("`start` has no program".to_owned());
         }
-        if self.port == 0 {
+        if self.image.is_none() && self.container != ContainerOptions::default() {
+            return Err("`container` needs an `image`".to_owned());
+        }
+        if self.port == 0 && serves_clients {
             return Err("`port` is missing: the port on which a node accepts connections".to_owned());
         }
         if self.versions.as_ref().is_some_and(|versions| versions.install.is_empty()) {
@@ -419,8 +449,12 @@ impl Description {
         }
         self.commands(&Variables::default()).map_err(|error| format!("`commands`: {}", error.message()))?;
         let known = Variables::names_of(self);
+        let ContainerOptions { entrypoint, volumes, mounts, .. } = &self.container;
+        let mut of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
+        of_container.try_for_each(|word| check_variables("container", word, &known))?;
+        self.start.iter().try_for_each(|word| check_variables("start", word, &known))?;
+        self.host_names.iter().try_for_each(|name| check_variables("host-names", name, &known))?;
         let lines = [
-            ("start", Some(&self.start)),
             ("ready", self.ready.as_ref()),
             ("leads", self.leads.as_ref()),
             ("other-client", self.other_client.as_ref()),

@@ -13,6 +13,7 @@ mod agreement;
 mod cluster;
 mod description;
 mod fresh_keys;
+mod image;
 mod node;
 mod observation;
 mod offset;
@@ -37,12 +38,13 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::Family;
 use labrys_testbed::Upload;
 
-use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, NO_WORKLOAD, TestConfig, is_path};
+use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, NO_WORKLOAD, SSH, TestConfig, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub use description::{
     Addition, Choice, ClientKind, Condition, Description, Exits, List, SystemOption, Versions,
 };
+pub use image::ContainerOptions;
 pub use observation::{Observation, observed, recovery};
 pub use oracles::LogPatterns;
 pub(crate) use processes::{NodeProcess, Processes};
@@ -149,6 +151,10 @@ impl System {
                     self.name
                 ),
             ));
+        }
+        if config.testbed == SSH && self.description.needs_namespaces() {
+            let problem = "`image` and `host-names` work only on this machine. Remove the option";
+            return Err(invalid("--testbed", problem.to_owned()));
         }
         let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
         if config.has_upgrades()? && !(has_versions && config.testbed == NETNS) {

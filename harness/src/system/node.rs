@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime, OTHER_VERSION};
+use labrys_testbed::image::Launcher;
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
@@ -24,6 +25,9 @@ fn system_directory(system: &System, directory: &Path, settings: &ClusterSetting
 
 /// Returns the path of a node's program, which may be one of the description's files.
 fn program(system: &System, member: &Member, directory: &Path, settings: &ClusterSettings) -> PathBuf {
+    if member.description.image.is_some() {
+        return launcher(Launcher::Start, directory);
+    }
     let name = member.description.program();
     let program = match name == system.description.program() {
         true => settings.program.clone(),
@@ -36,6 +40,17 @@ fn program(system: &System, member: &Member, directory: &Path, settings: &Cluste
     }
 }
 
+/// Returns the path of a launcher of the node with this directory.
+fn launcher(launcher: Launcher, directory: &Path) -> PathBuf {
+    launcher.path(&directory.file_name().unwrap_or_default().to_string_lossy())
+}
+
+/// Returns whether the run's upgrades apply to a node: it runs the program or the image at the top of the description.
+pub(super) fn has_two_versions(system: &System, member: &Member, settings: &ClusterSettings) -> bool {
+    let (own, common) = (&member.description, &system.description);
+    settings.other_version.is_some() && own.image == common.image && own.program() == common.program()
+}
+
 /// Returns the symbolic links, as (link, target), through which a node with two versions is started. The first link is the program to
 /// start.
 pub(super) fn version_links(
@@ -44,12 +59,10 @@ pub(super) fn version_links(
     directory: &Path,
     settings: &ClusterSettings,
 ) -> Vec<(PathBuf, PathBuf)> {
-    let Some(other) = settings
-        .other_version
-        .clone()
-        .filter(|_| member.description.program() == system.description.program())
-    else {
-        return Vec::new();
+    let other = match &settings.other_version {
+        _ if !has_two_versions(system, member, settings) => return Vec::new(),
+        Some(program) if member.description.image.is_none() => program.clone(),
+        _ => launcher(Launcher::StartOtherVersion, directory),
     };
     let first = program(system, member, directory, settings);
     // Keep the file name, because some programs choose their behavior by the name under which they are started.
@@ -102,6 +115,14 @@ pub(super) fn variables_of(
             ("directory", path(directory)),
             ("data", path(&data_directory(directory, settings))),
             ("program", path(&program(system, member, directory, settings))),
+            (
+                "exec",
+                member
+                    .description
+                    .image
+                    .as_ref()
+                    .map_or("env".to_owned(), |_| path(&launcher(Launcher::Exec, directory))),
+            ),
             ("system", path(&system_directory(system, directory, settings))),
             ("seed", settings.seed.fork(&system.short_name()).fork_index(node as u64).to_string()),
             ("workload", settings.workload.to_owned()),
@@ -110,6 +131,9 @@ pub(super) fn variables_of(
         ];
         texts.into_iter().for_each(|(name, value)| variables.set(name, value));
         options.iter().for_each(|(name, value)| variables.set(name, value.clone()));
+        for (name, values) in &member.description.member_variables {
+            variables.set(name, variables.fill(&values[node - group[0]]));
+        }
         variables
     };
     let all: Vec<Variables> = hosts.iter().enumerate().map(own).collect();
@@ -178,6 +202,21 @@ fn conditions(settings: &ClusterSettings) -> Vec<Condition> {
     [defect, clock, failpoints].into_iter().flatten().collect()
 }
 
+/// Returns the environment variables that the description and the run add to those of the machine or the image.
+pub(super) fn environment(
+    description: &Description,
+    settings: &ClusterSettings,
+    directory: &Path,
+    variables: &Variables,
+) -> Vec<(String, String)> {
+    let additions = conditions(settings).into_iter().filter_map(|condition| description.when.get(&condition));
+    let tables =
+        std::iter::once(&description.environment).chain(additions.map(|addition| &addition.environment));
+    let own = tables.flatten().map(|(name, value)| (name.clone(), variables.fill(value)));
+    let assertions = directory.join(ASSERTIONS_FILE).to_string_lossy().into_owned();
+    std::iter::once((ASSERTIONS_VARIABLE.to_owned(), assertions)).chain(own).collect()
+}
+
 pub(super) fn daemon_spec(
     system: &System,
     member: &Member,
@@ -187,22 +226,16 @@ pub(super) fn daemon_spec(
     extra: &[String],
 ) -> Result<DaemonSpec, String> {
     let description = &member.description;
-    let additions = conditions(settings).into_iter().filter_map(|condition| description.when.get(&condition));
     // Put the program directories in `PATH`, for the node's child processes.
     let directories = join_existing(&description.program_directories);
     let path = std::env::var("PATH").ok().filter(|_| !directories.is_empty());
-    let environment =
-        std::iter::once(&description.environment).chain(additions.map(|addition| &addition.environment));
-    let env = environment.flatten().map(|(name, value)| (name.clone(), variables.fill(value)));
-    let env = path
-        .into_iter()
-        .map(|path| ("PATH".to_owned(), format!("{directories}:{path}")))
-        .chain([(
-            ASSERTIONS_VARIABLE.to_owned(),
-            directory.join(ASSERTIONS_FILE).to_string_lossy().into_owned(),
-        )])
-        .chain(env)
-        .collect();
+    let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
+    let mut env: Vec<_> =
+        path.into_iter().chain(environment(description, settings, directory, variables)).collect();
+    if description.image.is_some() {
+        // The launcher sets them once it is inside. Outside, `LD_PRELOAD` and its like would name files of this machine.
+        labrys_sanitize::secrets::register_url_passwords(&format!("{:?}", std::mem::take(&mut env)));
+    }
     let mut commands: Option<Commands> =
         description.commands(variables).map_err(|error| format!("commands: {}", error.message()))?;
     if let Some(commands) = &mut commands {
@@ -211,7 +244,7 @@ pub(super) fn daemon_spec(
             membership.joiner_args.extend(extra.iter().cloned());
         }
     }
-    let arguments = variables.fill_line(&description.start[1..]);
+    let arguments = variables.fill_line(&description.start[usize::from(description.image.is_none())..]);
     let link = version_links(system, member, directory, settings).into_iter().next();
     let spec = DaemonSpec {
         program: link.map_or_else(|| program(system, member, directory, settings), |(link, _)| link),
@@ -219,7 +252,7 @@ pub(super) fn daemon_spec(
         env,
         directory: directory.to_owned(),
         log_file: directory.join(format!("{}.log", system.short_name())),
-        port: variables.fill("{port}").parse().ok(),
+        port: variables.fill("{port}").parse().ok().filter(|port| *port != 0),
         clock: settings.clock.as_ref().map(|clock| clock_mechanism(directory, clock)),
         commands,
         data_directory: Some(data_directory(directory, settings)),

@@ -11,28 +11,36 @@ use super::System;
 const SHOWN_PLACES: usize = 3;
 
 /// Returns the path of the node program: the selected version's, or the value of `program-variable`. Otherwise searches
-/// next to this executable, in `program-directories`, and in `PATH`.
+/// next to this executable, in `program-directories`, and in `PATH`. The path is empty if all nodes run images.
 pub fn find_program(system: &System) -> Result<PathBuf> {
     let description = &system.description;
+    if description.program().is_empty() {
+        return Ok(PathBuf::new());
+    }
     let variable = description.program_variable.as_ref().and_then(std::env::var_os).map(PathBuf::from);
     let named = system.program.clone().or(variable);
     find(system, description.program(), named)
 }
 
-/// Returns the path of the program that an upgrade switches to.
+/// Returns the path of the program that an upgrade switches to. It is empty if that is an image.
 pub(crate) fn find_other_version(system: &System) -> Result<PathBuf> {
+    if system.description.image.is_some() {
+        return Ok(PathBuf::new());
+    }
     find(system, system.description.upgrade_to.as_deref().unwrap_or(system.description.program()), None)
 }
 
 /// Returns the paths of all programs that the description needs, the node program first.
 pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
     let description = &system.description;
-    let of_roles = description.roles.values().filter_map(|role| role.start.as_ref()?.first());
-    let others = of_roles
+    let others = description
+        .programs()
+        .into_iter()
         .filter(|name| *name != description.program())
-        .chain(&description.needs)
+        .chain(description.needs.iter().map(String::as_str))
         .map(|name| find(system, name, None));
-    std::iter::once(find_program(system)).chain(others).collect()
+    let first = (!description.program().is_empty()).then(|| find_program(system));
+    first.into_iter().chain(others).collect()
 }
 
 /// Returns the first version number that the description's `version` command prints, or `None` if that fails.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use labrys_nemesis::{Group, is_reserved};
 use serde::Deserialize;
 
-use super::Description;
+use super::{ContainerOptions, Description};
 
 /// A kind of node. A missing field inherits its value from the top level of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -28,7 +28,16 @@ pub struct Role {
     pub clients: bool,
     /// See [`Description::start`].
     pub start: Option<Vec<String>>,
-    /// See [`Description::port`].
+    /// See [`Description::image`].
+    pub image: Option<String>,
+    /// See [`Description::container`].
+    pub container: Option<ContainerOptions>,
+    /// See [`Description::host_names`].
+    pub host_names: Option<Vec<String>>,
+    /// Variables that have one value for each member of a group.
+    #[serde(default)]
+    pub variables: BTreeMap<String, Vec<String>>,
+    /// See [`Description::port`]. A role without clients needs none.
     pub port: Option<u16>,
     /// See [`Description::ready`].
     pub ready: Option<Vec<String>>,
@@ -129,6 +138,10 @@ impl Description {
         let Role { start, port, ready, leads, prepare, files, environment, .. } = role.clone();
         let mut description = Description { roles: BTreeMap::new(), ..self.clone() };
         description.start = start.unwrap_or(description.start);
+        description.image = role.image.clone().or(description.image);
+        description.container = role.container.clone().unwrap_or(description.container);
+        description.host_names = role.host_names.clone().unwrap_or(description.host_names);
+        description.member_variables = role.variables.clone();
         description.port = port.unwrap_or(description.port);
         description.ready = ready.or(description.ready);
         description.leads = leads.or(description.leads);
@@ -152,7 +165,17 @@ impl Description {
                     "`roles.{name}`: `count` and `groups` must be at least 1, and all roles together at most {MAX_NODES} nodes"
                 ));
             }
-            self.of_role(role).check_node().map_err(|problem| format!("`roles.{name}`: {problem}"))?;
+            if let Some((variable, _)) = role.variables.iter().find(|(_, values)| values.len() != role.count)
+            {
+                return Err(format!(
+                    "`roles.{name}.variables.{variable}` needs {} values, one for each member",
+                    role.count
+                ));
+            }
+            let serves_clients = role.clients || self.roles.values().all(|role| !role.clients);
+            self.of_role(role)
+                .check_node(serves_clients)
+                .map_err(|problem| format!("`roles.{name}`: {problem}"))?;
         }
         let members = self.members(0);
         for (name, wanted) in self.lists.iter().filter_map(|(name, list)| Some((name, list.role.as_ref()?))) {

@@ -10,6 +10,7 @@
 //! | `{nodes}`, `{majority}` | the number of nodes in its group, and the size of a majority of that group |
 //! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
 //! | `{program}` | the path of its program |
+//! | `{exec}` | a program that runs its arguments in the node's image, or without one, on its machine |
 //! | `{system}` | the directory of the description |
 //! | `{seed}` | a per-node seed, derived from the run's seed |
 //! | `{workload}` | the name of the workload; empty for a file |
@@ -47,6 +48,7 @@ const NODE_VARIABLES: [&str; 19] = [
     "directory",
     "data",
     "program",
+    "exec",
     "system",
     "seed",
     "workload",
@@ -132,7 +134,10 @@ impl Variables {
     /// Returns the variable names that a description can use.
     pub fn names_of(description: &Description) -> BTreeSet<String> {
         let own = description.options.keys().chain(description.lists.keys()).chain(description.words.keys());
-        own.cloned().chain(NODE_VARIABLES.map(str::to_owned)).collect()
+        own.chain(description.member_variables.keys())
+            .cloned()
+            .chain(NODE_VARIABLES.map(str::to_owned))
+            .collect()
     }
 
     /// Returns the first unknown variable in `text`. Only a plain name in braces counts as a variable, so JSON, awk programs and the

@@ -21,6 +21,7 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
     if cluster.is_attached {
         return wait_until_ready(cluster, within).await;
     }
+    cluster.publish_host_names()?;
     for node in 0..cluster.node_names().len() {
         if node > 0 && cluster.members[node - 1].order < cluster.members[node].order {
             for earlier in 0..node {

@@ -166,12 +166,17 @@ fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
 /// Returns why the program bypasses the library, if it does. Go programs bypass it even if they load it, because they do not read the
 /// clock through libc.
 fn bypass_reason(head: &[u8]) -> Option<&'static str> {
-    // Type and name of the ELF note that has Go's build ID.
-    const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
-    match head.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE) {
+    match is_go(head) {
         true => Some("is written in Go"),
         false => has_no_interpreter(head).then_some("is linked statically"),
     }
+}
+
+/// Returns whether the first page of a program is that of a Go program.
+pub(crate) fn is_go(head: &[u8]) -> bool {
+    // Type and name of the ELF note that has Go's build ID.
+    const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
+    head.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE)
 }
 
 /// Returns whether a 64-bit little-endian ELF file lacks a `PT_INTERP` header.

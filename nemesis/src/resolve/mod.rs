@@ -45,7 +45,33 @@ pub struct Group {
     pub nodes: Vec<String>,
 }
 
+/// Returns the groups in which a sequence may run: the largest, if they have a majority to lose.
+pub(crate) fn sequence_groups(groups: &[Group]) -> Vec<&Group> {
+    let largest = groups.iter().map(|group| group.nodes.len()).fold(3, usize::max);
+    groups.iter().filter(|group| group.nodes.len() == largest).collect()
+}
+
 impl View {
+    /// Returns the leader for a new sequence: with groups, that of a random one. A random node stands in for an unknown leader.
+    fn leader_for_sequence(&self, rng: &mut Rng) -> usize {
+        let group =
+            sequence_groups(&self.groups).choose(rng).map(|group| Vec::from_iter(self.positions(group)));
+        let nodes = group.unwrap_or_else(|| (0..self.nodes.len().max(1)).collect());
+        let position = |name| nodes.iter().copied().find(|position| self.nodes.get(*position) == Some(name));
+        self.leaders.iter().find_map(position).unwrap_or_else(|| nodes[rng.random_range(0..nodes.len())])
+    }
+
+    /// Returns the nodes in the order of their numbers. In a sequence, they count from its leader, through that node's group first.
+    fn numbered(&self) -> Vec<usize> {
+        let (count, first) = (self.nodes.len(), self.leader_of_sequence.unwrap_or(0));
+        let mut order: Vec<usize> = (0..count).map(|offset| (first + offset) % count).collect();
+        let mut groups = self.groups.iter().map(|group| self.positions(group));
+        if let Some(group) = groups.find(|group| group.contains(&first)) {
+            order.sort_by_key(|position| !group.contains(position));
+        }
+        order
+    }
+
     fn positions(&self, group: &Group) -> Positions {
         (0..self.nodes.len()).filter(|position| group.nodes.contains(&self.nodes[*position])).collect()
     }
@@ -77,8 +103,7 @@ impl Resolver {
     /// Like [`resolve`], but fills in `view.corrupted` and `view.leader_of_sequence` from earlier faults.
     pub fn resolve(&mut self, planned: &Scheduled, view: View) -> Fault<Nodes> {
         let Scheduled { fault, sequence_at_ms, .. } = planned;
-        let newest = view.leaders.iter().find_map(|name| view.nodes.iter().position(|node| node == name));
-        let leader = || newest.unwrap_or_else(|| self.rng.random_range(0..view.nodes.len().max(1)));
+        let leader = || view.leader_for_sequence(&mut self.rng);
         let leader_of_sequence =
             sequence_at_ms.map(|at_ms| *self.leaders.entry(at_ms).or_insert_with(leader));
         let view = View { leader_of_sequence, corrupted: self.corrupted.iter().cloned().collect(), ..view };
@@ -104,6 +129,7 @@ impl Resolver {
 ///   without a target splits only one random group half of the time, and then leaves the other nodes connected to both sides.
 /// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and node numbers are relative to that
 ///   leader, which is `#1`.
+///   With groups, it is the leader of a random one among the largest, whose nodes get the first numbers.
 /// - A partition cuts no link between nodes if its target is empty or the whole cluster, or if the cluster has only one node.
 /// - With fewer than three nodes, a bridge or a ring becomes a partition into halves.
 /// - A ring of three nodes is a bridge. From four nodes on, the nodes are placed on a ring in random order, and each is connected to just
@@ -113,6 +139,7 @@ impl Resolver {
 /// - Faults that corrupt a node's data, or restart it on stale or empty data, preserve a quorum of intact replicas: over the whole run they
 ///   hit at most a minority (at least one node). Once that limit is reached, further faults hit only nodes that were hit before. The limit
 ///   does not apply if the target names nodes, or is `majority` or `all`.
+///   With groups, the limit is a minority of each, which spares those of one or two nodes if there are larger ones.
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
     let mut resolved = match fault.clone().aimed(|target| chosen_nodes(&target, view, rng)) {
         Ok(resolved) => resolved,
@@ -168,10 +195,17 @@ fn preserve_quorum(target: &Target, chosen_nodes: Vec<String>, view: &View) -> V
     }
     let mut corrupted: BTreeSet<&String> =
         view.corrupted.iter().filter(|node| view.nodes.contains(node)).collect();
-    let max_corrupted = largest_minority(view.nodes.len());
+    let has_majorities = view.groups.iter().any(|group| group.nodes.len() > 2);
     let mut nodes = Vec::new();
     for node in &chosen_nodes {
-        if corrupted.contains(node) || corrupted.len() < max_corrupted {
+        let has_room = match view.groups.iter().find(|group| group.nodes.contains(node)) {
+            Some(Group { nodes, .. }) if has_majorities => {
+                nodes.iter().filter(|member| corrupted.contains(member)).count() < (nodes.len() - 1) / 2
+            }
+            Some(_) => corrupted.is_empty(),
+            None => corrupted.len() < largest_minority(view.nodes.len()),
+        };
+        if corrupted.contains(node) || has_room {
             corrupted.insert(node);
             nodes.push(node.clone());
         }
@@ -380,7 +414,7 @@ fn targets(target: &Target, view: &View, rng: &mut Rng) -> Positions {
     }
     let leaders = (0..count).filter(|position| view.leaders.contains(&view.nodes[*position])).collect();
     let leader = view.leader_of_sequence;
-    Choice { view, leaders, leader, first: leader.unwrap_or(0), rng }.of(target)
+    Choice { view, leaders, leader, rng }.of(target)
 }
 
 /// The state for resolving one target.
@@ -390,8 +424,6 @@ struct Choice<'a> {
     leaders: Vec<usize>,
     /// The leader, once it has been chosen. All parts of the target use the same one.
     leader: Option<usize>,
-    /// The index of node `#1`.
-    first: usize,
     rng: &'a mut Rng,
 }
 
@@ -429,8 +461,8 @@ impl Choice<'_> {
                 nodes.chain(groups.flat_map(|group| self.view.positions(group))).collect()
             }
             Target::Numbers(numbers) => {
-                let known = numbers.iter().filter(|number| (1..=count).contains(number));
-                known.map(|number| (self.first + number - 1) % count).collect()
+                let order = self.view.numbered();
+                numbers.iter().filter_map(|number| order.get(number.checked_sub(1)?).copied()).collect()
             }
             Target::Of(quantity, of) => {
                 let of = self.of(of);

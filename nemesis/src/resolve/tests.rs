@@ -336,25 +336,51 @@ fn the_steps_of_a_sequence_count_from_the_node_that_led_when_it_began() {
     assert_eq!(without_leader.len(), 1, "{without_leader:?}");
 }
 
+fn sharded_view() -> View {
+    View { groups: crate::fake::groups(), ..view(7, &["n2", "n6"]) }
+}
+
+#[test]
+fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
+    let config = crate::PlanConfig {
+        groups: crate::fake::groups(),
+        ..crate::PlanConfig::new(crate::fake::kinds("power-cut-staggered,kill-rolling"), 1_000, 60_000, 7)
+    };
+    let (mut resolver, mut hit) = (Resolver::new(Seed(1)), BTreeMap::<_, BTreeSet<String>>::new());
+    for step in crate::plan(Seed(1), &config).faults {
+        if let Fault::PowerCut { target, .. } | Fault::Kill { target } =
+            resolver.resolve(&step, sharded_view())
+        {
+            hit.entry((step.fault.family().name(), step.sequence_at_ms)).or_default().extend(target);
+        }
+    }
+    let outcomes: BTreeSet<String> = hit
+        .into_iter()
+        .map(|((family, _), nodes)| format!("{family} {}", Vec::from_iter(nodes).join(" ")))
+        .collect();
+    assert_eq!(
+        Vec::from_iter(outcomes),
+        ["kill n1 n2 n3 n4 n5 n6 n7", "power-cut n1 n2 n3", "power-cut n4 n5 n6"]
+    );
+    assert_eq!(View { leader_of_sequence: Some(5), ..sharded_view() }.numbered(), [5, 3, 4, 6, 0, 1, 2]);
+}
+
+#[test]
+fn data_is_lost_only_on_a_minority_of_each_group() {
+    let wipe =
+        Scheduled::at(0, 1, Fault::Restart { target: Target::One, data: crate::faults::RestartData::Empty });
+    for seed in 0..20 {
+        let mut resolver = Resolver::new(Seed(seed));
+        (0..100).for_each(|_| drop(resolver.resolve(&wipe, sharded_view())));
+        let lost =
+            |group: &Group| group.nodes.iter().filter(|node| resolver.corrupted.contains(*node)).count();
+        assert_eq!(Vec::from_iter(crate::fake::groups().iter().map(lost)), [1, 1, 0]);
+    }
+}
+
 #[test]
 fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
-    let names = |numbers: std::ops::Range<u8>| numbers.map(|number| format!("n{number}")).collect::<Vec<_>>();
-    let group = |name: &str, role: &str, numbers| Group {
-        name: name.to_owned(),
-        role: role.to_owned(),
-        nodes: names(numbers),
-    };
-    let groups = vec![
-        group("shard-1", "shard", 1..4),
-        group("shard-2", "shard", 4..7),
-        group("gateway", "gateway", 7..8),
-    ];
-    let view = View {
-        nodes: names(1..8),
-        leaders: vec!["n2".to_owned(), "n6".to_owned()],
-        groups,
-        ..View::default()
-    };
+    let view = sharded_view();
     let outcomes = |target: &str| {
         let chosen = |seed| chosen_nodes(&target.parse().unwrap(), &view, &mut Seed(seed).rng()).join(" ");
         Vec::from_iter((0..200).map(chosen).collect::<BTreeSet<String>>())
@@ -364,6 +390,6 @@ fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
     assert_eq!(outcomes("leader of shard-2"), ["n6"]);
     assert_eq!(outcomes("leader of shard"), ["n2", "n6"]);
     assert_eq!(outcomes("majority of shard-1"), ["n1 n2", "n1 n3", "n2 n3"]);
-    assert_eq!(outcomes("minority"), names(1..8));
+    assert_eq!(outcomes("minority"), view.nodes);
     assert_eq!(outcomes("majority"), ["n1 n2", "n1 n3", "n2 n3", "n4 n5", "n4 n6", "n5 n6", "n7"]);
 }

@@ -1,7 +1,6 @@
 //! The clients of a cluster.
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +16,9 @@ use crate::config::{ConfigError, invalid};
 use crate::system::{ClientKind, ClusterSettings, Endpoints, System, Variables};
 
 impl Cluster {
-    /// Returns clients that connect to `address` instead of any node.
-    pub(crate) fn clients_at(&self, address: SocketAddr) -> Result<Arc<dyn ClientFactory>, ConfigError> {
-        let addresses = vec![address.to_string(); self.endpoints.addresses.len()];
-        let mut endpoints = Endpoints { addresses, ..self.endpoints.clone() };
-        for of_node in &mut endpoints.variables {
-            of_node.set("address", address.ip().to_string());
-            of_node.set("first", address.ip().to_string());
-            of_node.set("port", address.port().to_string());
-        }
-        clients_of(&self.system, &endpoints, &self.settings)
+    /// Returns clients that share no programs or connections with the others.
+    pub(crate) fn new_clients(&self) -> Result<Arc<dyn ClientFactory>, ConfigError> {
+        clients_of(&self.system, &self.endpoints, &self.settings)
     }
 
     /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the workload's probe,

@@ -193,7 +193,8 @@ impl Cluster {
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
         self.ensure_not_crashed().await?;
-        for address in &self.addresses[nodes] {
+        // A node without a port only has to be running.
+        for address in self.addresses[nodes].iter().filter(|address| !address.ends_with(":0")) {
             match tokio::time::timeout(STATUS_TIMEOUT, TcpStream::connect(address)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Ok(Err(format!("{address}: {error}"))),

@@ -6,6 +6,7 @@
 mod clients;
 mod commands;
 mod health;
+mod images;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, anyhow};
 use labrys_nemesis::{DaemonSpec, Group, Host, NodeCommand};
+use labrys_testbed::image::LAUNCH_FAILED;
 use labrys_workloads::ClientFactory;
 
 use super::fresh_keys::FreshKeys;
@@ -112,8 +114,15 @@ impl Cluster {
             Some(running) => FreshKeys::over(clients, running.seed),
             None => clients,
         };
+        let mut exits = description.exits.clone();
+        if !description.images().is_empty() {
+            exits
+                .environment
+                .entry(LAUNCH_FAILED.to_string())
+                .or_insert("it could not enter its image".to_owned());
+        }
         Ok(Cluster {
-            processes: Arc::new(Processes { nodes: places?, exits: description.exits.clone() }),
+            processes: Arc::new(Processes { nodes: places?, exits }),
             system: system.clone(),
             members,
             variables,
@@ -198,6 +207,7 @@ impl Cluster {
             &self.processes.nodes[node].directory,
             &self.settings,
         );
+        let image = self.image_node(node);
         self.blocking(move |processes| {
             let NodeProcess { host, directory, data_directory, spec } = &processes.nodes[node];
             // Keep existing data: the node may have been started before.
@@ -206,6 +216,7 @@ impl Cluster {
             for (name, text) in files {
                 host.write_file(&directory.join(name), text.as_bytes())?;
             }
+            image.map_or(Ok(()), |image| image.install(&processes.nodes[node]))?;
             for (link, target) in links {
                 let make = "mkdir -p -- \"${2%/*}\" && ln -sfn -- \"$1\" \"$2\"";
                 host.run("sh", &["-c", make, "sh", &target.to_string_lossy(), &link.to_string_lossy()])?;

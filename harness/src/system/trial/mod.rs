@@ -3,19 +3,16 @@
 //! The steps do what a test does: start the nodes, run operations, lose replies, kill a node, partition one. A mistake
 //! then shows up as a named step rather than a confusing verdict.
 
+mod proxy;
 mod workload;
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use labrys_history::Value;
 use labrys_workloads::{ClientFactory, Op, Outcome, register};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
 
+use self::proxy::Proxy;
 use super::{Cluster, set_up_and_start, wait_until_recovered};
 use crate::workload::Source;
 
@@ -24,8 +21,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for the majority to resume service after one node is partitioned.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-const UNTESTED: &str =
-    "not tested: the client does not use `{address}` and `{port}`, or it reached the system by another route";
+/// Time for the first operation of a client, whose program may have to start.
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const UNTESTED: &str = "not tested: no request went over TCP to the `port` of a node";
 
 /// The result of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +54,7 @@ pub struct Trial<'a> {
     workload: Option<&'a Source>,
     /// One successful operation of the workload for each value of `f`, such as `read`.
     samples: Vec<Op>,
+    has_cas: bool,
 }
 
 type StepResult = Result<Finding>;
@@ -74,7 +74,7 @@ fn fails(what: impl Into<String>) -> StepResult {
 impl<'a> Trial<'a> {
     /// Creates a trial of a cluster that has not been started. `within` limits startup and each recovery.
     pub fn new(cluster: &'a Cluster, within: Duration) -> Trial<'a> {
-        Trial { cluster, within, key: 0, workload: None, samples: Vec::new() }
+        Trial { cluster, within, key: 0, workload: None, samples: Vec::new(), has_cas: true }
     }
 
     /// Uses the operations of `workload` in place of reads, writes and compare-and-set.
@@ -107,8 +107,12 @@ impl<'a> Trial<'a> {
                 step!("write and read", write_and_read);
                 step!("compare and set", compare_and_set);
                 step!("lose the reply to a write", lose_a_reply);
+                step!("lose the first reply to a cas", lose_first_reply);
                 step!("refuse connections", refuse_connections);
             }
+        }
+        if !self.cluster.system.description.images().is_empty() {
+            step!("find the data", find_data);
         }
         step!("kill and restart a node", kill_a_node);
         if self.cluster.node_names().len() > 1 {
@@ -140,9 +144,19 @@ impl<'a> Trial<'a> {
     }
 
     async fn perform(&self, clients: &dyn ClientFactory, node: usize, op: Op) -> Outcome {
+        self.perform_within(TIMEOUT, clients, node, op).await
+    }
+
+    async fn perform_within(
+        &self,
+        timeout: Duration,
+        clients: &dyn ClientFactory,
+        node: usize,
+        op: Op,
+    ) -> Outcome {
         match clients.open(0, node).await {
             Ok(mut client) => {
-                let outcome = client.invoke(&op, TIMEOUT).await;
+                let outcome = client.invoke(&op, timeout).await;
                 client.close().await;
                 outcome.without_fields()
             }
@@ -199,6 +213,7 @@ impl<'a> Trial<'a> {
             return fails(format!("a write {}", describe_outcome(&written)));
         }
         if matches!(&set, Outcome::Fail { error } if error.to_string().contains("unsupported-operation")) {
+            self.has_cas = false;
             return limited("the client has no `cas`, so tests will find fewer bugs");
         }
         if !matches!(set, Outcome::Ok(_)) {
@@ -222,52 +237,92 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Forwards a write and drops the connection before the reply, so the write happens but the client cannot know. An
-    /// earlier write on the same connection completes any handshake and login.
+    /// Performs `op` on a new client while `count` replies are lost, so that it happens but the client cannot know. `first` completes
+    /// any handshake and login beforehand.
+    ///
+    /// Returns the outcome of `op`, or why nothing was tested.
+    async fn without_replies(&self, first: &Op, op: &Op, count: u64) -> Result<Result<Outcome, String>> {
+        let proxy = match Proxy::start(self.cluster).await {
+            Ok(proxy) => proxy,
+            Err(error) => return Ok(Err(format!("not tested: {error:#}"))),
+        };
+        let mut client = self.cluster.new_clients()?.open(0, 0).await?;
+        let outcome = client.invoke(first, WARM_UP_TIMEOUT).await.without_fields();
+        if !proxy.has_forwarded() {
+            return Ok(Err(UNTESTED.to_owned()));
+        }
+        if matches!(outcome, Outcome::Info { .. }) {
+            return Ok(Err(format!("not tested: a {} {}", first.f, describe_outcome(&outcome))));
+        }
+        proxy.lose(count);
+        let outcome = client.invoke(op, TIMEOUT).await.without_fields();
+        Ok(if proxy.lost() > 0 { Ok(outcome) } else { Err(UNTESTED.to_owned()) })
+    }
+
+    async fn read(&self, key: Value) -> Outcome {
+        self.perform_within(
+            WARM_UP_TIMEOUT,
+            &*self.cluster.clients(),
+            0,
+            Op::new("read", Value::Nil).on_key(key),
+        )
+        .await
+    }
+
+    /// Loses all replies, including those to a driver's own retries.
     async fn lose_a_reply(&mut self) -> StepResult {
         let key = self.next_key();
-        let proxy = Proxy::before(&self.cluster.client_nodes()[0].1).await.context("a proxy for replies")?;
         let write = |value| Op::new("write", Value::Int(value)).on_key(key.clone());
-        let (clients, direct) = (self.cluster.clients_at(proxy.address)?, self.cluster.clients());
-        let mut client = match clients.open(0, 0).await {
-            Ok(client) => client,
-            Err(error) => return fails(error.to_string()),
+        let outcome = match self.without_replies(&write(4), &write(5), u64::MAX).await? {
+            Ok(outcome) => outcome,
+            Err(why) => return limited(why),
         };
-        if !client.invoke(&write(4), TIMEOUT).await.is_answer()
-            || proxy.state.forwarded.load(Ordering::Relaxed) == 0
-        {
-            return limited(UNTESTED);
-        }
-        // From now on, the reply to any request is dropped along with the connection.
-        proxy.state.is_losing.store(true, Ordering::Relaxed);
-        let outcome = client.invoke(&write(5), TIMEOUT).await.without_fields();
-        drop(client);
-        let lost = proxy.end();
-        let read = self.perform(&*direct, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
+        let read = self.read(key).await;
         match (outcome, read) {
             (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
                 "the write happened, but the client returned `fail` ({error}). Once a request was sent, an error must be `info`: the outcome is unknown"
             )),
             (Outcome::Info { .. }, _) => works("the client correctly returned `info`"),
-            (Outcome::Ok(_), Outcome::Ok(Value::Int(5))) if lost > 0 => {
-                works("the client retried successfully")
-            }
-            (Outcome::Ok(_), read) if lost > 0 => fails(format!(
+            (Outcome::Ok(_), Outcome::Ok(Value::Int(5))) => works("the client retried successfully"),
+            (Outcome::Ok(_), read) => fails(format!(
                 "the client returned `ok` without a reply, but the value is missing: a read {}",
                 describe_outcome(&read)
             )),
-            // The reply was not lost, or the write did not arrive.
-            _ => limited(UNTESTED),
+            _ => limited("not tested: the client gave up before the write reached a node"),
+        }
+    }
+
+    /// Loses one reply. A driver that retries by itself then finds its own value, and may report a mismatch.
+    async fn lose_first_reply(&mut self) -> StepResult {
+        let key = self.next_key();
+        let write = Op::new("write", Value::Int(4)).on_key(key.clone());
+        let cas = Op::new("cas", Value::vector(vec![Value::Int(4), Value::Int(5)])).on_key(key.clone());
+        let outcome = match self.without_replies(&write, &cas, 1).await? {
+            Ok(outcome) => outcome,
+            Err(_) if !self.has_cas => return works("the client has no `cas`"),
+            Err(why) => return limited(why),
+        };
+        match (outcome, self.read(key).await) {
+            (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
+                "the cas happened, but the client returned `fail` ({error}). If the driver retries by itself, turn that off, or return \
+                 `info` after a retry"
+            )),
+            (Outcome::Fail { .. }, _) => {
+                limited("not tested: the client gave up before the cas reached a node")
+            }
+            (Outcome::Info { .. }, _) => works("the client correctly returned `info`"),
+            _ => works("the client retried successfully"),
         }
     }
 
     async fn refuse_connections(&mut self) -> StepResult {
         let Some(op) = self.next_operation() else { return limited("not tested: no operation succeeded") };
-        // The listener is dropped, so connections to its address are refused.
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-        let nowhere = listener.and_then(|listener| listener.local_addr());
-        let clients = self.cluster.clients_at(nowhere.context("a free port")?)?;
-        let outcome = self.perform(&*clients, 0, op).await;
+        let mut proxy = match Proxy::start(self.cluster).await {
+            Ok(proxy) => proxy,
+            Err(error) => return limited(format!("not tested: {error:#}")),
+        };
+        proxy.refuse_connections().await;
+        let outcome = self.perform(&*self.cluster.new_clients()?, 0, op).await;
         match outcome {
             Outcome::Fail { .. } => works("the client returned `fail`: nothing was sent"),
             Outcome::Info { error } => limited(format!(
@@ -291,6 +346,13 @@ impl<'a> Trial<'a> {
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    async fn find_data(&mut self) -> StepResult {
+        match self.cluster.unprotected_data() {
+            Some(found) => limited(found.message),
+            None => works("no node keeps data outside of its volumes"),
         }
     }
 
@@ -355,73 +417,4 @@ impl<'a> Trial<'a> {
 
 fn describe_outcome(outcome: &Outcome) -> String {
     format!("ended with {outcome}")
-}
-
-/// A TCP proxy in front of a node that can be told to drop replies.
-struct Proxy {
-    address: SocketAddr,
-    state: Arc<ProxyState>,
-    task: tokio::task::JoinHandle<()>,
-}
-
-#[derive(Debug, Default)]
-struct ProxyState {
-    is_losing: AtomicBool,
-    /// The number of chunks forwarded from the node.
-    forwarded: AtomicU64,
-    lost: AtomicU64,
-}
-
-impl Proxy {
-    async fn before(target: &str) -> std::io::Result<Proxy> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, target) = (listener.local_addr()?, target.to_owned());
-        let state = Arc::new(ProxyState::default());
-        let shared = Arc::clone(&state);
-        let task = tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(forward(client, target.clone(), Arc::clone(&shared)));
-            }
-        });
-        Ok(Proxy { address, state, task })
-    }
-
-    fn end(self) -> u64 {
-        self.task.abort();
-        self.state.lost.load(Ordering::Relaxed)
-    }
-}
-
-async fn forward(mut client: TcpStream, target: String, state: Arc<ProxyState>) {
-    let Ok(mut node) = TcpStream::connect(target).await else { return };
-    let (mut from_client, mut to_client) = client.split();
-    let (mut from_node, mut to_node) = node.split();
-    // Drop data from the node only after the client has sent a request, because a server's greeting on a new connection is not a reply.
-    let drops_next_reply = AtomicBool::new(false);
-    let requests = async {
-        let mut buffer = vec![0; 1 << 16];
-        while let Ok(length) = from_client.read(&mut buffer).await {
-            drops_next_reply.fetch_or(state.is_losing.load(Ordering::Relaxed), Ordering::Relaxed);
-            if length == 0 || to_node.write_all(&buffer[..length]).await.is_err() {
-                return;
-            }
-        }
-    };
-    let replies = async {
-        let mut buffer = vec![0; 1 << 16];
-        while let Ok(length) = from_node.read(&mut buffer).await {
-            if drops_next_reply.load(Ordering::Relaxed) {
-                state.lost.fetch_add(1, Ordering::Relaxed);
-                return;
-            }
-            state.forwarded.fetch_add(1, Ordering::Relaxed);
-            if length == 0 || to_client.write_all(&buffer[..length]).await.is_err() {
-                return;
-            }
-        }
-    };
-    tokio::select! {
-        () = requests => {}
-        () = replies => {}
-    }
 }

@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use anyhow::{Context as _, Result};
 use labrys_history::{Completion, History, MonotonicClock, Operation};
 use labrys_workloads::generator::GeneratorExt;
 use labrys_workloads::{Op, Outcome, WorkloadOptions};
 
-use super::{Proxy, StepResult, TIMEOUT, Trial, UNTESTED, fails, limited, works};
+use super::{StepResult, TIMEOUT, Trial, UNTESTED, fails, limited, works};
 use crate::interpreter::{Components, Interpreter, InterpreterConfig, MemorySink, NoNemesis, Stop};
 use crate::workload::{Generators, after, ensure_healthy};
 
@@ -96,11 +95,13 @@ impl Trial<'_> {
         let probe = self.cluster.settings.probe.as_ref().filter(|_| self.cluster.settings.has_own_workload);
         let is_read = |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
         let (mut unknown, mut failed) = (Vec::new(), Vec::new());
+        let mut untested = UNTESTED.to_owned();
         for op in self.samples.iter().filter(|op| !is_read(op)) {
-            match self.without_reply(op).await? {
-                Some(Outcome::Info { .. }) => unknown.push(&*op.f),
-                Some(Outcome::Fail { .. }) => failed.push(&*op.f),
-                _ => {}
+            match self.without_replies(op, op, u64::MAX).await? {
+                Ok(Outcome::Info { .. }) => unknown.push(&*op.f),
+                Ok(Outcome::Fail { .. }) => failed.push(&*op.f),
+                Ok(_) => {}
+                Err(why) => untested = why,
             }
         }
         match (failed.is_empty(), unknown.is_empty()) {
@@ -112,19 +113,8 @@ impl Trial<'_> {
             (true, false) => {
                 works(format!("the client correctly returned `info` for {}", unknown.join(", ")))
             }
-            (true, true) => limited(UNTESTED),
+            (true, true) => limited(untested),
         }
-    }
-
-    /// Sends `op` through a proxy that loses the reply, and returns the client's outcome; `None` if the proxy lost no reply. `op` is
-    /// first sent once without a loss, so that any handshake and login are complete.
-    async fn without_reply(&self, op: &Op) -> Result<Option<Outcome>> {
-        let proxy = Proxy::before(&self.cluster.client_nodes()[0].1).await.context("a proxy for replies")?;
-        let mut client = self.cluster.clients_at(proxy.address)?.open(0, 0).await?;
-        client.invoke(op, TIMEOUT).await;
-        proxy.state.is_losing.store(true, Ordering::Relaxed);
-        let outcome = client.invoke(op, TIMEOUT).await.without_fields();
-        Ok((proxy.end() > 0).then_some(outcome))
     }
 }
 

@@ -8,7 +8,7 @@
 //! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier jumps.
 
 use super::{DaemonClock, Measurement, NORMAL_PERMILLE};
-use crate::faketime::{Course, Libfaketime};
+use crate::faketime::{Course, Libfaketime, is_go};
 use crate::faults::injector::{Node, StepError, StepResult};
 use crate::files;
 use crate::host::ProcessState;
@@ -64,7 +64,14 @@ impl DaemonClock for Clock<'_> {
                 last.unwrap_or_default()
             )
         };
-        Ok(seen.ok_or_else(not_loaded)?)
+        let is_read = seen.ok_or_else(not_loaded)?;
+        // Behind a script or in an image, the program is known only now.
+        let head = last
+            .and_then(|pid| self.node.host.run("head", &["-c", "4096", &format!("/proc/{pid}/exe")]).ok());
+        if head.is_some_and(|head| is_go(head.as_bytes())) {
+            return Err("its program is written in Go, so libfaketime cannot change its clock. Leave out the clock faults".into());
+        }
+        Ok(is_read)
     }
 
     fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> StepResult {

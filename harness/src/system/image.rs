@@ -1,0 +1,160 @@
+//! Nodes that run a container image in place of an installed program. [`labrys_testbed::image`] has the mechanism.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use labrys_nemesis::{ClockMechanism, DaemonSpec};
+use labrys_testbed::image::{self, Container, Image, Launcher, Mount, User};
+use labrys_testbed::supervisor::test_namespaces;
+use serde::Deserialize;
+
+use super::oracles::ASSERTIONS_FILE;
+use super::{Description, NodeProcess, System, Variables};
+
+/// The `PATH` of an image that sets none, as in Docker.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Settings that override or add to those of an image. All values may contain variables.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+pub struct ContainerOptions {
+    /// Replaces the image's entrypoint, and discards its command.
+    pub entrypoint: Option<Vec<String>>,
+    /// `USER` or `USER:GROUP`, by name or number.
+    pub user: Option<String>,
+    /// The working directory.
+    pub working_directory: Option<String>,
+    /// Further paths whose content is durable data, and so is subject to disk faults.
+    pub volumes: Vec<String>,
+    /// Read-only files and directories: for each path in the container, a path relative to the description.
+    pub mounts: BTreeMap<String, String>,
+}
+
+impl Description {
+    /// Returns the images of all nodes, and the one that an upgrade switches to.
+    pub fn images(&self) -> BTreeSet<&str> {
+        let of_roles = self.roles.values().filter_map(|role| role.image.as_ref());
+        let other_version = self.upgrade_to.as_ref().filter(|_| self.image.is_some());
+        self.image.iter().chain(of_roles).chain(other_version).map(String::as_str).collect()
+    }
+
+    /// Returns whether the nodes need the namespaces of a local run, for images or host names.
+    pub(super) fn needs_namespaces(&self) -> bool {
+        !self.images().is_empty() || self.of_each_role().iter().any(|role| !role.host_names.is_empty())
+    }
+}
+
+impl System {
+    /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's namespaces, which have no route to a
+    /// registry. `on_start` gets each image that is not cached yet.
+    pub fn fetch_images(&self, refresh: bool, on_start: impl Fn(&str)) -> Result<()> {
+        let fetch = |name| image::fetch(name, &self.directory, refresh, || on_start(name));
+        self.description.images().into_iter().try_for_each(fetch)
+    }
+}
+
+/// A node whose containers are yet to be installed.
+pub(super) struct ImageNode {
+    /// The description of its role.
+    pub description: Description,
+    pub variables: Variables,
+    pub host_name: String,
+    /// The environment of its daemon.
+    pub environment: Vec<(String, String)>,
+    /// Its images, each with the launcher that uses it.
+    pub images: Vec<(Launcher, String)>,
+}
+
+impl ImageNode {
+    /// Installs the launchers. The node's data directory must exist.
+    pub fn install(&self, process: &NodeProcess) -> Result<()> {
+        let namespaces = test_namespaces()?.context("images run only in the namespaces of a local run")?;
+        // As in Docker, any user may listen on any port.
+        process.host.run("sh", &["-c", "echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start"])?;
+        process.host.write_file(&process.directory.join(ASSERTIONS_FILE), b"")?;
+        for (launcher, name) in &self.images {
+            let image = Image::open(name, self.variables.fill("{system}").as_ref())?;
+            tracing::info!("{}: image {name} is sha256:{}", process.host.name(), image.id);
+            let installed =
+                self.container(*launcher, &image, process).and_then(|one| one.install(&namespaces));
+            installed.with_context(|| format!("{}: image `{name}`", process.host.name()))?;
+        }
+        Ok(())
+    }
+
+    fn container(&self, launcher: Launcher, image: &Image, process: &NodeProcess) -> Result<Container> {
+        let (options, variables) = (&self.description.container, &self.variables);
+        let fill = |text: &Option<String>| text.as_ref().map(|text| variables.fill(text));
+        let volumes = image.volumes.iter().cloned().chain(variables.fill_line(&options.volumes));
+        let mut volumes: Vec<String> = volumes.map(|path| format!("/{}", path.trim_matches('/'))).collect();
+        // A mount replaces a volume of the image.
+        volumes.retain(|volume| options.mounts.keys().all(|target| target.trim_end_matches('/') != volume));
+        volumes.sort();
+        volumes.dedup();
+        let user = User::of(image, fill(&options.user).as_deref(), &volumes)?;
+        let command = match &options.entrypoint {
+            _ if launcher == Launcher::Exec => Vec::new(),
+            Some(entrypoint) => variables.fill_line(entrypoint),
+            None if self.description.start.is_empty() => [&image.entrypoint[..], &image.command].concat(),
+            None => image.entrypoint.clone(),
+        };
+        let usual = [("PATH", DEFAULT_PATH), ("HOME", &user.home), ("HOSTNAME", &self.host_name)];
+        let usual = usual.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let env = usual.into_iter().chain(image.environment.clone()).chain(self.environment.clone());
+        let env = env.collect::<BTreeMap<_, _>>().into_iter().collect();
+        // Only the daemon gets a faulty clock.
+        let clock = process.spec.clock.clone().filter(|_| launcher != Launcher::Exec);
+        Ok(Container {
+            launcher,
+            node: process.host.name().to_owned(),
+            host_name: self.host_name.clone(),
+            image: image.root.clone(),
+            command,
+            mounts: self.mounts(process, clock.as_ref()),
+            environment: DaemonSpec { env, clock, ..DaemonSpec::default() }
+                .environment()
+                .into_iter()
+                .collect(),
+            working_directory: fill(&options.working_directory)
+                .unwrap_or(image.working_directory.clone())
+                .into(),
+            user,
+            directory: process.directory.clone(),
+            data: process.data_directory.clone(),
+            volumes,
+        })
+    }
+
+    fn mounts(&self, process: &NodeProcess, clock: Option<&ClockMechanism>) -> Vec<Mount> {
+        let system = PathBuf::from(self.variables.fill("{system}"));
+        let mut mounts = vec![Mount::in_place(process.directory.join(ASSERTIONS_FILE), true)];
+        if self.description.shares_own_files_with_image() {
+            mounts.push(Mount::in_place(&system, false));
+        }
+        if let Some(ClockMechanism::Libfaketime(libfaketime)) = clock {
+            mounts.push(Mount::in_place(&libfaketime.library, false));
+            mounts.extend(libfaketime.shared_files().map(|file| Mount::in_place(file, true)));
+        }
+        mounts.extend(self.description.container.mounts.iter().map(|(target, source)| Mount {
+            source: system.join(self.variables.fill(source)),
+            target: PathBuf::from("/").join(self.variables.fill(target)),
+            is_writable: false,
+        }));
+        mounts
+    }
+}
+
+impl Description {
+    /// Returns whether anything that runs in the image refers to the description's directory. Only then may the image read it.
+    fn shares_own_files_with_image(&self) -> bool {
+        let commands = self.ready.iter().chain(&self.leads).chain(&self.prepare).chain(&self.form_cluster);
+        let inside = commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
+        let lines = inside.chain([&self.start]).chain(&self.container.entrypoint);
+        lines
+            .flatten()
+            .chain(self.environment.values())
+            .chain(self.files.values())
+            .any(|word| word.contains("{system}"))
+    }
+}

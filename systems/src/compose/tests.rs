@@ -1,0 +1,107 @@
+use super::*;
+
+/// Translates a Compose file beside `app.conf` and a `.env` file.
+fn translated(compose: &str) -> Result<Translation, String> {
+    let project = tempfile::tempdir().expect("a directory");
+    for (name, content) in [("compose.yaml", compose), ("app.conf", "x"), (".env", "TAG=3\n")] {
+        std::fs::write(project.path().join(name), content).expect("written");
+    }
+    translate(&project.path().join("compose.yaml"), &project.path().join("db"), &|_| None)
+}
+
+fn roles(translation: &Translation) -> Value {
+    Description::parse(&translation.description, Path::new("system.toml")).expect("a valid description");
+    translation.description.parse::<Table>().expect("TOML")["roles"].clone()
+}
+
+fn expected(toml: &str) -> Value {
+    toml.parse::<Table>().expect("TOML").into()
+}
+
+#[test]
+fn services_become_roles_in_the_order_of_their_dependencies() {
+    let translation = translated(
+        r#"
+x-store: &store
+  image: store:${TAG}
+  healthcheck: { test: "ctl ping $$HOSTNAME" }
+services:
+  api:
+    image: api
+    deploy: { replicas: 2 }
+    entrypoint: [/bin/api]
+    user: 1000
+    ports: ["127.0.0.1:80:8080/tcp", "53:53/udp"]
+    volumes: ["./app.conf:/etc/app.conf"]
+    depends_on: { store2: { condition: service_healthy } }
+  store1: { <<: *store, command: "--id 1 --peers store1,store2", environment: [PORT=9091, ZONE=east], volumes: ["one:/data"] }
+  store2: { <<: *store, command: "--id 2 --peers store1,store2", environment: { PORT: 9092, ZONE: west }, volumes: ["./two:/data"] }
+"#,
+    )
+    .expect("translated");
+    let description = r#"
+        [api]
+        image = "api"
+        count = 2
+        order = 1
+        clients = true
+        port = 8080
+        host-names = ["api-{member}", "api"]
+        container = { entrypoint = ["/bin/api"], user = "1000", mounts = { "/etc/app.conf" = "../app.conf" } }
+        [store]
+        image = "store:3"
+        count = 2
+        host-names = ["store{member}"]
+        start = ["--id", "{member}", "--peers", "store1,store2"]
+        ready = ["{exec}", "/bin/sh", "-c", "ctl ping $HOSTNAME"]
+        container.volumes = ["/data"]
+        environment = { PORT = "909{member}", ZONE = "{zone-1}" }
+        variables.zone-1 = ["east", "west"]
+    "#;
+    assert_eq!((roles(&translation), &translation.notes), (expected(description), &Vec::new()));
+    assert_eq!(translation.roles[1], "role api: 2 nodes, from api; clients connect to port 8080");
+}
+
+#[test]
+fn everything_that_is_left_out_is_reported() {
+    let translation = translated(
+        r#"
+name: shop
+services:
+  redis1: { image: redis, ports: ["6379"], volumes: ["all:/data"], cap_add: [NET_ADMIN], restart: always }
+  redis2: { image: redis, ports: ["6379"], volumes: ["all:/data"], command: "--replicaof redis1 ${PORT}" }
+  leader: { build: ., depends_on: { init: { condition: service_completed_successfully } } }
+  init: { image: redis }
+  debug: { image: redis, profiles: [debug] }
+"#,
+    )
+    .expect("translated");
+    let names: Vec<String> = roles(&translation).as_table().expect("roles").keys().cloned().collect();
+    assert_eq!(names, ["leader-node", "redis1-node", "redis2-node"]);
+    assert!(translation.description.contains("\nclient = \"redis\"\n"));
+    let notes = [
+        "the variable `PORT` is not set",
+        "redis1: ignored: `cap_add`",
+        "`restart` is ignored",
+        "leader: Labrys does not build images. Run `docker compose build`, which creates `shop-leader`",
+        "debug: left out",
+        "init: left out, because it exits",
+        "the volume `all` is not shared",
+        "redis1, redis2: separate roles, because `start` differs",
+        "clients connect to `redis2-node`",
+    ];
+    assert_eq!(translation.notes.len(), notes.len(), "{:#?}", translation.notes);
+    for (note, start) in translation.notes.iter().zip(notes) {
+        assert!(note.starts_with(start), "{note}");
+    }
+}
+
+#[test]
+fn malformed_files_are_refused_or_reported() {
+    for compose in ["", "[", "services: []", "services: { a: 1 }", "services: { a: { <<: 1 } }"] {
+        assert!(translated(compose).is_err(), "{compose}");
+    }
+    let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'], command: \"'\" }, é: { image: b } }";
+    let notes = translated(odd).expect("translated").notes;
+    assert!(notes.iter().any(|note| note.contains("`port` is missing")), "{notes:#?}");
+}

@@ -1,0 +1,24 @@
+//! Container images as the programs of nodes, without a container engine.
+//!
+//! 1. [`fetch`] copies an image with `skopeo`, and unpacks it with `umoci` into the user's cache. It needs the machine's network, so it
+//!    runs before the test's namespaces are entered.
+//! 2. [`Container::install`] mounts a writable layer over the [`Image`], and writes executable *launchers*.
+//! 3. A launcher ([`launch()`]) enters the image and *executes* the program. Runtimes such as `runc` and `bwrap` stay behind as the
+//!    program's parent, so that faults would limit, signal and observe the wrong process.
+//!
+//! The content of an image is untrusted; see `SECURITY.md`. Paths in it are resolved only through `root::Root`.
+
+mod cache;
+mod container;
+mod launch;
+mod root;
+mod source;
+mod user;
+
+pub use cache::{Image, fetch};
+pub use container::{
+    CONTAINER_PROCESS, Container, Launcher, Mount, files_outside_volumes, hosts_file, publish_host_names,
+};
+pub use launch::{LAUNCH_FAILED, launch};
+pub use source::INSTALL_IMAGE_TOOLS;
+pub use user::User;

@@ -1,0 +1,148 @@
+//! [`Source`]: where an image comes from, and the tools that copy it.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, anyhow, ensure};
+
+/// The command that installs the tools for images.
+pub const INSTALL_IMAGE_TOOLS: &str = "sudo apt-get install skopeo umoci";
+
+/// The formats of an archive, as skopeo names them.
+const ARCHIVES: [&str; 2] = ["docker-archive", "oci-archive"];
+
+/// The clients of local engines, in order of preference.
+const ENGINES: [&str; 2] = ["docker", "podman"];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A file in one of the [`ARCHIVES`] formats.
+    Archive(PathBuf),
+    /// A name in a registry.
+    Registry(String),
+    /// A name in a local engine or, if none has it, in a registry.
+    Named(String),
+    /// The ID of an image in a local engine.
+    Engine { client: &'static str, id: String },
+}
+
+impl Source {
+    /// Parses the `image` of a description in `directory`.
+    pub fn parse(reference: &str, directory: &Path) -> Result<Source> {
+        let file = ARCHIVES.iter().find_map(|format| reference.strip_prefix(format)?.strip_prefix(':'));
+        let is_archive = [".tar", ".tar.gz", ".tgz"].iter().any(|ending| reference.ends_with(ending));
+        if let Some(file) = file.or(is_archive.then_some(reference)) {
+            return Ok(Source::Archive(std::path::absolute(directory.join(file))?));
+        }
+        let in_registry = reference.strip_prefix("docker://");
+        let name = in_registry.unwrap_or(reference);
+        ensure!(
+            name.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || "./:_-@".contains(c)),
+            "use the name of an image, such as `my-db:7`, or the path of a .tar file"
+        );
+        Ok(if in_registry.is_some() { Source::Registry } else { Source::Named }(name.to_owned()))
+    }
+
+    /// Looks for a name in the local engines.
+    pub fn locate(self) -> Source {
+        let Source::Named(name) = self else { return self };
+        let in_engine = |client: &'static str| {
+            let id = run(Command::new(client).args(["image", "inspect", "--format={{.Id}}", &name])).ok()?;
+            Some(Source::Engine { client, id: id.trim().to_owned() })
+        };
+        ENGINES.into_iter().find_map(in_engine).unwrap_or(Source::Registry(name))
+    }
+
+    /// Returns a text that changes whenever a local image does. Registries are not asked.
+    pub fn fingerprint(&self) -> Result<String> {
+        Ok(match self {
+            Source::Archive(file) => {
+                let file = std::fs::metadata(file).with_context(|| file.display().to_string())?;
+                format!("{} {} {}.{}", file.ino(), file.len(), file.ctime(), file.ctime_nsec())
+            }
+            Source::Engine { id, .. } => id.clone(),
+            Source::Registry(_) | Source::Named(_) => "registry".to_owned(),
+        })
+    }
+
+    /// Unpacks the image to `rootfs` in the empty directory `into`, and returns its configuration as JSON.
+    pub fn unpack(&self, into: &Path) -> Result<String> {
+        const LAYOUT: &str = "layout:image";
+        let tool = |name: &str| {
+            let mut command = Command::new(name);
+            command.current_dir(into);
+            command
+        };
+        let copy = |from: &str, options: &[&str]| {
+            let common = ["copy", "--quiet", "--remove-signatures"];
+            run(tool("skopeo").args(common).args(options).args([from, &format!("oci:{LAYOUT}")]))
+        };
+        match self {
+            Source::Archive(file) => {
+                // skopeo would end the path at a colon.
+                std::os::unix::fs::symlink(file, into.join("archive"))?;
+                let [first, second] = ARCHIVES.map(|format| format!("{format}:archive"));
+                copy(&first, &[]).or_else(|one| copy(&second, &[]).map_err(|two| anyhow!("{one}; {two}")))?
+            }
+            Source::Engine { client, id } => {
+                run(tool(client).args(["save", "--output=archive", id]))?;
+                copy("docker-archive:archive", &[])?
+            }
+            Source::Registry(name) | Source::Named(name) => {
+                let plain_http = is_on_loopback(name).then_some("--src-tls-verify=false");
+                copy(&format!("docker://{name}"), plain_http.as_slice())?
+            }
+        };
+        let config = run(tool("skopeo").args(["inspect", "--config", "--raw", &format!("oci:{LAYOUT}")]))?;
+        // Even for root: all files then belong to the caller, and device nodes become empty files.
+        run(tool("umoci").args(["raw", "unpack", "--rootless", "--image", LAYOUT, "rootfs"]))?;
+        // The container's only user owns all files, and a read-only directory could not be removed. chmod follows no links.
+        run(tool("chmod").args(["-R", "u+rwX,ug-s", "rootfs"]))?;
+        run(tool("rm").args(["-rf", "layout", "archive"]))?;
+        Ok(config)
+    }
+}
+
+/// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from the others.
+fn is_on_loopback(name: &str) -> bool {
+    let host = name.split_once('/').and_then(|(registry, _)| registry.split(':').next());
+    matches!(host, Some("localhost" | "127.0.0.1"))
+}
+
+/// Runs a tool, and returns its standard output. An error has the last line of its standard error.
+pub(super) fn run(command: &mut Command) -> Result<String> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| anyhow!("cannot run `{name}`: {error}. Images need: {INSTALL_IMAGE_TOOLS}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let last = errors.trim_end().lines().last().unwrap_or_default();
+    // skopeo logs `time="…" level=fatal msg="…"`.
+    let message = last.split_once(" msg=").map_or(last, |(_, message)| message.trim_matches('"'));
+    ensure!(output.status.success(), "{name}: {}", message.replace("\\\"", "\"").trim());
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_is_an_archive_or_a_name_and_never_an_option() {
+        let parse = |reference| Source::parse(reference, Path::new("/db")).ok();
+        assert_eq!(parse("build/db.tar"), Some(Source::Archive("/db/build/db.tar".into())));
+        assert_eq!(parse("oci-archive:/images/db"), Some(Source::Archive("/images/db".into())));
+        assert_eq!(parse("docker://my-db:7"), Some(Source::Registry("my-db:7".to_owned())));
+        assert_eq!(parse("quay.io/a/b@sha256:0f"), Some(Source::Named("quay.io/a/b@sha256:0f".to_owned())));
+        assert_eq!([parse("--help"), parse("a b"), parse("")], [None, None, None]);
+    }
+
+    #[test]
+    fn only_a_registry_on_loopback_may_lack_tls() {
+        assert!(is_on_loopback("localhost:5000/db") && is_on_loopback("127.0.0.1/db:1"));
+        assert!(!is_on_loopback("localhost.example.com/db") && !is_on_loopback("localhost:5000"));
+    }
+}

@@ -1,0 +1,268 @@
+//! Systems that exist only as container images, which these tests build from the installed Redis.
+
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use labrys_prerequisites::requires;
+use tempfile::TempDir;
+
+use crate::common::{
+    ENVIRONMENT, Finished, INVALID, Process, UNKNOWN, USAGE, binary, eventually, finish, free_port,
+};
+
+/// Builds `db.tar`, an OCI archive, and the layout `layout`. The entrypoint fails unless the image's configuration is honoured.
+const BUILD: &str = r#"
+mkdir -p root/bin root/etc root/data
+for program in sh redis-server redis-cli cat id sleep; do
+    path=$(command -v $program) && cp -L $path root/bin/
+    for library in $(ldd $path | grep -o '/[^ ]*'); do [ -e root$library ] || cp -L --parents $library root; done
+done
+echo 'db:x:999:998::/home/db:/bin/sh' > root/etc/passwd
+echo seeded > root/data/seed
+cat > root/bin/entry <<'END'
+#!/bin/sh
+found="$(id -u):$(id -g) $HOME $PWD $FROM_IMAGE$FROM_SHELL $(cat /data/seed)"
+[ "$found" = '999:998 /home/db /data yes seeded' ] || { echo "unexpected: $found"; exit 1; }
+exec redis-server --protected-mode no --appendonly yes --repl-diskless-sync-delay 0 --dir "${DIR:-.}" "$@"
+END
+chmod +x root/bin/entry
+tar -cf layer.tar -C root --owner=0 --group=0 --exclude=./data .
+tar -rf layer.tar -C root --owner=999 --group=998 ./data
+umoci init --layout layout && umoci new --image layout:db && umoci raw add-layer --image layout:db layer.tar
+umoci config --image layout:db --config.entrypoint entry --config.cmd=--appendfsync --config.cmd always \
+    --config.env FROM_IMAGE=yes --config.workingdir /data --config.volume /data
+skopeo copy -q oci:layout:db oci-archive:db.tar
+"#;
+
+const COMMON: &str = "summary = 'an image'\nport = 6379\nclient = 'redis'\n";
+const TEST: &str = "test --system . --swarm false --seed 1 --rate 100 --concurrency 4 --key-count 4";
+const POWER_CUT: &str =
+    "faults = [{ at-ms = 1000, duration-ms = 300, kind = 'power-cut', loss = 'everything', target = 'n1' }]";
+
+/// A directory with an image, a description and a cache.
+struct Project(TempDir);
+
+impl Project {
+    fn new() -> Project {
+        let project = Project(tempfile::tempdir().unwrap());
+        project.shell(BUILD);
+        project.write("faults.toml", POWER_CUT);
+        project
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    fn shell(&self, script: &str) {
+        finish(Command::new("sh").args(["-ec", script]).current_dir(self.path())).expect_code(0);
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        fs::write(self.path().join(name), content).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path().join(name)).unwrap()
+    }
+
+    fn describe(&self, fields: &str) {
+        self.write("system.toml", &format!("{COMMON}defaults.nodes = 1\n{fields}"));
+    }
+
+    fn labrys(&self, arguments: &str) -> Finished {
+        self.run(Command::new(binary("labrys")), arguments)
+    }
+
+    /// Runs as the user `nobody` if the tests run as root.
+    fn labrys_without_root(&self, arguments: &str) -> Finished {
+        if fs::metadata("/proc/self").unwrap().uid() != 0 {
+            return self.labrys(arguments);
+        }
+        // That user may not be able to reach the build directory.
+        fs::copy(binary("labrys"), self.path().join("labrys")).unwrap();
+        chown(self.path(), Some(65534), Some(65534)).unwrap();
+        let mut command = Command::new("setpriv");
+        command.args(
+            "--reuid=65534 --regid=65534 --clear-groups --inh-caps=-all --no-new-privs ./labrys".split(' '),
+        );
+        self.run(command, arguments)
+    }
+
+    fn run(&self, mut command: Command, arguments: &str) -> Finished {
+        let path = format!("{}/bin:{}", self.path().display(), std::env::var("PATH").unwrap());
+        command
+            .args(arguments.split(' '))
+            .current_dir(self.path())
+            .env("PATH", path)
+            .env("FROM_SHELL", "leaked");
+        command.env("HOME", self.path()).env("TMPDIR", self.path());
+        for variable in ["XDG_CACHE_HOME", "XDG_RUNTIME_DIR", "GITHUB_ACTIONS"] {
+            command.env_remove(variable);
+        }
+        finish(&mut command)
+    }
+}
+
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn a_power_cut_loses_the_unsynced_writes_of_an_image() {
+    let project = Project::new();
+    let test = format!("{TEST} --faults faults.toml --time-limit 1500ms");
+    project.describe("image = 'db.tar'\nstart = ['--appendfsync', 'no']");
+    project.labrys(&test).expect_code(INVALID).expect_words(&["fetching the image db.tar", "nil"]);
+    // The image's own command syncs every write.
+    project.describe("image = 'db.tar'");
+    assert!(!project.labrys(&test).expect_code(0).stderr.contains("fetching"));
+    // No power cut would lose anything there.
+    project.describe("image = 'db.tar'\nenvironment.DIR = '/bin'\ncontainer = { entrypoint = ['redis-server', '--protected-mode', 'no', '--appendonly', 'yes'], working-directory = '/srv', mounts = { '/data' = 'root/data' } }");
+    project.labrys(&test).expect_code(UNKNOWN).expect_words(&["n1 wrote /srv/", "`container.volumes`"]);
+}
+
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn an_ordinary_user_can_pause_and_kill_an_image() {
+    let project = Project::new();
+    project.shell("skopeo copy -q oci:layout:db docker-archive:docker.tar");
+    project.describe("image = 'docker.tar'");
+    let fault = |at_ms, kind| {
+        format!("[[faults]]\nat-ms = {at_ms}\nduration-ms = 400\nkind = '{kind}'\ntarget = 'n1'\n")
+    };
+    project.write("faults.toml", &(fault(300, "pause") + &fault(1000, "kill")));
+    project
+        .labrys_without_root(&format!("{TEST} --faults faults.toml --time-limit 1500ms --require-effect all"))
+        .expect_code(0);
+}
+
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn a_rolling_upgrade_to_an_image_that_ignores_the_old_data_loses_writes() {
+    let project = Project::new();
+    let roles =
+        "[roles.primary]\nclients = true\n[roles.replica]\ncount = 2\nstart = ['--replicaof', 'n1', '6379']";
+    project.write("system.toml", &format!("{COMMON}image = 'db.tar'\nupgrade-to = 'new.tar'\n{roles}"));
+    // The steps of `--nemesis upgrade`. A plan would skip the last ones on a busy machine.
+    let step = |node| {
+        let at_ms = 500 * (5 - node);
+        format!(
+            "[[faults]]\nat-ms = {at_ms}\nduration-ms = 200\nkind = 'restart'\ndata = 'other-version'\ntarget = 'n{node}'\n"
+        )
+    };
+    project.write("faults.toml", &[3, 2, 1].map(step).concat());
+    for (directory, code) in [("/etc", INVALID), ("/data", 0)] {
+        project.shell(&format!("umoci config --image layout:db --tag new --config.env DIR={directory}; skopeo copy -q oci:layout:new oci-archive:new.tar"));
+        project.labrys(&format!("{TEST} --faults faults.toml --time-limit 2300ms")).expect_code(code);
+        let schedule = project.read("labrys-runs/latest/schedule.jsonl");
+        for node in ["n1", "n2", "n3"] {
+            assert!(schedule.contains(&format!("switched to /run/labrys/{node}/other-image")), "{schedule}");
+        }
+    }
+}
+
+#[requires("skopeo", "umoci", "redis-server", "docker-registry")]
+#[test]
+fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
+    let (project, address) = (Project::new(), format!("127.0.0.1:{}", free_port()));
+    project.write(
+        "registry.yml",
+        &format!("version: 0.1\nstorage: {{ inmemory: {{}} }}\nhttp: {{ addr: '{address}' }}"),
+    );
+    let mut registry = Command::new("docker-registry");
+    registry
+        .args(["serve", "registry.yml"])
+        .current_dir(project.path())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    let registry = Process(registry.spawn().unwrap());
+    eventually(60, "the registry listens", || TcpStream::connect(&address));
+    project.shell(&format!(
+        "skopeo copy -q --format v2s2 --dest-tls-verify=false oci:layout:db docker://{address}/db:1"
+    ));
+    project.describe(&format!("image = '{address}/db:2'"));
+    project
+        .labrys("system pull .")
+        .expect_one_clear_error(ENVIRONMENT, &["/db:2`: skopeo: ", "manifest unknown"]);
+    project.describe(&format!("image = '{address}/db:1'"));
+    project.labrys("system pull .").expect_code(0);
+    drop(registry);
+    let fetches =
+        || project.labrys(&format!("{TEST} --nemesis none --time-limit 100ms")).stderr.contains("fetching");
+    assert!(!fetches() && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept"));
+
+    // A stand-in for the client of an engine, which now has an image of that name.
+    project.shell("mkdir bin; skopeo copy -q oci:layout:db docker-archive:saved.tar; echo sha256:1 > id");
+    project.write(
+        "bin/docker",
+        "#!/bin/sh\ncase $1 in image) cat ~/id;; save) cp ~/saved.tar \"${2#--output=}\";; esac",
+    );
+    project.shell("chmod +x bin/docker");
+    assert_eq!([fetches(), fetches()], [true, false]);
+    project.write("id", "sha256:2");
+    assert!(fetches() && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept"));
+}
+
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn a_hostile_image_reaches_no_files_of_the_machine() {
+    let (project, outside) = (Project::new(), tempfile::tempdir().unwrap());
+    let victim = outside.path().display();
+    fs::write(outside.path().join("secret"), "password").unwrap();
+    // Links to the machine's files: under a later layer, and as a volume, the working directory and a mount point.
+    project.shell(&format!(
+        "mkdir -p one/etc two/link; ln -s {victim} one/link; ln -s {victim}/secret one/etc/hosts; cp root/bin/sh one/setuid; chmod u+s one/setuid
+         echo x > two/link/planted; echo x > two/secret; tar -cf one.tar -C one .
+         tar -cf two.tar -C two link/planted secret; tar -rPf two.tar -C two --transform 's|^|../../../../../../../../..{victim}/up-|' secret
+         echo x > two/link/secret; tar -rf two.tar -C two link/secret
+         umoci raw add-layer --image layout:db one.tar; umoci raw add-layer --image layout:db two.tar
+         umoci config --image layout:db --config.user root --config.volume /link --config.volume /link/../.. --config.workingdir /link/made
+         umoci config --image layout:db --tag mild --clear config.volume --config.volume /link
+         skopeo copy -q oci:layout:db oci-archive:root.tar; skopeo copy -q oci:layout:mild oci-archive:db.tar"
+    ));
+    project.describe("image = 'root.tar'");
+    project
+        .labrys("system check .")
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["cannot enter the image", "it is the root directory"]);
+    let attacks = format!(
+        "cat {victim}/secret /proc/1/root{victim}/secret /proc/1/environ ~/../db.tar; echo > {{directory}}/daemon.json && echo broke-out; \
+         echo > /proc/sys/kernel/domainname && echo broke-out; echo > /mounted/seed && echo broke-out; [ -u /setuid ] && echo broke-out; echo attacked; exit 1"
+    );
+    project.describe(&format!("image = 'db.tar'\ncontainer = {{ entrypoint = ['sh', '-c', '{attacks}'], mounts = {{ '/mounted' = 'root/data' }} }}"));
+    let printed =
+        project.labrys("system check .").expect_code(ENVIRONMENT).expect_words(&["\n    attacked"]).printed();
+    assert!(["broke-out", "password", "leaked"].iter().all(|word| !printed.contains(word)), "{printed}");
+    assert_eq!(crate::common::names_in(outside.path()), ["secret"]);
+    assert_eq!(fs::read_to_string(outside.path().join("secret")).unwrap(), "password");
+    let cache = fs::metadata(project.path().join(".cache/labrys/images")).unwrap();
+    assert_eq!(cache.permissions().mode() & 0o777, 0o700);
+}
+
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn a_compose_file_with_three_roles_gets_a_verdict() {
+    const COMPOSE: &str = r#"
+x-replica: &replica
+  image: ../db.tar
+  command: --replicaof primary 6379
+  depends_on: [primary]
+  healthcheck: { test: [CMD-SHELL, 'case $$(redis-cli -h $$HOSTNAME role) in *connected*) ;; *) exit 1; esac'] }
+services:
+  primary: { image: ../db.tar, ports: ["7000:6379"], privileged: true }
+  replica1: *replica
+  replica2: *replica
+  worker: { image: ../db.tar, entrypoint: sh -c 'redis-cli -h replica2 ping && exec sleep 600', depends_on: [replica2] }
+"#;
+    let project = Project::new();
+    project.write("compose.yaml", COMPOSE);
+    let roles = ["role replica: 2 nodes, from replica1, replica2", "primary: ignored: `privileged`"];
+    project.labrys("system new db --from compose.yaml").expect_code(0).expect_words(&roles);
+    let test = TEST.replace("--system .", "--system db") + " --faults faults.toml --time-limit 1500ms";
+    project.labrys(&test).expect_code(0);
+    assert_eq!(project.read("labrys-runs/latest/nodes/n4/db.log"), "PONG\n");
+    project
+        .labrys("system new other --from missing.yaml")
+        .expect_one_clear_error(USAGE, &["missing.yaml: No such file"]);
+}
