@@ -248,10 +248,11 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.nodes = options.nodes.or(machines);
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
+    let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;
-    let randomizes_faults =
-        options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
+    // A kind that the user did not ask for is dropped from a plan in which it does not fit, whether it is drawn or the system's default.
+    let randomizes_faults = options.swarm == Some(true) && !has_own_kinds && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
