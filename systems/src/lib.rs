@@ -34,7 +34,7 @@ use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
 use labrys_harness::swarm;
 use labrys_harness::system::{
-    ClientKind, Condition, Description, Protocol, System, Variables, find_programs,
+    ClientKind, Condition, Description, Protocol, System, Variables, find_program, find_programs,
 };
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -117,7 +117,7 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
 }
 
 /// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are already installed. Returns the path of
-/// the node program.
+/// the node program, which is empty if all nodes run images.
 ///
 /// # Errors
 /// An installer failed, or another program that the system needs is missing.
@@ -135,7 +135,8 @@ pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
         }
     }
     drivers::install(&system.description).map_err(failed)?;
-    Ok(find_programs(&find(name)?).map_err(|error| failed(error.to_string()))?.swap_remove(0))
+    let system = find(name)?;
+    find_programs(&system).and_then(|_| find_program(&system)).map_err(|error| failed(error.to_string()))
 }
 
 /// Runs an installer, whose output goes to the terminal.

@@ -33,7 +33,7 @@ use labrys_workloads::register::RegisterOp;
 
 use super::Description;
 
-const NODE_VARIABLES: [&str; 19] = [
+const NODE_VARIABLES: [&str; 20] = [
     "role",
     "group",
     "group-number",
