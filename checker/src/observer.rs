@@ -13,6 +13,7 @@
 //! | `liveness` | `{"passed": true, "what": "…"}` | result of a liveness check after recovery |
 //! | `final-reads` | `{"recovered": true}` | start of the final reads |
 //! | `invariant` | `{"node": "n1", "what": "…"}` | n1 logged a violated internal invariant; an optional `age-ms` says how long ago |
+//! | `fault-not-planned` | `"kill:leader"` | a kind of fault was requested, but the plan had no room for it |
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent |
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's clock, as measured by n1 |

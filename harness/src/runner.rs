@@ -164,6 +164,9 @@ async fn run_on(
         () = stop.requested() => {}
     }
     let mut active = ActiveRun::start(config, workload, directory, deployment, stop)?;
+    for kind in crate::faults::unplanned_kinds(config)? {
+        active.record_observation("fault-not-planned", Value::from(kind))?;
+    }
     if config.workload == register::NAME && !deployment.cluster.clients().offers(COMPARE_AND_SET) {
         let system = &config.system;
         warnings.push(format!(

@@ -330,7 +330,7 @@ fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'st
     } else if plan(seed, &without_limit).faults.is_empty() {
         "the time limit is too short for one"
     } else {
-        "`outage-budget` does not allow one"
+        "the limit on outages leaves no room for one. Use a longer --time-limit, or give it an interval, as in `kill=2s`"
     }
 }
 
@@ -607,7 +607,7 @@ mod tests {
         for (config, missing, reason) in [
             (one_node, "partition", "cluster is too small"),
             (config("none,kill", 1_000, 10), "kill", "time limit is too short"),
-            (without_outages, "kill", "`outage-budget` does not allow"),
+            (without_outages, "kill", "the limit on outages leaves no room"),
         ] {
             let [(kind, why)] = &kinds_without_faults(Seed(1), &config)[..] else { panic!("{config:?}") };
             assert!(kind.name() == missing && why.contains(reason), "{kind}: {why}");

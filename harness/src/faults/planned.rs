@@ -25,6 +25,15 @@ pub fn unplanned_faults(config: &TestConfig) -> Result<Vec<String>, ConfigError>
     Ok(missing.into_iter().map(|(kind, why)| format!("no {kind} will happen in this run: {why}")).collect())
 }
 
+/// Returns the requested fault kinds that the plan does not contain.
+pub(crate) fn unplanned_kinds(config: &TestConfig) -> Result<Vec<String>, ConfigError> {
+    if !config.faults.0.is_empty() {
+        return Ok(Vec::new());
+    }
+    let missing = kinds_without_faults(config.seed.fork("nemesis"), &plan_config(config)?);
+    Ok(missing.iter().map(|(kind, _)| kind.to_string()).collect())
+}
+
 /// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists only what the run contains. Removes
 /// nothing if no kind would remain, or if `--require-effect` is set.
 pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, ConfigError> {
