@@ -23,9 +23,8 @@ pub const CONTAINER_PROCESS: &str = "container-process";
 /// In the private `/run` of the test's namespaces, so that layers and launchers, which may hold secrets, vanish with the run.
 const STATE: &str = "/run/labrys";
 
-/// Directories whose content nobody expects to survive a power cut.
-const TRANSIENT: [&str; 9] =
-    ["tmp", "run", "etc", "dev", "var/tmp", "var/run", "var/log", "var/cache", "var/lock"];
+/// Directories in which programs keep no data that must survive a power cut. `/tmp` is not one: Kafka and ZooKeeper default to it.
+const TRANSIENT: [&str; 7] = ["run", "etc", "dev", "var/run", "var/log", "var/cache", "var/lock"];
 
 /// An executable file that runs its arguments in a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,7 +199,8 @@ pub fn files_outside_volumes(node: &str) -> Vec<PathBuf> {
         for entry in WalkDir::new(&upper).sort_by_file_name().into_iter().flatten() {
             let path = entry.path().strip_prefix(&upper).unwrap_or(entry.path());
             let is_transient = TRANSIENT.iter().any(|directory| path.starts_with(directory))
-                || path.extension().is_some_and(|extension| extension == "pyc" || extension == "pid");
+                || path.to_string_lossy().starts_with("tmp/hsperfdata_")
+                || path.extension().is_some_and(|extension| ["pyc", "pid", "lock", "so"].iter().any(|known| extension == *known));
             if !is_transient && entry.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
                 files.push(Path::new("/").join(path));
             }
