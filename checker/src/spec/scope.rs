@@ -167,7 +167,10 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
         gaps.extend(unreached_states(history));
         let unplanned = history.named(Process::OBSERVER).filter(|event| &*event.f == "fault-not-planned");
         let unplanned: Vec<&str> = unplanned.filter_map(|event| event.value.as_text()).collect();
-        gaps.extend((!unplanned.is_empty()).then(|| format!("requested faults that did not fit into the run: {}", unplanned.join(", "))));
+        gaps.extend(
+            (!unplanned.is_empty())
+                .then(|| format!("requested faults that did not fit into the run: {}", unplanned.join(", "))),
+        );
     } else if verdict.validity == Validity::Valid {
         gaps.extend(unobserved(history, question));
     }

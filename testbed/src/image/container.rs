@@ -200,7 +200,9 @@ pub fn files_outside_volumes(node: &str) -> Vec<PathBuf> {
             let path = entry.path().strip_prefix(&upper).unwrap_or(entry.path());
             let is_transient = TRANSIENT.iter().any(|directory| path.starts_with(directory))
                 || path.to_string_lossy().starts_with("tmp/hsperfdata_")
-                || path.extension().is_some_and(|extension| ["pyc", "pid", "lock", "so"].iter().any(|known| extension == *known));
+                || path.extension().is_some_and(|extension| {
+                    ["pyc", "pid", "lock", "so"].iter().any(|known| extension == *known)
+                });
             if !is_transient && entry.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
                 files.push(Path::new("/").join(path));
             }
