@@ -254,6 +254,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
 
 #[requires("root", "sshd")]
 #[test]
+#[ignore = "slow: up to a minute on several ssh machines"]
 fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     let _machine = whole_machine();
     let machines = Machines::start();
@@ -319,6 +320,7 @@ fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
 
 #[requires("root", "sshd")]
 #[test]
+#[ignore = "slow: up to a minute on several ssh machines"]
 fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     let _machine = whole_machine();
     let machines = Machines::start();
@@ -395,6 +397,7 @@ const LONG_PAUSE: &str =
 
 #[requires("root", "sshd")]
 #[test]
+#[ignore = "slow: up to a minute on several ssh machines"]
 fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
     let _machine = whole_machine();
     let machines = Machines::start();

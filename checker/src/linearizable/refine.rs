@@ -21,6 +21,9 @@ use super::search::{CONFIGURATIONS_FOR_LONGER, Found, Search, Taken};
 use crate::budget::{Account, Meter};
 use crate::checker::Algorithm;
 
+/// Maximum number of searches for a longer order, which only improves the evidence.
+const ROUNDS_FOR_LONGER: usize = 6;
+
 /// Decides `problem` within the budget and the turn.
 pub(crate) fn solve(
     model: Erased<'_>,
@@ -72,14 +75,22 @@ fn longer(
     level: u32,
     mut account: Account<'_>,
 ) -> Option<Vec<Taken>> {
-    let mut search = Search::new(model, problem, counted).stopping_at(level).with_target(level);
+    let mut counted = counted.to_vec();
     let configurations = CONFIGURATIONS_FOR_LONGER + 4 * u64::from(level);
-    match search.run(configurations, &mut account) {
-        Some(Found::Nothing { level: reached, longest }) if reached == level => {
-            overused_groups(problem, &longest).is_empty().then_some(longest)
+    // A longer order may overuse crashed operations that the order found so far does not, so this search is refined too.
+    for _ in 0..ROUNDS_FOR_LONGER {
+        let mut search = Search::new(model, problem, &counted).stopping_at(level).with_target(level);
+        let longest = match search.run(configurations, &mut account) {
+            Some(Found::Nothing { level: reached, longest }) if reached == level => longest,
+            _ => return None,
+        };
+        drop(search);
+        match overused_groups(problem, &longest).as_slice() {
+            [] => return Some(longest),
+            overused => count(&mut counted, overused),
         }
-        _ => None,
     }
+    None
 }
 
 fn count(counted: &mut [bool], groups: &[usize]) {

@@ -253,6 +253,18 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
     assert!(doubtful * 100 > histories, "{doubtful} of {histories}");
 }
 
+#[test]
+fn the_longest_order_is_found_although_a_longer_one_would_use_a_crashed_write_twice() {
+    let op = |call, invoked, completed| Op { key: 0, call, invoked, completed };
+    let ops = [
+        op(Call::Write(1), 0, None),
+        op(Call::Cas(1, 0), 1, Some(8)),
+        op(Call::Read(2), 5, Some(7)),
+        op(Call::Cas(1, 0), 0, Some(7)),
+    ];
+    assert_eq!(assert_correct(&ops, &ALGORITHMS, "a crashed write"), Validity::Invalid);
+}
+
 fn any_op() -> impl Strategy<Value = Op> {
     let call = prop_oneof![
         (0..3_i64).prop_map(Call::Read),

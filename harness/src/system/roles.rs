@@ -234,7 +234,7 @@ mod tests {
     fn mistakes_in_roles_are_named() {
         for (old, new, expected) in [
             ("start = ['shard']", "", "`roles.shard`: `start` has no program"),
-            ("port = 1", "", "`roles.shard`: `port` is missing"),
+            ("port = ", "# ", "`roles.gateway`: `port` is missing"),
             ("['shard']", "['shard', '{grup}']", "`roles.shard`: `start`: unknown variable `{grup}`"),
             ("roles.shard", "roles.leader", "`roles.leader`: use letters"),
             ("count = 2", "count = 0", "at least 1"),
