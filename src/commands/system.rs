@@ -107,8 +107,8 @@ fn list(json: bool) -> Outcome {
             find_programs(&system).err().map(|_| system.description.install.clone().unwrap_or_default());
         let summary = &system.description.summary;
         if !json {
-            println!("{name:14}{summary}");
-            missing.iter().for_each(|install| println!("{:14}not installed: {install}", ""));
+            println!("{name:16}{summary}");
+            missing.iter().for_each(|install| println!("{:16}not installed: {install}", ""));
         }
         listed.push(json!({ "name": name, "summary": summary, "missing": missing }));
     }

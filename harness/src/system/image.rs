@@ -47,7 +47,7 @@ impl Description {
 
 impl System {
     /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's namespaces, which have no route to a
-    /// registry. `on_start` gets each image that is not cached yet.
+    /// registry. `on_start` is called with an image's name when its download begins.
     pub fn fetch_images(&self, refresh: bool, on_start: impl Fn(&str)) -> Result<()> {
         let fetch = |name| image::fetch(name, &self.directory, refresh, || on_start(name));
         self.description.images().into_iter().try_for_each(fetch)

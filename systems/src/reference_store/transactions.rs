@@ -107,7 +107,7 @@ pub(super) fn next(steps: Vec<Step>, transactions: TransactionMode, replies: &[S
     }
 }
 
-/// Continues with the values read once the transaction has succeeded. Otherwise breaks with the next step.
+/// Returns `Continue` with the values read if the transaction has succeeded, or else `Break` with the next step.
 pub(super) fn run(
     accesses: Vec<Access>,
     transactions: TransactionMode,

@@ -97,7 +97,7 @@ pub enum Operation {
     AcquireLock { name: Bytes, lease: LeaseId },
     /// Releases a lock if it is still held under `token`.
     ReleaseLock { name: Bytes, token: LockToken },
-    /// A step of a transaction across shards. Its rows are separate from the keys of all other operations.
+    /// A step of a transaction across shards. It has its own key space, which no other operation sees.
     Shard(shard::Command),
 }
 
