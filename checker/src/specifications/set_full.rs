@@ -127,6 +127,18 @@ fn check(
     find_last_reads(&mut reads, &numbers, &mut states);
     let marked = || operations.iter().filter(|operation| is_marked_final(operation));
     classify(&states, marked().next().map(Operation::invoked_at), findings);
+    // No final read has to contain an element that was acknowledged after they began, so its loss would go unnoticed.
+    let converged_at = marked().next().map(Operation::invoked_at);
+    let is_late = |add: &Operation<'_>| {
+        matches!(add.completion(), Completion::Ok { .. })
+            && converged_at.is_some_and(|at| add.completed_at() > Some(at))
+    };
+    if states.iter().any(|element| element.present.is_none() && element.added.is_some_and(is_late)) {
+        findings.mark_unknown(
+            "convergence was not observed: an element was added after the final reads began, and never read"
+                .to_owned(),
+        );
+    }
     if marked().any(|read| end(read).is_none()) {
         findings.mark_unknown(
             "convergence was not observed: a read with the field `final` did not succeed".to_owned(),

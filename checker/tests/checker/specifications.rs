@@ -467,3 +467,18 @@ fn external_corpus_of_elle_cli_has_its_verdicts() {
         assert_eq!(verdict.validity, validity, "{file}: {verdict:#?}");
     }
 }
+
+#[test]
+fn an_element_added_between_the_final_reads_and_never_read_leaves_convergence_unknown() {
+    let text = "{:process 0 :type :invoke :f :add :value 1 }
+{:process 0 :type :ok :f :add :value 1 }
+{:process 2 :type :invoke :f :read :value nil :final? true}
+{:process 2 :type :ok :f :read :value [1] :final? true}
+{:process 0 :type :invoke :f :add :value 2 }
+{:process 0 :type :ok :f :add :value 2 }
+{:process 3 :type :invoke :f :read :value nil :final? true}
+{:process 3 :type :ok :f :read :value [1] :final? true}";
+    let history = labrys_history::read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
+    let config = CheckConfig::linearizable("set-full", None).unwrap();
+    assert_eq!(check(&history, &config).unwrap().checks[0].validity, Validity::Unknown);
+}

@@ -6,7 +6,7 @@
 //! 2. **Commit** takes a commit timestamp and replaces the primary's lock with a version. This is the commit point. The
 //!    other keys, the *secondaries*, follow in the background.
 //!
-//! Whoever meets a lock asks its primary, and rolls the lock forward or back accordingly. If the lock has expired, it first
+//! A transaction that encounters a lock checks its primary, and rolls the lock forward or back accordingly. If the lock has expired, it first
 //! rolls back the primary. That races with the commit on a single key, and the shard's log decides. Expiry therefore
 //! affects only who aborts, never safety.
 //!
@@ -132,7 +132,7 @@ impl<C: Cluster> Coordinator<'_, C> {
         };
         let outcome = decide.await;
 
-        // Only an optimization: whoever meets a remaining lock does the same.
+        // Only an optimization: a transaction that encounters a remaining lock resolves it.
         for &shard in by_shard.keys() {
             match &outcome {
                 Ok(_) if shard == primary_shard => {}
