@@ -48,12 +48,12 @@ runs:
       shell: bash
       env:
         CARGO_TARGET_DIR: ${{ runner.temp }}/labrys-target
-        # These two contexts are empty inside `run`.
+        # These two values are empty if they are expanded inside `run`, so pass them as environment variables.
         REPOSITORY: ${{ github.action_repository }}
         REF: ${{ github.action_ref }}
       run: |
         mkdir -p "$RUNNER_TEMP/labrys"
-        # Download the release of a tag; build any other ref.
+        # If the ref is a tag with a release, download its programs. Otherwise, build them from source.
         archive="$GITHUB_SERVER_URL/$REPOSITORY/releases/download/$REF/labrys-linux-$(uname -m).tar.gz"
         if curl -sfL "$archive" | tar -xzC "$RUNNER_TEMP/labrys" 2> /dev/null; then
           exit
@@ -75,7 +75,7 @@ runs:
         path: ${{ runner.temp }}/labrys
         key: ${{ steps.programs.outputs.key }}
 
-    # If this fails, `labrys test` names what is missing.
+    # This step ignores errors. If a prerequisite is still missing afterwards, `labrys test` reports it.
     - name: Allow namespaces
       if: inputs.namespaces == 'true'
       shell: bash

@@ -1,4 +1,4 @@
-//! Empty on purpose: with a build script, Cargo rebuilds when any file in the package changes, which picks up new systems and
-//! bugs.
+//! Empty on purpose: if a package has a build script, Cargo rebuilds it whenever any of its files changes. This ensures that newly
+//! added descriptions of systems and bugs are embedded in the binary.
 
 fn main() {}

@@ -1,5 +1,5 @@
-//! End-to-end tests of `labrys check`: other programs' histories and recorded runs get the right verdict, or a one-line
-//! hint.
+//! End-to-end tests of `labrys check`: histories from other programs and from Labrys's own runs get the right verdict. If a history
+//! cannot be checked, the command prints a one-line hint.
 
 mod common;
 
@@ -34,7 +34,7 @@ fn edn(operations: &str) -> String {
     events.collect()
 }
 
-/// Returns a write of 7, a write of 8 and a stale read of 7, by clients with these names.
+/// Returns a history in which the client `first` writes 7, the client `second` writes 8, and `first` then reads the stale 7.
 fn stale(first: &str, second: &str) -> String {
     edn(&format!("{first} write 7; {second} write 8; {first} read nil → 7"))
 }
@@ -64,7 +64,7 @@ fn cases() -> Vec<Case> {
     let skew = edn(
         "0 txn [[:append :x 1] [:r :y nil]] → [[:append :x 1] [:r :y []]]; 1 txn [[:append :y 1] [:r :x nil]]",
     );
-    // Both begin before either ends.
+    // Reorder the events so that both transactions begin before either ends.
     let skew: Vec<&str> = skew.lines().collect();
     let skew = [skew[0], skew[2], skew[1], skew[3]].join("\n");
     let also_aborted =
@@ -381,7 +381,7 @@ fn the_counterexample_of_transactions_is_a_history_that_is_invalid_for_the_same_
     let skew =
         edn("0 txn [[:append :x 1] [:r :y nil] [:r :z nil]] → [[:append :x 1] [:r :y []] [:r :z [1]]]; \
                     1 txn [[:append :y 1] [:r :x nil]]");
-    // Both begin before either ends.
+    // Reorder the events so that both transactions begin before either ends.
     let skew: Vec<&str> = skew.lines().collect();
     let history = [before.trim_end(), skew[0], skew[2], skew[1], skew[3]].join("\n");
     fs::write(directory.path().join("history.edn"), history).unwrap();

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use common::{eventually, labrys, left_since, names_in, nothing, traces, whole_machine};
 
-// Small defaults, which `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` override. With this test's short nemesis interval, 24
-// runs of one minute inject as many faults as a day of testing at the default interval.
+// The number of runs and the length of each. These are small defaults, which `LABRYS_CONSECUTIVE_RUNS` and
+// `LABRYS_CONSECUTIVE_SECONDS` override. With this test's short nemesis interval, 24 runs of one minute inject as many faults as a
+// day of testing at the default interval.
 const RUNS: u64 = 3;
 const SECONDS: u64 = 6;
 
@@ -99,7 +100,7 @@ impl Sample {
     }
 }
 
-/// Samples each run until `finished` is closed. Returns the last sample of the parent and all samples of the harness, by run.
+/// Samples each run until `finished` is closed. For each run, returns the last sample of the parent and all samples of the harness.
 fn watch_harnesses(parent: u32, finished: &mpsc::Receiver<()>) -> Vec<(Sample, Vec<Sample>)> {
     let mut runs: Vec<(u32, Vec<(Sample, Sample)>)> = Vec::new();
     while finished.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {

@@ -1,4 +1,4 @@
-//! The documentation works: the README and the tutorial are executed, all other commands parse, and links resolve.
+//! The documentation works: the README and the tutorial are executed, the commands on all other pages parse, and links resolve.
 
 mod common;
 

@@ -87,7 +87,7 @@ fn heal_connects_to_the_hosts_of_a_foreign_journal_only_after_confirmation() {
     assert!(directory.join("ssh.called").exists());
 }
 
-/// Fails if `text` has something that a terminal or a CI runner would execute.
+/// Asserts that `text` has nothing that a terminal or a CI runner would execute, reports no panic, and is not excessively long.
 fn assert_inert(text: &str) {
     assert_eq!(text.chars().find(|c| c.is_control() && *c != '\n'), None, "{text}");
     assert!(!text.lines().any(|line| line.trim_start().starts_with("::evil")), "{text}");
@@ -139,7 +139,7 @@ fn a_foreign_run_directory_injects_nothing() {
     assert_inert(&run(directory, "report labrys-runs/latest").expect_code(USAGE).printed());
 }
 
-/// A system whose node prints its arguments and environment, and whose client quotes them in every error.
+/// A system whose node prints its arguments and environment, and whose client quotes its own arguments in every error.
 const LEAKY_SYSTEM: &str = r#"
 summary = "leaks"
 port = 7000

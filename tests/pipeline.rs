@@ -1,4 +1,4 @@
-//! Results for CI: files, GitHub annotations, the action and releases. See `docs/ci.md`.
+//! Results for CI: result files, GitHub annotations, the GitHub action and the release workflow. See `docs/ci.md`.
 
 mod common;
 
@@ -167,7 +167,7 @@ fn every_command_in_ci_md_parses() {
 
 const RELEASE: &str = ".github/workflows/release.yml";
 
-/// Returns the script of a workflow step, set up as GitHub runs it.
+/// Returns a command that runs the script of the step `name` in the workflow `file`, with the shell options that GitHub uses.
 fn step(file: &str, name: &str) -> Command {
     let text = fs::read_to_string(root().join(file)).unwrap();
     let (_, rest) = text.split_once(&format!("- name: {name}\n")).expect(name);

@@ -11,7 +11,7 @@ use labrys_prerequisites::requires;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Returns a directory with the example models, and the example system in `shop`.
+/// Returns a directory that contains the example models, and the example system in its subdirectory `shop`.
 fn examples() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("shop")).unwrap();

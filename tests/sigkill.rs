@@ -13,7 +13,7 @@ use common::{
 };
 use labrys_seed::Seed;
 
-/// Number of kills. A failing assertion prints the seed.
+/// The number of runs, each killed at a random moment. A failing assertion prints the seed from which the moments were drawn.
 const MOMENTS: u64 = 10;
 const LONGEST_MS: u64 = 6_000;
 
@@ -56,7 +56,7 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     let stderr_file = directory.path().join("stderr");
     let mut command = labrys(directory.path(), &arguments);
     command.stdout(Stdio::null()).stderr(fs::File::create(&stderr_file).unwrap());
-    // The signal must reach only the process that it is sent to.
+    // Use a separate process group, so that the signal reaches only the process that it is sent to.
     let mut child = command.process_group(0).spawn().unwrap();
     let running =
         || eventually(60, &format!("{victim:?} runs, {case}"), || find(victim, &child).ok_or("not yet"));

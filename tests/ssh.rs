@@ -1,8 +1,8 @@
 //! Tests the ssh testbed against five real `sshd`s, each in its own namespaces. The tests cover full runs and every kind of
 //! interruption. After an interruption, `labrys heal` must leave all machines clean.
 //!
-//! The tests need `sshd`, and root to create the namespaces. `cargo xtask setup` installs openssh-server, except outside CI on a
-//! machine where systemd would start it as a service.
+//! The tests need `sshd`, and root to create the namespaces. `cargo xtask setup` installs openssh-server. Outside CI, it skips
+//! that package if systemd would start it as a service.
 
 mod common;
 
@@ -106,7 +106,7 @@ impl Machines {
         finish(&mut self.inside("ssh", &["-n", "-i", &key, "-o", &known, &target, script]))
     }
 
-    /// Lists what Labrys has left on the machines, apart from files: processes, rules, mounts and control groups.
+    /// Lists the processes, firewall rules, mounts and control groups that Labrys has left on the machines. Files are not listed.
     fn traces(&self, numbers: impl IntoIterator<Item = usize>) -> String {
         let script = format!(
             "iptables-save | grep LABRYS; ip6tables-save | grep LABRYS; grep '{0}/' /proc/mounts; \
@@ -276,7 +276,7 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
 fn nodes_on_machines_get_the_files_of_their_description() {
     let _machine = whole_machine();
     let machines = Machines::start();
-    // The server is a file next to the description.
+    // The example system's server is a file next to its description, so Labrys must upload that file to the machine.
     let options = "--system example --nodes 1 --nemesis none --time-limit 2s --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
     let files = names_in(run.join("nodes/n1"));
@@ -376,7 +376,8 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
         }
     };
     switch("down");
-    // The agents heal the unreachable machines. This is observed through the namespaces instead of ssh.
+    // Each agent heals its own machine and exits. The machines are unreachable over ssh, so watch the agents' processes from the
+    // control machine, whose PID namespace contains them.
     eventually(60, "the agents have healed and exited", || {
         nothing(finish(&mut machines.inside("pgrep", &["-f", "agent serve"])).stdout)
     });
@@ -434,7 +435,7 @@ fn an_unusable_machine_is_reported_with_the_fix() {
     machines.write("known_hosts", &known.collect::<String>());
     let inventory = machines.read("hosts.toml").replace("10.9.0.4", "10.9.0.99");
     machines.write("hosts.toml", &inventory);
-    // Only `labrys doctor` reads this inventory, so the test never changes a real clock.
+    // Only `labrys doctor` reads clocks.toml, so the test never changes a real clock.
     machines.write("clocks.toml", &format!("real-clock = true\n{inventory}"));
     let refused = machines.run(TEST).expect_code(ENVIRONMENT).expect_words(&[
         "n3: the host key of 10.9.0.3 is not known. Add it with `ssh-keyscan",

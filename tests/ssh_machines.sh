@@ -1,7 +1,7 @@
 # Fake machines for the tests of the ssh testbed. Each is a network namespace with its own sshd, processes, mounts, `/run` and Labrys
-# directory. Run this as PID 1 of new namespaces; it exits, and so destroys them, when its standard input closes.
+# directory. Run this as PID 1 of new namespaces; it exits when its standard input closes, which destroys the machines.
 #
-# machines.sh DIRECTORY COUNT SSHD
+# Usage: ssh_machines.sh DIRECTORY COUNT SSHD
 set -eu
 directory=$1 count=$2 sshd=$3
 mount -t tmpfs tmpfs /run
@@ -35,7 +35,7 @@ PermitRootLogin prohibit-password
 MaxStartups 100
 LogLevel ERROR
 CONF
-    # Small enough for a test to fill.
+    # The machine's Labrys directory is a tmpfs that is small enough for a test to fill.
     ip netns exec "vm$i" unshare --mount --pid --fork --kill-child --mount-proc sh -c "
         mount -t tmpfs tmpfs /run && mkdir /run/sshd && mount -t tmpfs -o size=400m tmpfs '$directory/machine' &&
         exec '$sshd' -D -e -f '$directory/sshd$i.conf'" < /dev/null > "$directory/sshd$i.log" 2>&1 &

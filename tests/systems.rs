@@ -22,7 +22,7 @@ fn example() -> TempDir {
 /// Runs `labrys system check my-db`, and asserts that its output includes `steps`.
 fn check(directory: &Path, code: i32, options: &[&str], steps: &[&str]) {
     let mut check = labrys(directory, "system check my-db");
-    // The logs of a failed check are removed with the directory.
+    // A failed check leaves its logs in `TMPDIR`. Point it at the test's directory, so that the logs are removed with it.
     finish(check.args(options).env("TMPDIR", directory)).expect_code(code).expect_words(steps);
 }
 
@@ -49,7 +49,7 @@ fn a_copy_has_the_files_of_the_system_without_its_page() {
 fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_next_step() {
     let directory = example();
     let file = directory.path().join("my-db/system.toml");
-    // The command is slow and fails every other time, as on a paused node.
+    // This `leads` command is slow and fails every other time, as it would on a paused node.
     let leads = "leads = ['sh', '-c', 'sleep 0.5; mkdir {data}/asked || ! rmdir {data}/asked']";
     fs::write(&file, format!("{leads}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     let test = "test --system ./my-db --nemesis none --time-limit 4s --concurrency 2 --rate 50 --seed 1";

@@ -63,7 +63,7 @@ enum Object {
 }
 
 impl Object {
-    /// Returns what a read finds after `updates`. With `is_preloaded`, the object held 900 before them.
+    /// Returns the result of a read after `updates`. If `is_preloaded` is set, the object held 900 before the updates.
     fn state(self, updates: &[i64], is_preloaded: bool) -> Value {
         let all: Vec<i64> = is_preloaded.then_some(900).into_iter().chain(updates.iter().copied()).collect();
         match self {
@@ -188,7 +188,7 @@ fn no_disguise_makes_a_valid_history_invalid() {
 
 #[test]
 fn check_gives_the_verdict_of_a_simulated_run_of_every_workload() {
-    // The reference store has no operations for these two.
+    // Skip the two workloads whose operations the reference store does not support.
     let names = labrys_workloads::WORKLOADS
         .iter()
         .map(|row| row.name)

@@ -42,7 +42,7 @@ jobs:
         run: |
           pipx run --spec dist/*.whl labrys --version
           cd "target/$TARGET/dist"
-          # This directory has no C library, so only static programs run in it.
+          # Check that the programs are static: with this directory as the root, there is no C library to load.
           sudo chroot . /labrys --version
           sudo chroot . /labrys-store --version
           ./labrys sim --test-count 100

@@ -1,4 +1,7 @@
-"""Keys that expire `ttl` seconds after their write. The write took effect somewhere in its interval, so the expiry is an interval too."""
+"""Keys that expire `ttl` seconds after their write.
+
+A write takes effect at some time between its start and its end, so the time of expiry is also known only as an interval.
+"""
 
 initial = (None, 0, 0)                    # value, earliest and latest time of expiry
 include = ["time"]
@@ -15,6 +18,6 @@ def step(state, op):
         yield state
     elif op.result is None:
         if op.end >= earliest:
-            yield initial                 # once seen missing, it must stay missing
+            yield initial                 # once a read has missed the key, it must stay missing until the next set
     elif op.result == value and op.start <= latest:
         yield state

@@ -1,4 +1,4 @@
-"""Records correct and broken registers. `labrys` must be in `PATH`."""
+"""Records and checks histories of correct and broken registers. `labrys` must be in `PATH`."""
 
 import contextlib
 import io

@@ -1,9 +1,9 @@
-"""Usage: admin.py ADDRESS:PORT COMMAND. Maintenance of one etcd node, for application faults."""
+"""Usage: admin.py ADDRESS:PORT COMMAND. Runs a maintenance command on one etcd node. The nemesis uses these commands as faults."""
 import json, random, sys
 from urllib.request import ProxyHandler, build_opener
 
 node, command = sys.argv[1:]
-# Nothing listens there, so the leader keeps trying to reach this learner.
+# Peer URL of the learner that `toggle-learner` adds. Nothing listens on this port, so the leader keeps trying to reach the learner.
 LEARNER = "http://127.0.0.1:1"
 
 def post(path, **request):

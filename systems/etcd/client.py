@@ -1,6 +1,6 @@
 """Labrys client for etcd (docs/clients.md), for all workloads but `register`. It uses one node's JSON gateway and never retries.
 
-etcd's own driver exists only for Go. The gateway exposes the same gRPC calls.
+etcd's own driver exists only for Go. The gateway offers the same calls as the gRPC API.
 """
 import base64, http.client, json, math, random, sys
 import labrys
@@ -37,7 +37,7 @@ def call(path, **request):
     raise OSError(reply.get("message", reply))
 
 def harmless(function, *arguments, **named):
-    """Calls a function whose effects the history cannot show, so that any error is a `fail`."""
+    """Calls a function and turns any error into a `fail`. Only for calls that have no effect that the history could show."""
     try:
         return function(*arguments, **named)
     except (OSError, http.client.HTTPException) as error:
@@ -50,18 +50,18 @@ def put(key, value, **more):
     return {"key": encode(key), "value": encode(json.dumps(value)), **more}
 
 def unchanged(key, revision):
-    """Returns the condition that the key's last change has this revision. A missing key has 0."""
+    """Returns the condition that the key was last changed at `revision`. For a missing key, that revision is 0."""
     return {"key": encode(key), "target": "MOD", "mod_revision": revision}
 
 def commit(conditions, requests, error):
-    """Executes the requests if the conditions hold, and returns the revision."""
+    """Executes the requests if the conditions hold, and returns the revision. Otherwise fails with `error`."""
     reply = call("kv/txn", compare=conditions, success=requests)
     if not reply.get("succeeded"):
         raise labrys.Fail(error)
     return int(reply["header"]["revision"])
 
 def transact(steps):
-    """Reads a snapshot, and commits if none of its keys has changed."""
+    """Reads the transaction's keys from one snapshot, and commits its writes only if none of those keys has changed since."""
     keys = list({key for _, key, _ in steps})
     reads = [{"request_range": {"key": encode(key), "serializable": serializable}} for key in keys]
     replies = harmless(call, "kv/txn", success=reads)["responses"]
@@ -97,7 +97,7 @@ def ranges(op):
     return op.value
 
 def poll(key, known, position):
-    """Watches the key from `position` up to its latest change."""
+    """Returns the key's changes after revision `position`, up to its latest change. Earlier polls have delivered `known` changes."""
     pair, changes = get(key), []
     if not pair or int(pair["mod_revision"]) <= position:
         return []
@@ -119,11 +119,11 @@ def poll(key, known, position):
         stream.close()
 
 def grant(ttl_ms):
-    """Returns a lease that lasts at least this long: etcd counts in seconds."""
+    """Grants a lease and returns its ID. `ttl_ms` is rounded up, because etcd counts in whole seconds."""
     return int(harmless(call, "lease/grant", ID=random.getrandbits(52) + 1, TTL=math.ceil(ttl_ms / 1000))["ID"])
 
 def lock(op):
-    """A lock is a key with a lease, and its revision is the fencing token."""
+    """Runs a lock operation. A lock is a key with a lease, and the key's revision is the fencing token."""
     name = f"lock-{op.key}"
     if op.f == "acquire":
         if get(name):
@@ -145,7 +145,8 @@ def lease(op):
     elif op.f == "revoke":
         call("lease/revoke", ID=op.value)
     elif int(call("lease/keepalive", ID=op.value)["result"].get("TTL", 0)) <= 0:
-        # Not `lease-unknown`: the leader says this as soon as its timer fires, before the revocation is committed.
+        # `lease-unknown` would claim that the lease is gone. But the leader refuses a renewal as soon as its timer fires, before the
+        # revocation is committed.
         raise labrys.Fail("not renewed")
 
 def execute(op):

@@ -1,12 +1,12 @@
-"""Range reads and range deletions are atomic, and see all of a multi-key transaction or none of it.
+"""A workload that checks that range reads and range deletions are atomic: each sees all of a multi-key transaction or none of it.
 
-The built-in model `ordered-kv` fits, but searches all keys at once. This one checks each prefix by itself.
+The built-in model `ordered-kv` would work, but it checks all keys in one search. The model in this file checks each key prefix separately.
 """
 import collections, itertools, os
 
 ready = {"f": "get", "key": "none/a", "range_end": "none/b", "limit": 0}
 NAMES, CLIENTS_PER_PREFIX, OPERATIONS_PER_PREFIX = "abcd", 5, 100
-# An attached cluster still has the keys of earlier runs.
+# Each run has its own prefix, because an attached cluster still has the keys of earlier runs.
 RUN = f"labrys-{os.urandom(4).hex()}"
 values = itertools.count()
 progress = collections.Counter()
@@ -24,7 +24,7 @@ def generate(random, client):
             op = yield {"f": "delete", "key": start, "range_end": end}
         else:
             op = yield {"f": "batch", "key": prefix, "value": [["put", prefix + name, next(values)] for name in random.sample(NAMES, random.randint(1, 3))]}
-        # Each unknown outcome doubles the search, so move on to the next prefix after a few.
+        # Each unknown outcome doubles the checker's search space, so move on to the next prefix after at most four of them.
         if op.unknown:
             progress[group] += OPERATIONS_PER_PREFIX // 4
 

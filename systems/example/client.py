@@ -24,7 +24,7 @@ for line in sys.stdin:
         else:
             reply = {"type": "ok", "value": json.loads(body)} if read else {"type": "ok"}
     except (OSError, ValueError, HTTPException) as error:
-        # An unsent operation or a read definitely had no effect. A write that was sent may have.
+        # An unsent operation or a read definitely had no effect. A write that was sent may have taken effect.
         reply = {"type": "info" if sent and op["f"] != "read" else "fail", "error": repr(error)}
         server = None
     print(json.dumps({"id": op["id"], **reply}), flush=True)

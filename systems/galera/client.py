@@ -23,7 +23,10 @@ def step(action, key, value=None):
     return value
 
 def bank(op):
-    """A row holds an account's net change. A transfer reads it and writes it back, so a lost update changes the total."""
+    """Runs a bank operation. Each account has a row that holds the difference from its initial balance.
+
+    A transfer reads each of its two rows and writes back the new value, so a lost update changes the total.
+    """
     row = {account: len(ACCOUNTS) * op.key + number for number, account in enumerate(ACCOUNTS)}
     if op.f == "read":
         return {account: initial + (step("r", row[account]) or 0) for account, initial in op.value.items()}
@@ -54,7 +57,7 @@ def perform(op):
 def execute(op):
     global db, may_commit
     may_commit = False
-    # The driver's timeouts are fixed for a connection.
+    # The driver's timeouts cannot be changed once it has connected, so a timer signal enforces this operation's timeout.
     signal.setitimer(signal.ITIMER_REAL, op.timeout * 0.9)
     try:
         # With FOUND_ROWS, an update counts a matched row even if its value is unchanged.
@@ -65,7 +68,7 @@ def execute(op):
         return perform(op)
     except (OSError, pymysql.Error) as error:
         if error.args[0] not in CONFLICTS:
-            # Dropping the connection rolls back the open transaction, which the next `BEGIN` would implicitly commit.
+            # Dropping the connection rolls back the open transaction. Otherwise the next `BEGIN` would implicitly commit it.
             db = None
         if may_commit and error.args[0] not in ROLLED_BACK:
             raise

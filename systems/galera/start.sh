@@ -5,7 +5,7 @@ if [ "$number" = 1 ] && ! [ -e founded ]; then
   touch founded
   exec "$@" --wsrep-new-cluster
 fi
-# Recover the position, as Debian's service does, so that the node can skip a full state transfer.
+# Recover the node's replication position, as Debian's service does, so that the node can skip a full state transfer.
 if [ -e "$data/grastate.dat" ]; then
   position=$("$@" --wsrep-recover 2>&1 | sed -n 's/.*WSREP: Recovered position: *//p')
 fi

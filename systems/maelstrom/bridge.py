@@ -35,7 +35,7 @@ def send_to(peer):
         try:
             with socket.create_connection((peers[peer], port), timeout=1) as connection:
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                # Reconnecting is quicker than TCP's back-off after a partition.
+                # Give up on a stalled connection after 1 s: after a partition, reconnecting is quicker than waiting out TCP's back-off.
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000)
                 while True:
                     connection.sendall(line)
@@ -46,7 +46,7 @@ def send_to(peer):
 
 
 class Connection(socketserver.StreamRequestHandler):
-    """Receives the messages of a peer or a client. A client gets its name here, so that no two share one."""
+    """Receives the messages of a peer or a client. The bridge names each client, so that names are unique in the cluster."""
 
     disable_nagle_algorithm = True
 
@@ -69,7 +69,10 @@ class Connection(socketserver.StreamRequestHandler):
 
 
 def home_of(destination):
-    """Returns the node to which a client is connected, since any node may reply to it."""
+    """Returns the node to forward a message to: the destination itself, or, for a client, the node to which it is connected.
+
+    Any node may reply to a client, not only the node that received the request.
+    """
     number = destination[1:]
     is_client = destination.startswith("c") and number.isdigit() and int(number) < len(peers) * 1_000_000
     return list(peers)[int(number) // 1_000_000] if is_client else destination

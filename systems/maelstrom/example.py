@@ -1,6 +1,7 @@
 """A node program for Maelstrom's lin-kv workload. The first node holds the data, and the others forward requests to it.
 
-With LOCAL_READS=1, the others serve reads from the last value that they forwarded, which is not linearizable.
+With LOCAL_READS=1, each of the other nodes answers reads from a local copy that reflects only the requests that it forwarded itself.
+Such reads are not linearizable.
 """
 import json, os, sys
 

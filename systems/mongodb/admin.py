@@ -3,7 +3,7 @@ import socket, struct, sys
 
 command, node = sys.argv[1:3]
 if command == "leads":
-    # The command `hello` by hand: Labrys asks often, and importing the driver takes half a second.
+    # Encode the `hello` command by hand, because Labrys runs `leads` often and importing the driver takes half a second.
     hello = b"\x10hello\0\1\0\0\0\x02$db\0\6\0\0\0admin\0\0"
     body = bytes(5) + struct.pack("<i", len(hello) + 4) + hello
     with socket.create_connection(node.split(":"), 1) as server:
@@ -18,5 +18,5 @@ settings = {"electionTimeoutMillis": 2000, "heartbeatIntervalMillis": 500}
 pymongo.MongoClient(node, directConnection=True).admin.command(
     "replSetInitiate", {"_id": "labrys", "members": members, "settings": settings}
 )
-# Waits for the first primary.
+# Creating the collection also waits until the first primary is elected.
 pymongo.MongoClient(sys.argv[3].split(","), replicaSet="labrys", w="majority").labrys.create_collection("values")

@@ -20,7 +20,7 @@ def transact(steps):
                 else:
                     values.update_one({"_id": key}, {"$push": {"value": value}}, upsert=True, session=session)
         except PyMongoError as error:
-            raise labrys.Fail(type(error).__name__)  # It will never be committed.
+            raise labrys.Fail(type(error).__name__)  # The transaction will never be committed.
         session.commit_transaction()
     return steps
 
@@ -32,13 +32,15 @@ def execute(op):
         if op.f == "read":
             return (reader.find_one(key) or {}).get("value", op.value)
         try:
-            # Without a primary, fail before anything is sent. After a retry, the same error would prove nothing.
+            # Look for a primary before sending the write, so that finding none is a definite failure. If the write itself raised this
+            # error, it could come from the driver's retry, after a first attempt that took effect.
             mongo.primary or mongo.admin.command("ping")
         except ServerSelectionTimeoutError:
             raise labrys.Fail("no primary")
         if op.f == "cas":
             if not values.update_one({**key, "value": op.value[0]}, {"$set": {"value": op.value[1]}}).matched_count:
-                # Not `precondition-failed`: an update that matches nothing is no linearizable read.
+                # `precondition-failed` would claim that the key had another value, but an update that matches nothing may have seen
+                # stale data.
                 raise labrys.Fail("no match")
         else:
             values.update_one(key, {"$push" if op.f == "add" else "$set": {"value": op.value}}, upsert=True)

@@ -1,4 +1,7 @@
-"""Usage: admin.py ADDRESS:PORT COMMAND. Changes the stream's Raft group, for application faults, which run without the driver."""
+"""Usage: admin.py ADDRESS:PORT COMMAND. Makes the stream's leader step down (`step-down`), or replaces one of its followers.
+
+Application faults run this script. They run without the driver, so it speaks the NATS protocol directly.
+"""
 import json, random, socket, sys
 
 node, command = sys.argv[1:]

@@ -1,4 +1,7 @@
-"""Labrys client for NATS JetStream (docs/clients.md), on nats-py. Given a number of replicas and a workload, creates its stream instead."""
+"""Labrys client for NATS JetStream (docs/clients.md), on nats-py.
+
+If a number of replicas and a workload are passed as further arguments, it only creates the stream for that workload and exits.
+"""
 import asyncio, json, sys, time
 import nats
 from nats.js import api
@@ -9,7 +12,7 @@ WRONG_LAST_SEQUENCE = (10071, 10164)
 connection, js, consumers = None, None, set()
 
 async def connect(timeout):
-    """Connects to the client's own node. Without reconnection, the driver never sends a request twice."""
+    """Connects to the client's own node. Automatic reconnection is off, so the driver never sends a request twice."""
     global connection, js
 
     async def ignore(_):
@@ -37,14 +40,17 @@ async def create(replicas, workload):
             await asyncio.sleep(0.1)
 
 async def harmless(call):
-    """Awaits a call whose effects the history cannot show, so that any error is a `fail`."""
+    """Awaits a call and turns any error into a `fail`. Only for calls that have no effect that the history could show."""
     try:
         return await call
     except (OSError, nats.errors.Error) as error:
         raise labrys.Fail(repr(error))
 
 async def publish(subject, value, revision=None):
-    """Returns the message's sequence number, or None if the subject's last one is not `revision`."""
+    """Publishes a message and returns its sequence number.
+
+    If `revision` is given and is not the sequence number of the subject's last message, publishes nothing and returns None.
+    """
     headers = None if revision is None else {api.Header.EXPECTED_LAST_SUBJECT_SEQUENCE.value: str(revision)}
     try:
         return (await js.publish(subject, json.dumps(value).encode(), headers=headers)).seq
@@ -55,7 +61,7 @@ async def publish(subject, value, revision=None):
             raise
 
 async def get(subject):
-    """Returns the value and its revision. A lost stream has lost all its keys."""
+    """Returns the value and its revision, or (None, 0) if the key is missing. If the stream itself is gone, every key is missing."""
     try:
         message = await js.get_msg("labrys", subject=subject, direct=reads == "direct")
         return json.loads(message.data), int(message.seq)
@@ -74,7 +80,7 @@ async def register(op):
             if reads != "confirmed" or await publish(subject, value, revision):
                 return value
         elif value != op.value[0]:
-            # Not `precondition-failed`: this read may be stale.
+            # `precondition-failed` would claim that the key had another value, but this read may be stale.
             raise labrys.Fail("another value")
         elif await publish(subject, op.value[1], revision):
             return op.value
@@ -96,7 +102,7 @@ async def dequeue(key):
     if name not in consumers:
         await js.add_consumer("labrys", durable_name=name, filter_subject=f"jobs.{key}", ack_policy="explicit", ack_wait=2)
         consumers.add(name)
-    # The driver's `fetch` cannot tell an empty queue from a timeout.
+    # Send the pull request by hand, because the driver's `fetch` cannot tell an empty queue from a timeout.
     request = json.dumps({"batch": 1, "no_wait": True}).encode()
     inbox = await connection.subscribe(connection.new_inbox())
     try:
@@ -130,5 +136,5 @@ if len(sys.argv) > 3:
 else:
     import labrys
 
-    # A `dequeue` removes a message only if it returns it.
+    # `dequeue` is listed as a read, so that its errors are `fail`: it removes a message only when it also returns that message.
     labrys.client(lambda op: loop.run_until_complete(asyncio.wait_for(perform(op), op.timeout * 0.9)), reads=["read", "fetch", "dequeue"])

@@ -1,4 +1,5 @@
-# Usage: ready.sh ADDRESS SYNCHRONOUS. Succeeds on a standby that streams, and on a primary that can commit.
+# Usage: ready.sh ADDRESS SYNCHRONOUS. Succeeds on a standby that is streaming, and on a primary that has a standby of the expected
+# kind: synchronous if SYNCHRONOUS is `true`, and otherwise asynchronous.
 [ "$2" = true ] && state=sync || state=async
 psql -XAtw --host="$1" --username=postgres --command="
   SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')

@@ -1,6 +1,7 @@
 """Labrys client for PostgreSQL (docs/clients.md), on libpq through psycopg2, with one table row for each key.
 
-`primaries` lists the nodes that may be the primary. The client keeps to the first one that accepts writes, starting with its own.
+`primaries` lists the nodes that may be the primary. The client tries them in turn, starting with its own node, and stays with the first
+one that accepts writes.
 """
 import json, re, select, sys, time
 import labrys, psycopg2
@@ -19,7 +20,7 @@ CONFLICTS = ("40001", "40P01")
 connections, deadline = {}, 0
 
 def wait(connection):
-    """Gives libpq's calls a deadline. The driver closes the connection if this raises an exception."""
+    """Waits for a libpq call to finish, and raises TimeoutError at the deadline. The driver then closes the connection."""
     while (state := connection.poll()) != extensions.POLL_OK:
         wanted = ([connection], []) if state == extensions.POLL_READ else ([], [connection])
         if not any(select.select(*wanted, [], max(deadline - time.monotonic(), 0))):
@@ -59,7 +60,7 @@ def step(db, action, key, value):
     return value
 
 def insert(db, key, rows):
-    """Inserts a row if there is none. Each key owns a range of eight rows."""
+    """Inserts a row for `key`, unless the key already has one. Each key owns a range of eight row IDs."""
     first = 8 * key
     if query(db, f"SELECT key FROM registers WHERE key BETWEEN {first} AND {first + 7}") is not None:
         raise labrys.Fail("not-empty")
@@ -99,7 +100,8 @@ def execute(op):
             db.execute("ROLLBACK")
             raise
         if is_read and reads == "confirmed":
-            # A record in the log makes the commit wait for a standby, which a deposed primary no longer has.
+            # Write a log record, so that the read's commit waits for a standby. A deposed primary has no standby, so it cannot finish
+            # the read.
             db.execute("SELECT pg_logical_emit_message(true, '', '')")
         may_commit = not is_read
         db.execute("COMMIT")

@@ -9,14 +9,17 @@ address, port, data, peers, compact_after = sys.argv[1:]
 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
 
 class Store(SyncObjConsumer):
-    """A SyncObjConsumer, not a SyncObj subclass, so that it is fully initialized before the library's thread loads the dump into it."""
+    """The replicated state.
+
+    It subclasses SyncObjConsumer, not SyncObj, so that it is fully initialized before the library's thread loads the dump into it.
+    """
     def __init__(self):
         super().__init__()
         self.values = {}
 
     @replicated
     def apply(self, f, key, value):
-        """Returns the result. For `cas`, that is whether the expected value matched."""
+        """Applies an operation. Returns the value for `read`, whether the expected value matched for `cas`, and otherwise True."""
         if f == "read":
             return copy.copy(self.values.get(key, value))
         if f == "write":

@@ -1,4 +1,7 @@
-"""Labrys client for RabbitMQ quorum queues, with publisher confirms (docs/clients.md). Given `ready`, only connects."""
+"""Labrys client for RabbitMQ quorum queues, with publisher confirms (docs/clients.md).
+
+With the extra argument `ready`, it only checks that it can connect, and exits.
+"""
 import json, signal, sys
 import pika
 
@@ -25,7 +28,7 @@ def prepare(queue):
 def execute(op):
     global channel
     queue, is_sent = f"labrys-{op.key}", False
-    # pika's blocking calls have no timeout.
+    # pika's blocking calls have no timeout, so a timer signal interrupts them.
     signal.setitimer(signal.ITIMER_REAL, op.timeout * 0.9)
     try:
         prepare(queue)
@@ -36,12 +39,14 @@ def execute(op):
         delivery, _, body = channel.basic_get(queue)
         if delivery is None:
             return None
-        # Only the acknowledgement removes the message. If it is lost, the redelivery is legal in `total-queue`.
+        # Only the acknowledgement removes the message. If the acknowledgement is lost, the message is redelivered, which
+        # `total-queue` allows.
         is_sent = True
         channel.basic_ack(delivery.delivery_tag)
         return json.loads(body)
     except Exception as error:
-        # A late reply would be taken for the next one. Closing the socket also returns an unacknowledged message to its queue.
+        # Close the socket, or a late reply would be mistaken for the reply to the next request. Closing it also returns any
+        # unacknowledged message to its queue.
         transport = channel and channel.connection._impl._transport
         if transport and transport._sock:
             transport._sock.close()

@@ -7,7 +7,7 @@ cli() { host=$1; shift; redis-cli -e -h "$host" -p "$port" "$@"; }
 for address; do cli "$address" cluster meet "$first" "$port"; done
 while [ $# -gt 0 ]; do
   cli "$1" cluster addslotsrange $((16384 * shard / shards)) $((16384 * (shard + 1) / shards - 1))
-  # The replica learns of its primary by gossip.
+  # Retry until the replica has learned of its primary by gossip.
   until cli "$2" cluster replicate "$(cli "$1" cluster myid)"; do sleep 0.1; done
   shard=$((shard + 1))
   shift 2

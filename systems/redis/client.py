@@ -5,7 +5,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 mode, address, port = sys.argv[1], sys.argv[2], int(sys.argv[3])
-# KEYS are the register, its lock and the lock's last token.
+# In each script, KEYS[1] is the register, KEYS[2] its lock, and KEYS[3] the last fencing token issued for that lock.
 HELD = "if redis.call('GET', KEYS[2]) ~= ARGV[1] then return false end "
 SCRIPTS = {
     "cas": ("precondition-failed", "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return false end return redis.call('SET', KEYS[1], ARGV[2])"),
@@ -17,7 +17,7 @@ SCRIPTS = {
     "write-if-held": ("not-holder", HELD + "return redis.call('SET', KEYS[1], ARGV[2])"),
     "release": ("not-holder", HELD + "return redis.call('DEL', KEYS[2])"),
 }
-# Redis returns these before it executes anything.
+# Redis returns these errors before it executes anything, so they are `fail`.
 REJECTIONS = (redis.BusyLoadingError, redis.ReadOnlyError, redis.exceptions.ClusterDownError, redis.exceptions.MovedError)
 db = None
 

@@ -18,9 +18,9 @@ pub struct Bug {
     pub name: String,
     /// The symptom that clients observe.
     pub summary: String,
-    /// URL of the report.
+    /// URL of the report, or its path in this repository.
     pub report: String,
-    /// How the control differs from the test.
+    /// How the control differs from the test. The control is a nearly identical test in which the bug must not appear.
     pub control_is: String,
     test: TestOptions,
     control: TestOptions,
@@ -34,12 +34,12 @@ struct BugFile {
     control_is: String,
     /// The test that reproduces the bug.
     test: TestOptions,
-    /// Overrides that turn the test into the control, which must be valid.
+    /// Overrides that turn the test into the control. A run of the control must have the verdict `valid`.
     control: TestOptions,
 }
 
 impl Bug {
-    /// Returns the options of the reproducing test, or of the control, which must be valid.
+    /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
     pub fn options(&self, is_control: bool) -> TestOptions {
         let system = TestOptions { system: Some(self.system.clone()), ..TestOptions::default() };
         let test = self.test.clone().or(system);

@@ -1,13 +1,14 @@
-//! The Python packages that a system's client needs (`python-packages`), in a virtual environment in the user's cache.
+//! Installs the Python packages that a system's client needs (`python-packages`) into a virtual environment in the user's cache.
 //!
-//! The environment is named after the list of packages. A copy of a system therefore shares it, and a changed list gets a new one.
+//! The environment is named after a hash of the package list. Systems with the same list therefore share one environment, and a changed
+//! list gets a new environment.
 
 use std::path::PathBuf;
 
 use labrys_harness::system::{ClientKind, Description};
 use labrys_seed::Seed;
 
-/// Written last, so that an interrupted installation does not count.
+/// Name of the file that marks an environment as complete. It is written last, so an interrupted installation lacks it.
 const MARKER: &str = "python-packages";
 
 fn environment(description: &Description) -> Option<PathBuf> {
@@ -15,7 +16,8 @@ fn environment(description: &Description) -> Option<PathBuf> {
     Some(super::cache().join(format!("python-{:016x}", Seed(0).fork(&packages.join(" ")).0)))
 }
 
-/// Makes `python3` in the description that of the environment, and requires the environment, unless the client is built in.
+/// Changes the description so that `python3` resolves to the virtual environment's interpreter, and so that a run requires the environment
+/// to be installed. Does nothing unless the client is a program and the description lists packages.
 pub(crate) fn require(description: &mut Description, name: &str) {
     let is_program = matches!(description.client, ClientKind::Program(_));
     let Some(environment) = environment(description).filter(|_| is_program) else { return };

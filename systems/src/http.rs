@@ -2,9 +2,9 @@
 //!
 //! | f | `ok` with | `fail` with `precondition-failed` if |
 //! | --- | --- | --- |
-//! | `read` | the value in the body; nil if it is null or empty, or the status is 404 | never |
+//! | `read` | the value in the body; nil if the value is null or empty, or if the status is 404 | never |
 //! | `write` | the argument | never |
-//! | `cas` | the argument | the status says so |
+//! | `cas` | the argument | the status is 412, by default |
 //!
 //! `default_meaning` maps statuses to outcomes; the `statuses` setting overrides it.
 
@@ -107,7 +107,8 @@ impl RegisterProtocol for Http {
         let stream = TokioIo::new(tcp(address).await?);
         let opened = handshake::<_, Full<Bytes>>(stream).await;
         let (requests, connection) = opened.map_err(|error| error.to_string())?;
-        // The task ends when `requests` is dropped or the node closes the connection. Its error reaches the interrupted request.
+        // The task ends when `requests` is dropped or the node closes the connection. Its result can be ignored, because a request in
+        // flight gets the error too.
         tokio::spawn(connection);
         Ok(Connection { address: address.to_owned(), requests })
     }
@@ -204,7 +205,8 @@ impl Http {
     }
 }
 
-/// Returns whether the body is explicitly delimited. Otherwise it ends with the connection, and truncation cannot be detected.
+/// Returns whether the status or the headers say where the body ends. If they do not, the body ends when the connection closes, and
+/// truncation cannot be detected.
 fn is_delimited(status: StatusCode, headers: &HeaderMap) -> bool {
     status == StatusCode::NO_CONTENT
         || headers.contains_key(CONTENT_LENGTH)

@@ -4,8 +4,8 @@
 //! so `labrys test --system NAME` needs no other files. Users describe their own systems the same way: `labrys test --system
 //! ./my-db.toml`.
 //!
-//! The built-in clients are the modules `etcd`, `http`, `postgresql`, `redis` and `reference_store`. All but the last share
-//! `registers`.
+//! The built-in clients are the modules `etcd`, `http`, `postgresql`, `redis` and `reference_store`. All but `reference_store` are built
+//! on the module `registers`.
 //!
 //! The harness does not depend on this crate: it sees a system only as data and through the `Protocol` trait.
 
@@ -90,7 +90,7 @@ pub fn find(name: &str) -> Result<System, ConfigError> {
     Ok(System { name: name.to_owned(), program: Some(program), ..system })
 }
 
-/// Returns the path of the program at `version`, and its installation directory.
+/// Returns the path of the node program in version `version`, and its installation directory.
 fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), ConfigError> {
     let Some(versions) = &system.description.versions else {
         let problem = format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
@@ -102,7 +102,7 @@ fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), Conf
     Ok((PathBuf::from(variables.fill(&versions.program)), directory))
 }
 
-/// Returns the directory of everything that [`install`] installs.
+/// Returns the cache directory, into which [`install`] puts versions and Python packages.
 fn cache() -> PathBuf {
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
@@ -117,7 +117,7 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
 }
 
 /// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are already installed. Returns the path of
-/// the node program, which is empty if all nodes run images.
+/// the node program, or an empty path if all nodes run from container images.
 ///
 /// # Errors
 /// An installer failed, or another program that the system needs is missing.
@@ -196,7 +196,7 @@ fn system(
     mut description: Description,
     (directory, files): Location,
 ) -> Result<System, ConfigError> {
-    // A built-in system has no directory until a run unpacks it.
+    // A built-in system has no directory until a run unpacks it, so its paths start with the placeholder `{system}`.
     description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
     drivers::require(&mut description, name);
     let protocol = match &description.client {
@@ -227,7 +227,8 @@ fn protocol_of(
     make(settings, &defaults).map_err(|problem| format!("`client`: {problem}"))
 }
 
-/// Returns the system with the client for `workload`. A built-in client has only registers, and leaves the rest to `other-client`.
+/// Returns `system` with the client that `workload` needs. If the description has an `other-client`, that program replaces the built-in
+/// client for every workload that needs more than register operations.
 pub fn for_workload(mut system: System, workload: &str) -> System {
     let has_registers = labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
     let is_other = !has_registers && workload != NO_WORKLOAD;
@@ -252,17 +253,19 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;
-    // A kind that the user did not ask for is dropped from a plan in which it does not fit, whether it is drawn or the system's default.
+    // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
+    // does not fit into the fault plan is dropped at the end of this function.
     let randomizes_faults = options.swarm == Some(true) && !has_own_kinds && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
         options = swarm::randomize(options, seed, &system.description, &missing);
     }
-    // Few systems fsync their directories, because common file systems do not require it.
+    // Default to the journaled disk: few systems fsync their directories, because common file systems do not require it.
     let mut defaults = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };
-    // Without a clock file, local clock faults need libfaketime; on remote machines they change the real clock. `all` does not
-    // enable libfaketime, because it misses many programs and breaks the timers of others.
+    // If the system does not read a clock file, clock faults need libfaketime on this machine; on remote machines they change the real
+    // clock. `--nemesis all` alone does not enable libfaketime, because the library has no effect on many programs and breaks the timers
+    // of others.
     let has_own_clock = system.description.when.contains_key(&Condition::ClockFile);
     let is_local = options.testbed.as_deref().is_none_or(|testbed| testbed == NETNS);
     let names = options.nemesis.iter().flatten();

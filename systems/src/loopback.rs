@@ -17,12 +17,12 @@ use crate::registers::{RegisterProtocol, protocol};
 #[derive(Clone, Debug)]
 pub struct Reaction(Vec<u8>, bool);
 
-/// Replies with `bytes`. If they are empty, the node stays silent.
+/// Returns a reaction that replies with `bytes`. If `bytes` is empty, the node stays silent.
 pub fn replies_with(bytes: impl Into<Vec<u8>>) -> Reaction {
     Reaction(bytes.into(), false)
 }
 
-/// Replies with `bytes` and closes the connection.
+/// Returns a reaction that replies with `bytes` and closes the connection.
 pub fn replies_and_closes(bytes: impl Into<Vec<u8>>) -> Reaction {
     Reaction(bytes.into(), true)
 }
@@ -36,7 +36,8 @@ pub const UNKNOWN: [&str; 3] = ["fail [:no-answer", "info [:no-answer", "info [:
 /// Outcomes when the node never replies.
 pub const TIMED_OUT: [&str; 3] = ["fail :timeout", "info :timeout", "info :timeout"];
 
-/// Starts a node and returns its address. On each connection it plays `reactions`, and then reads until the client disconnects.
+/// Starts a node and returns its address. On each connection, the node answers successive requests with `reactions`, in order. It then
+/// ignores further requests until the client disconnects.
 pub async fn node(reactions: Vec<Reaction>) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();

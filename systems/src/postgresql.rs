@@ -164,7 +164,8 @@ fn is_mutation(statement: &str) -> bool {
     MUTATIONS.iter().any(|mutation| mutation.eq_ignore_ascii_case(first_word))
 }
 
-/// Returns whether a statement before the last one may commit, in which case an error does not imply a rollback. Errs towards `true`.
+/// Returns whether a statement before the last one may commit, in which case an error does not imply a rollback. When in
+/// doubt, returns `true`.
 fn may_commit_early(sql: &str) -> bool {
     let earlier = statements(sql).into_iter().rev().skip(1);
     let mut words = earlier.flat_map(|statement| statement.split(|c: char| !c.is_ascii_alphabetic()));
@@ -194,7 +195,8 @@ struct QueryResult {
 /// Runs `sql` and reads up to `ReadyForQuery`.
 ///
 /// # Errors
-/// The connection ended first, or the reply is malformed. The outcome is then unknown, whatever error the server reported.
+/// The connection ended before `ReadyForQuery`, or the reply is malformed. The outcome is then unknown, even if the server had already
+/// reported an error.
 async fn query(client: &Client, sql: &str) -> Result<QueryResult, String> {
     let mut messages = pin!(client.simple_query_raw(sql).await.map_err(|error| describe(&error))?);
     let mut result = QueryResult::default();

@@ -60,7 +60,7 @@ impl RegisterProtocol for Redis {
         self.sentinel.clone().unwrap_or_else(|| own.to_owned())
     }
 
-    /// Given the Sentinel's address, looks up the primary and connects to it.
+    /// Connects to `address`. If that is the Sentinel's address, asks the Sentinel for the primary and connects to the primary instead.
     async fn connect(&self, address: &str) -> Result<Connection, String> {
         let mut connection = BufReader::new(tcp(address).await?);
         if self.sentinel.as_deref() != Some(address) {
@@ -106,7 +106,7 @@ impl RegisterProtocol for Redis {
 
 /// Classifies an error reply by its code. Redis returns the listed codes before it changes anything (`processCommand` in
 /// `src/server.c` and `scriptCall` in `src/script.c`). After any other error, including the generic `ERR`, a write may have taken
-/// effect: scripts and compatible systems have their own errors.
+/// effect, because scripts and Redis-compatible systems can return errors of their own at any point.
 fn classify_error(error: &str) -> Result<Response, String> {
     const DEFINITE_ERRORS: [&str; 11] = [
         "BUSY ",

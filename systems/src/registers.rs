@@ -1,7 +1,7 @@
 //! Shared logic of the register clients. A protocol implements [`RegisterProtocol`], and [`protocol`] turns it into a full
 //! client.
 //!
-//! This module maps results to outcomes for all of them:
+//! This module maps results to outcomes in the same way for all protocols:
 //!
 //! | what happened | completion |
 //! | --- | --- |
@@ -51,7 +51,7 @@ pub enum Response {
     Unsupported,
 }
 
-/// A register protocol, deserialized from the settings for one node's clients.
+/// A register protocol. Each node's clients share one instance, which is deserialized from the description's client settings.
 #[async_trait]
 pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     /// A connection to a node.
@@ -159,7 +159,7 @@ struct RegisterClient<P: RegisterProtocol> {
     protocol: Arc<P>,
     /// The address of the client's node.
     own: String,
-    /// Idle connections by address. A connection in use is taken out, so cancelling its operation closes it.
+    /// Idle connections by address. A connection is removed from this map while in use, so cancelling the operation drops and closes it.
     idle: BTreeMap<String, P::Connection>,
     last_address: Option<String>,
 }

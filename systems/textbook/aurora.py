@@ -1,6 +1,6 @@
 """Quorums that survive the loss of a zone and one more disk (Verbitski et al., SIGMOD 2017).
 
-The zones are n1 and n2, n3 and n4, n5 and n6. Reads and writes are those of quorums.py.
+There are three zones of two nodes each: (n1, n2), (n3, n4) and (n5, n6). Reads and writes work as in quorums.py.
 """
 from node import Rejected
 from quorums import Quorums

@@ -1,7 +1,7 @@
 """A real Redis, on n2, as a cache beside a real PostgreSQL, on n1. Every node is an application server.
 
-Each flaw is one order of updating the cache and the database. The repair combines memcache's leases (Nishtala et al., NSDI 2013)
-with a count of the writes in progress, during which nothing is cached.
+Each flaw is one order of updating the cache (`set` or `delete`) and the database (`write`). The correct version combines memcache's
+leases (Nishtala et al., NSDI 2013) with a count of each key's writes in progress. A key is not cached while its count is above zero.
 """
 import json
 

@@ -1,4 +1,4 @@
-"""The client of every protocol (docs/clients.md): passes each operation to its node, and the node's completion back."""
+"""The client of every protocol (docs/clients.md). It sends each operation to its node, and passes the node's reply on to Labrys."""
 import json, socket, sys
 
 address, server = (sys.argv[1], int(sys.argv[2])), None

@@ -1,6 +1,6 @@
 """A node's wall clock, which obeys Labrys's clock faults through a file (see nemesis/src/faults/clock/file.rs).
 
-When a jump ahead ends, this clock steps back again, as if NTP had corrected it.
+When a fault that set the clock ahead ends, the clock steps back by the same amount, as if NTP had corrected it.
 """
 import asyncio, json, os, time
 
@@ -29,7 +29,7 @@ class Clock:
             await asyncio.sleep(0.02)
 
     def _apply(self, command, is_first):
-        """Applies a command, and reports the readings before and after it, from which Labrys verifies the fault."""
+        """Applies a command, and writes the clock's readings before and after it to a file. Labrys uses them to verify the fault."""
         machine = time.time_ns()
         before = self._reading(machine)
         jump_ms = sum(command["jumps_ms"].values()) - sum(self.command["jumps_ms"].values())

@@ -7,7 +7,7 @@ import asyncio, collections
 from node import Node, apply
 
 SHARD = 1
-EPSILON = 0.1  # No clock is supposed to be further from the true time, in seconds.
+EPSILON = 0.1  # The assumed bound on the difference between any clock and the true time, in seconds.
 
 
 class CommitWait(Node):
@@ -16,7 +16,7 @@ class CommitWait(Node):
     async def start(self):
         self.locks, self.last = collections.defaultdict(asyncio.Lock), 0
         if "formed" in self.disk:
-            await asyncio.sleep(4 * EPSILON)  # Outlast every timestamp from before the crash.
+            await asyncio.sleep(4 * EPSILON)  # After a restart, wait until every timestamp from before the crash is in the past.
 
     def earliest(self):
         return self.clock.now() - EPSILON
@@ -40,7 +40,7 @@ class CommitWait(Node):
             new = apply(f, versions[0][1] if versions else None, value)
             self.last = timestamp = max(self.latest(), self.last + 1e-6)
             self.disk["versions", key] = [[timestamp, new], *versions]
-            # Commit wait: nobody learns of the commit until its timestamp is in the past of every correct clock.
+            # Commit wait: nobody learns of the commit until every clock within the error bound has passed its timestamp.
             while self.flaw != "no-wait" and self.earliest() <= timestamp:
                 await asyncio.sleep(0.01)
 

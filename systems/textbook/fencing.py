@@ -1,6 +1,6 @@
-"""A counter that workers increment under a lock with an expiry, held in a real Redis.
+"""A counter that workers increment under a lock. The lock is kept in a real Redis, and expires after a fixed time.
 
-Every node is a worker. n1 also runs Redis and the storage.
+Every node is a worker. n1 also runs Redis, and the storage service that holds the counter.
 """
 import asyncio
 

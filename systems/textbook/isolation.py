@@ -1,4 +1,4 @@
-"""An application that runs its transactions on a real PostgreSQL, on n1, at too low an isolation level."""
+"""An application that runs its transactions on a real PostgreSQL, on n1. Each flaw is an isolation level below SERIALIZABLE."""
 import asyncio, json
 
 from node import Node, Rejected, Timeout
@@ -8,7 +8,8 @@ THINK = 0.01  # The application's work between two statements, in seconds.
 
 
 class Isolation(Node):
-    # PostgreSQL's REPEATABLE READ is snapshot isolation. It has no level that allows dirty reads or writes.
+    # PostgreSQL's REPEATABLE READ is snapshot isolation. None of PostgreSQL's levels allows dirty reads or writes, so "autocommit"
+    # produces them by committing each statement separately.
     flaws = ["autocommit", "read-committed", "repeatable-read"]
 
     async def start(self):

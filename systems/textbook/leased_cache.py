@@ -1,7 +1,8 @@
 """Write-back caches kept coherent by leases, after Frangipani (Thekkath, Mann and Lee, SOSP 1997).
 
-Every node is a workstation. n1 is also the lock server and the shared disk. A workstation logs each change on the shared disk,
-and writes the block back when it returns the lease. If a lease expires, the server replays its holder's log.
+Every node is a workstation. n1 is also the lock server and the shared disk. A workstation needs a block's lease to cache the block.
+It logs each change on the shared disk, and writes the block back when it returns the lease. If a lease has expired, the server
+replays the log of the lease's holder before it grants the lease again.
 """
 import asyncio, collections, time
 
@@ -28,7 +29,7 @@ class LeasedCache(Node):
             if f == "read":
                 return current
             block = [version + 1, apply(f, current, value)]
-            del self.cache[key]  # If the outcome stays unknown, let the lease expire: the replay settles it.
+            del self.cache[key]  # If the append times out, let the lease expire. Replaying the log then decides the outcome.
             await self.call(SERVER, self.append, self.me, key, entry["lease"], block)
             self.cache[key] = {**entry, "block": block}
 
@@ -77,7 +78,7 @@ class LeasedCache(Node):
     def replay(self, node):
         blocks = {}
         for key, block in self.disk.get(("log", node), []):
-            # The log also has changes that were written back long ago, and that others have overwritten since.
+            # The log also has changes that were written back long ago, and that other workstations have overwritten since.
             if block[0] > self.block(key)[0] or self.flaw == "replay-without-versions":
                 blocks["block", key] = block
         self.disk.update({**blocks, ("log", node): []})

@@ -1,4 +1,4 @@
-"""Each client reads and rewrites random blocks, so its workstation always has several dirty ones in its cache."""
+"""Each client reads and rewrites random blocks, so its workstation always has several dirty blocks in its cache."""
 import itertools
 
 BLOCKS = 32

@@ -1,6 +1,6 @@
 """What all protocols share: messages, a disk, a clock, and the connection to clients.
 
-Nodes are numbered from 1. They call each other's methods over UDP, so a message may be lost, late or overtaken; nothing is
+Nodes are numbered from 1. They call each other's methods over UDP, so a message may be lost, delayed or reordered. Nothing is
 retransmitted, and duplicates are dropped. A method runs without interruption until its next `await`.
 """
 import asyncio, importlib, inspect, json, os, sys, traceback
@@ -53,7 +53,7 @@ def unique():
 
 
 class Node(asyncio.DatagramProtocol):
-    """The base class of a protocol, which overrides `request` and perhaps `start`."""
+    """The base class of all protocols. A subclass must override `request`, and may override `start`."""
 
     flaws = []  # The values of `--option flaw` that the protocol knows, besides "none".
 
@@ -102,7 +102,10 @@ class Node(asyncio.DatagramProtocol):
         raise Timeout(f"{len(results)} of {count} replies to {method.__name__}")
 
     def spawn(self, coroutine):
-        """Runs a coroutine in the background. The task returns Rejected and Timeout; any other exception crashes the node."""
+        """Runs a coroutine in the background, and returns its task.
+
+        If the coroutine raises Rejected or Timeout, that exception becomes the task's result. Any other exception crashes the node.
+        """
         async def guarded():
             try:
                 return await coroutine
@@ -118,7 +121,7 @@ class Node(asyncio.DatagramProtocol):
         return task
 
     def every(self, seconds, function):
-        """Runs an async function again and again, with a pause between the runs."""
+        """Runs an async function repeatedly, sleeping for `seconds` before each run."""
         async def repeat():
             await self._formed.wait()
             while True:
@@ -173,7 +176,7 @@ class Node(asyncio.DatagramProtocol):
         self.spawn(self.clock.follow_faults())
         await self.start()
         await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, (self.addresses[self.me], self.port))
-        if "formed" not in self.disk:  # At the first start, a slow peer must not be taken for a failed one.
+        if "formed" not in self.disk:  # At the first start, wait for all peers, so that a slow one is not mistaken for a failed one.
             await asyncio.gather(*(self.call_until_reply(node, self.ping) for node in self.nodes))
             self.disk["formed"] = True
         self._formed.set()
@@ -182,7 +185,7 @@ class Node(asyncio.DatagramProtocol):
 
 
 def refuse(problem):
-    """Exits with the code that system.toml reserves for a node that cannot start."""
+    """Prints `problem`, and exits with the code that system.toml reserves for a node that cannot start."""
     print(problem, file=sys.stderr)
     sys.exit(3)
 

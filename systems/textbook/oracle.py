@@ -1,7 +1,7 @@
 """A timestamp oracle that counts in memory and rarely writes to storage, as in Percolator (Peng and Dabek, OSDI 2010).
 
-n1 is the oracle, n2 its standby, and n3 their shared storage. Timestamps are unique. To keep them increasing when both oracles
-are alive, a real system also gives the active one a lease.
+n1 is the oracle, n2 its standby, and n3 their shared storage. Timestamps are unique, but they may not increase while both
+n1 and n2 hand them out. A real system prevents that by giving the active oracle a lease.
 """
 import asyncio
 

@@ -1,6 +1,7 @@
 """An order service, n1, that must tell a stock service, n2, about each order.
 
-`increment` places an order for the product `key`. `read` returns how many the stock service has sold, once it has caught up.
+`increment` places an order for the product `key`. `read` waits until the pending orders have reached the stock service, and
+returns how many units of that product the stock service has sold.
 """
 from node import Node, Rejected, Timeout, unique
 

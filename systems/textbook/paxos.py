@@ -30,7 +30,10 @@ class Paxos(Node):
                 await asyncio.sleep(random.uniform(0, 0.05))
 
     async def majority(self, method, *arguments):
-        """Repeats a message until a majority has agreed, however late. Raises Rejected as soon as one acceptor refuses."""
+        """Resends a message until a majority has agreed, and returns their replies. Late replies to earlier attempts count too.
+
+        Raises Rejected as soon as one acceptor refuses.
+        """
         agreed, replies = {}, asyncio.Queue()
 
         async def ask(node):

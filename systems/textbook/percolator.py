@@ -1,7 +1,8 @@
 """Transfers with snapshot isolation and no coordinator log (Percolator: Peng and Dabek, OSDI 2010).
 
-A transaction locks its cells, and commits by replacing its first lock, the primary, with a version. A reader that finds an abandoned lock
-asks the primary cell what became of the transaction. A cell is an account of one key. n1 hands out the timestamps.
+Each key is a separate bank, and a cell is one account of a bank. A transaction locks the cells that it writes. The first of them is its
+primary cell. The transaction commits by replacing the lock on its primary cell with a new version. A reader that finds an abandoned lock
+asks the primary cell what became of the transaction. n1 hands out the timestamps.
 """
 import asyncio, time
 
@@ -59,7 +60,7 @@ class Percolator(Node):
 
     def read(self, cell, start):
         lock = self.disk.get(("lock", cell))
-        if lock and lock["start"] < start:  # Its transaction may commit within this snapshot.
+        if lock and lock["start"] < start:  # The lock's transaction may still commit with a timestamp within this snapshot.
             return {**lock, "expired": time.time() > lock["until"]}, None
         return None, next(balance for commit, balance in self.versions(cell) if commit < start)
 
@@ -69,7 +70,10 @@ class Percolator(Node):
         self.disk["lock", cell] = {"start": start, "primary": primary, "balance": balance, "until": time.time() + LOCK_TTL}
 
     def finish(self, cell, start, commit):
-        """Commits the transaction's lock, or rolls it back if `commit` is None. The first outcome stands, and is returned."""
+        """Commits the write of the transaction `start` to `cell` at the timestamp `commit`, or rolls it back if `commit` is None.
+
+        Only the first call for a cell and a transaction has an effect. Every call returns the `commit` of that first call.
+        """
         if ("outcome", cell, start) not in self.disk:
             changes, lock = {("outcome", cell, start): commit}, self.disk.get(("lock", cell))
             if lock and lock["start"] == start:

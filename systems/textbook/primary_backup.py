@@ -1,6 +1,6 @@
 """Primary-backup replication with one failover, after VMware FT (Scales, Nelson and Venkitachalam, 2010).
 
-n1 is the primary, n2 the backup, and n3 the shared storage, which decides which of them may continue alone.
+n1 is the primary, n2 the backup, and n3 the shared storage. If n1 and n2 lose contact, the storage decides which one continues alone.
 """
 import asyncio, time
 
@@ -65,7 +65,10 @@ class PrimaryBackup(Node):
                 await self.go_alone()
 
     async def go_alone(self):
-        """The peer is either dead or cut off, and the two cases look the same. It may be running this method too."""
+        """Tries to become the only server, after losing contact with the peer.
+
+        This node cannot tell whether the peer is dead or only cut off, so the peer may be running this method too.
+        """
         if "survivor" not in self.disk:
             self.disk["alone"] = True
             if self.flaw == "no-test-and-set":

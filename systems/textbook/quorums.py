@@ -19,7 +19,7 @@ class Quorums(Node):
         if f == "read":
             version, value = await self.newest(key)
             if self.flaw != "no-read-repair":
-                # The newest version may be on one replica only. Once it is returned, every later quorum must have it.
+                # The newest version may be on one replica only. Write it back before returning it, so that every later read sees it.
                 await self.quorum(self.write_quorum, self.store, key, version, value)
             return value
         if f != "write":

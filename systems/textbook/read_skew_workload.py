@@ -1,4 +1,4 @@
-"""The smallest schedule for read skew: one client appends to two rows in each transaction, and the others read both."""
+"""The smallest workload that shows read skew: one client appends to two rows in each transaction, and the others read both."""
 import itertools
 
 model = "list-append"
@@ -13,5 +13,5 @@ def generate(random, client):
             yield {"f": "txn", "value": [["r", x, None], ["r", y, None]]}
             continue
         yield {"f": "txn", "value": [["append", x, value], ["append", y, value]]}
-        if value % 4 == 0:  # Short lists are easier to read.
+        if value % 4 == 0:  # Move on to two new rows, because short lists are easier to read in a report.
             x, y = x + 2, y + 2

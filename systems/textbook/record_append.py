@@ -1,7 +1,7 @@
 """Record append of the Google File System (Ghemawat, Gobioff and Leung, SOSP 2003).
 
-The primary, n1, picks an offset and has every replica write the record there. A read returns the file of the client's own node,
-with null for padding.
+The primary, n1, picks an offset and has every replica write the record there. A read returns the copy of the file on the
+client's own node. Padding, an offset at which that copy has no record, appears as null.
 """
 from node import Node, Timeout
 
@@ -18,7 +18,7 @@ class RecordAppend(Node):
             try:
                 return await self.call(PRIMARY, self.append, key, value, timeout=0.5)
             except Timeout:
-                pass  # Try again at a new offset. The old one keeps a duplicate on some replicas, and padding on the others.
+                pass  # Try again at a new offset. The old offset keeps a duplicate on some replicas, and padding on the others.
         raise Timeout("no attempt was acknowledged")
 
     async def append(self, key, record):

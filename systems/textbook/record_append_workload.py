@@ -1,6 +1,7 @@
 """Clients append unique records to one file, and read it through every replica.
 
-Duplicates and padding are allowed, and so is an unacknowledged record that only some replicas have. Loss is not.
+Duplicates and padding are allowed, and so is an unacknowledged record that only some replicas have.
+Losing an acknowledged record is a violation.
 """
 import itertools
 

@@ -72,7 +72,7 @@ class PostgreSQL(Server):
     port = 5432
 
     def launch(self, data):
-        # PostgreSQL refuses to run as root, so a user namespace maps it to another user.
+        # PostgreSQL refuses to run as root, so it runs in a user namespace that maps root to another user.
         as_user, directory = ["unshare", "--user", "--map-user=1000", "--map-group=1000"], f"{data}/postgresql"
         if not os.path.exists(directory):
             initdb = [program("initdb", "postgresql"), "--auth=trust", "--username=postgres", "--no-sync", directory]
@@ -102,7 +102,7 @@ class PostgreSQL(Server):
                 value = body[6:].decode()
             elif kind == b"E":
                 error = next(field[1:].decode() for field in body.split(b"\0") if field.startswith(b"M"))
-            elif kind == b"Z" and error:  # The server is still connected, so the statement was rolled back.
+            elif kind == b"Z" and error:  # The server reported an error and stayed connected, so it rolled the statement back.
                 raise Rejected(error)
             elif kind == b"Z":
                 return value

@@ -1,6 +1,7 @@
 """Identifiers made of the time, the node's number and a sequence number, without any coordination (Twitter's Snowflake).
 
-The last tick is kept in memory, so a restart must take longer than any step of the clock.
+Time is counted in ticks, and a node keeps the last tick that it used only in memory. Identifiers therefore stay unique across a
+restart only if the restart takes longer than any backward step of the clock.
 """
 import asyncio
 

@@ -1,7 +1,7 @@
 """Three-phase commit (Skeen, 1981), with the timeout rules that most courses give.
 
 An extra round tells the participants that all have voted yes, so that each can decide alone when the coordinator falls silent.
-That never blocks, but it assumes that silence means a crash. The flaw is the protocol itself, so no `flaw` option enables it.
+The protocol never blocks, but it assumes that a silent node has crashed. That assumption is its flaw, so it needs no `flaw` option.
 """
 from node import Rejected
 from two_phase_commit import TwoPhaseCommit

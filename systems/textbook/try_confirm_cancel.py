@@ -1,7 +1,7 @@
 """Transfers as local transactions with compensation: try, then confirm or cancel (after Helland, CIDR 2007).
 
-n1 coordinates, and n2 and n3 hold the accounts. There is no isolation, so a read first waits until its bank has no transfer
-in progress. Each key is a separate bank.
+n1 coordinates, and n2 and n3 hold the accounts. Each key is a separate bank. There is no isolation, so a read first waits until
+its bank has no transfer in progress.
 """
 import asyncio, collections
 
@@ -16,7 +16,7 @@ class TryConfirmCancel(Node):
 
     async def start(self):
         self.gates = collections.defaultdict(asyncio.Lock)
-        for txn in self.disk.table("open"):  # Left by a crash.
+        for txn in self.disk.table("open"):  # Finish the transfers that a crash interrupted.
             self.spawn(self.complete(txn))
 
     def owner(self, account):
@@ -69,7 +69,7 @@ class TryConfirmCancel(Node):
         self.disk.update({("state", txn, account): state, ("balance", key, account): self.balance(key, account) + change})
 
     async def attempt(self, txn, key, account, amount):
-        """Reserves a debit. A credit waits for the confirmation, so that nobody spends it."""
+        """The try step. Applies a debit at once. A credit is applied only on confirmation, so that nobody can spend it earlier."""
         await asyncio.sleep(CHECKS)
         if self.state(txn, account):
             raise Rejected("already cancelled")

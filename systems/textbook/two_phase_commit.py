@@ -1,7 +1,7 @@
 """Transfers between accounts on different nodes, with two-phase locking and two-phase commit (Gray, 1978).
 
-The client's node coordinates. A transaction that it does not remember has aborted ("presumed abort"). Each key is a separate
-bank, with one lock on each node. A read is a transaction that changes nothing.
+The client's node coordinates. If the coordinator has no record of a transaction, that transaction has aborted ("presumed abort").
+Each key is a separate bank, with one lock on each node. A read is a transaction that changes nothing.
 """
 import asyncio, time
 
@@ -53,7 +53,7 @@ class TwoPhaseCommit(Node):
                 self.spawn(self.call(node, self.finish, key, txn, self.decision(txn)))
 
     async def before_commit(self, participants, key, txn):
-        """Three-phase commit has its extra round here."""
+        """Does nothing. Three-phase commit overrides this method with its extra round."""
 
     def decision(self, txn):
         if txn in self.running:

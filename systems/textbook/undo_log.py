@@ -1,6 +1,6 @@
 """Compensation by undo records, as in Seata's AT mode: each step commits locally, and a rollback restores the old value.
 
-The coordinator is that of try_confirm_cancel.py.
+The coordinator is inherited from try_confirm_cancel.py.
 """
 from node import Rejected
 from try_confirm_cancel import TryConfirmCancel
@@ -13,7 +13,7 @@ class UndoLog(TryConfirmCancel):
         if self.state(txn, account):
             raise Rejected("already cancelled")
         if self.disk.get(("lock", key, account)) and self.flaw != "no-global-lock":
-            raise Rejected("locked")  # The holder may still restore its old value, which would erase this change.
+            raise Rejected("locked")  # The lock's holder may still roll back, and restoring the old balance would erase this change.
         before = self.balance(key, account)
         self.disk.update({
             ("balance", key, account): before + amount,

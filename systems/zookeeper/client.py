@@ -10,7 +10,7 @@ logging.disable()
 deadline = 0
 
 def session():
-    """Starts a session. Its timeout exceeds the TTL of every lock."""
+    """Starts a session whose timeout exceeds the TTL of every lock. Returns its client, and an event that is set once it connects."""
     client = KazooClient(server, timeout=4, connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 0.3})
     return client, client.start_async()
 
@@ -21,7 +21,7 @@ def wait(request):
     return request.get(timeout=remaining())
 
 def harmless(function, *arguments):
-    """Calls a function whose effects the history cannot show, so that any error is a `fail`."""
+    """Calls a function and reports any error as `fail`. This is safe only if the function's effects cannot show in the history."""
     try:
         return function(*arguments)
     except Exception as error:
@@ -45,7 +45,10 @@ def get(path, watch=None):
         return None, None
 
 def read(path):
-    """Like `get`, but first lets the node catch up. Only a write needs a quorum: a deposed leader still answers `sync`."""
+    """Like `get`, but first makes the node catch up, with a write or a `sync`, if the option `reads` asks for one.
+
+    Only the write guarantees a fresh result, because it needs a quorum. A deposed leader still answers `sync`.
+    """
     if reads == "write":
         try:
             wait(zk.set_async("/barrier", b""))
@@ -64,7 +67,7 @@ def commit(transaction, error):
             raise result
 
 def write_if(path, value, version, error):
-    """Writes if the znode has this version, or is missing for None. Returns the new version."""
+    """Writes the znode if it has this version. If `version` is None, creates it if it is missing. Returns the new version."""
     try:
         if version is None:
             wait(zk.create_async(path, encode(value)))
@@ -74,7 +77,7 @@ def write_if(path, value, version, error):
         raise labrys.Fail(error)
 
 def transact(steps):
-    """Reads the keys, and commits a `multi` that checks all their versions. A read-only one also goes through the quorum."""
+    """Reads the keys, and commits a `multi` that checks all their versions. Even a read-only transaction goes through the quorum."""
     found = {}
     for key in {key for _, key, _ in steps}:
         found[key] = harmless(get, f"/{key}")
@@ -95,7 +98,11 @@ def transact(steps):
     return steps
 
 def acquire(path, ttl):
-    """The lock recipe: the lowest ephemeral child holds the lock. It has its own session, which ends after the TTL."""
+    """Tries to take the lock. Returns the fencing token, or None if the lock was not acquired.
+
+    As in ZooKeeper's lock recipe, the ephemeral child with the lowest sequence number holds the lock. Each child is created in a
+    session of its own. Closing that session after the TTL releases the lock.
+    """
     if get(path)[1] is None:
         ensure(path)
     if wait(zk.get_children_async(path)):
@@ -132,7 +139,7 @@ def watch(path, seconds):
     first = get(path, lambda event: events.append(event.type))[1]
     time.sleep(seconds)
     second = get(path)[1]
-    # Kazoo runs callbacks on another thread, in order of arrival.
+    # Kazoo runs callbacks on another thread, in order of arrival. Once this one has run, all earlier notifications have been delivered.
     zk.handler.dispatch_callback(Callback("watch", delivered.set, ()))
     is_delivered, seen = delivered.wait(remaining()), list(events)
     if not is_delivered or "NONE" in seen:
@@ -142,7 +149,7 @@ def watch(path, seconds):
 def execute(op):
     global deadline
     deadline, path = time.monotonic() + op.timeout * 0.9, f"/{op.key}"
-    # Kazoo would queue the request until it has reconnected.
+    # Fail early while disconnected. Otherwise Kazoo would queue the request until it has reconnected.
     if not is_connected.wait(min(0.3, remaining())):
         raise labrys.Fail("not connected")
     if op.f == "txn":
@@ -163,7 +170,7 @@ def execute(op):
     if op.f == "cas":
         value, version = harmless(get, path)
         if value != op.value[0]:
-            # Not `precondition-failed`: this read may be stale.
+            # Do not report `precondition-failed`, which claims that the current value differs: this read may be stale.
             raise labrys.Fail("another value")
         write_if(path, op.value[1], version, "conflict")
         return op.value

@@ -1,7 +1,7 @@
-"""A client is notified of a change before it can read that change, and is not notified without one.
+"""Checks that a client is notified of a change before it can read that change, and is never notified if nothing has changed.
 
 `watch` reads a znode's version with a watch (`first`), waits, and reads it again (`second`). `notified` says whether the notification had
-arrived by then, and `third` is the version after that.
+arrived by then, and `third` is the version that one more read returns afterwards.
 """
 import itertools
 import labrys

@@ -10,8 +10,8 @@
 //! must pass without them too. This rejects a candidate that fails for an unrelated reason, e.g. because it dropped an option that the
 //! store needs to tolerate the faults.
 //!
-//! A candidate may pass by chance, so each is run several times. The search is the same for [`simulated`](shrink) and
-//! [`real`] runs, because it accesses the testbed only through the trait `Trials`.
+//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The search is the same for
+//! [`simulated`](shrink) and [`real`] runs, because it accesses the testbed only through the trait `Trials`.
 
 pub mod real;
 mod reductions;
@@ -137,13 +137,13 @@ fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
 struct Failed {
     failure: Failure,
     size: Size,
-    /// Nothing after this time is needed for the failure.
+    /// Time into the run, in milliseconds, after which nothing is needed to reproduce the failure.
     last_ms: u64,
 }
 
 /// The result of one run of a candidate.
 enum Trial {
-    /// The run failed in the same way, with this configuration.
+    /// The run failed in the same way as the original. Holds the configuration that ran, whose seed may differ from the candidate's.
     Failed(Box<TestConfig>, Failed),
     /// The run was valid or unknown, or failed in another way.
     Passed,
@@ -151,7 +151,7 @@ enum Trial {
     Rejected,
 }
 
-/// A limit was reached.
+/// The search must stop: it has reached its run limit or time budget, or was interrupted.
 struct OutOfRuns;
 
 /// Runs candidates on a testbed.
@@ -160,7 +160,7 @@ trait Trials {
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns>;
 }
 
-/// Whether a candidate failed in the same way and became the new best.
+/// Whether a candidate failed in the same way as the original run, and so became the new best: the smallest failing run so far.
 type Tried = Result<bool, OutOfRuns>;
 
 /// The search for a smaller run.
@@ -169,7 +169,7 @@ struct Search<'a> {
     failed: Failed,
     runs: u64,
     limits: Limits,
-    /// A candidate must fail this often within `limits.seeds` runs.
+    /// Number of times that a candidate must fail, within `limits.seeds` runs, to be accepted.
     required_failures: u64,
     trials: &'a mut dyn Trials,
     report: &'a mut dyn FnMut(&Size, u64),

@@ -1,8 +1,8 @@
 //! Shrinking on real nodes, where a run takes seconds and cannot be replayed exactly.
 //!
-//! A candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. Once is enough if the original
-//! failed only once when it was repeated. Every outcome is appended to a journal. The search depends only on these outcomes, so an
-//! interrupted search is resumed by replaying the journal.
+//! A candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. If the repetitions of the original
+//! run produced only one failure, a candidate also needs only one. Every outcome is appended to a journal. The search depends only on these
+//! outcomes, so an interrupted search is resumed by replaying the journal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -25,9 +25,9 @@ use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, with
 use crate::{Runner, checker_of, first_violation, violations};
 
 const REQUIRED_FAILURES: u64 = 2;
-/// How long a run goes on after its violation, to allow for different timing in the next run.
+/// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
 const SLACK_MS: u64 = 1_500;
-/// The share of the budget that the search may use. The rest is for measuring how often the result fails.
+/// The share of the time budget that the search may use. The rest is for measuring how often the shrunk run fails.
 const SEARCH_SHARE: f64 = 0.75;
 
 /// A line of the journal.
@@ -84,7 +84,7 @@ impl<'a> RealRuns<'a> {
     /// the failure cannot be reproduced in `repeats` runs. `report` is called on each improvement.
     ///
     /// # Errors
-    /// The run in `directory` is unreadable or did not fail, or `config` cannot run.
+    /// Returns an error if the run in `directory` is unreadable or did not fail, or if `config` cannot run.
     pub fn shrink(
         &mut self,
         config: &TestConfig,
@@ -124,8 +124,8 @@ impl<'a> RealRuns<'a> {
         Ok(Some(search.finish(before, is_minimal)))
     }
 
-    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. These runs
-    /// bypass the journal, because the runs that made the search accept `config` would bias the failure rate upwards.
+    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. Outcomes from the
+    /// journal are not reused: the search accepted `config` because those runs failed, so they would bias the failure rate upwards.
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
         let (mut failed, mut runs) = (0, 0);
         while runs < repeats && interrupt::received().is_none() && self.started.elapsed() < self.budget {
@@ -138,7 +138,8 @@ impl<'a> RealRuns<'a> {
         (failed, runs)
     }
 
-    /// Returns the one of `failures` that shrinking preserves. If none has been chosen yet, chooses the first.
+    /// Returns the failure that matches the checker or anomaly being preserved, if any. If no checker or anomaly has been chosen yet,
+    /// returns the first failure and preserves it from now on.
     fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
         let matches =
             |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
@@ -165,7 +166,7 @@ impl<'a> RealRuns<'a> {
         failures
     }
 
-    /// Returns the next outcome of `config` from the journal, or else runs it.
+    /// Returns the next outcome of `config` from the journal. If none is left, runs `config` and appends the outcome to the journal.
     fn replay_or_execute(&mut self, config: &TestConfig) -> Result<anyhow::Result<Vec<Failed>>, OutOfRuns> {
         let text = config.to_toml();
         if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {

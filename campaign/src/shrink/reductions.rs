@@ -42,7 +42,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Accepts the first candidate that fails, skipping those equal to the current best.
+    /// Makes the first candidate that reproduces the failure the new best. Skips candidates that equal the current best.
     fn first_of(&mut self, candidates: impl IntoIterator<Item = TestConfig>) -> Tried {
         for candidate in candidates {
             if candidate != self.best && self.accept(candidate)? {
@@ -90,7 +90,7 @@ impl<'a> Search<'a> {
         if is_out_of_runs { Err(OutOfRuns) } else { Ok(found.len() < faults.len()) }
     }
 
-    /// Removes one node from each fault that targets several.
+    /// Tries to remove one node from each fault that targets several.
     fn reduce_targets(&mut self) -> Tried {
         self.change_faults(|fault| match fault.fault.target() {
             Some(Target::Named(names)) if names.len() > 1 => {
@@ -128,7 +128,8 @@ impl<'a> Search<'a> {
         Ok(helped)
     }
 
-    /// Resets simulator and store settings to their defaults, and disables liveness checks.
+    /// Tries these changes one at a time: disabling the liveness checks and the randomization of the store's settings, and resetting other
+    /// simulator settings and the system's options to their defaults.
     fn reset_settings(&mut self) -> Tried {
         let mut helped = self.each_of([
             |best| vec![with_simulation(best, |simulation| simulation.core = false)],
@@ -233,7 +234,7 @@ fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
     let is_kept_endpoint = |name: &str| is_kept(name) || name == CLIENTS;
     let restrict = |timed: TimedFault| -> Option<TimedFault> {
         match &timed.fault {
-            // The simulator has no TCP acknowledgements, so all link-list shapes are equivalent.
+            // `DataLinks` becomes `Links` here. They differ only in whether TCP acknowledgements pass, and the simulator has none.
             Fault::Partition(cut) if cut.shape.links().is_some() => {
                 let links = cut
                     .shape

@@ -64,7 +64,7 @@ fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) ->
     })
 }
 
-/// Returns whether the correct store fails the same run in the same way.
+/// Returns whether `config` still violates the property or checker `violates` when its defects are disabled.
 fn fails_without_defect(config: &TestConfig, violates: &str) -> bool {
     let mut correct = config.clone();
     correct.defect.clear();

@@ -14,8 +14,9 @@ const LEASE: i64 = 7;
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// Success. For a read, whether the key existed.
+    /// Success. For a read, the flag says whether the key existed.
     Ok(bool),
+    /// Failure with the error `lease-unknown`. An unknown outcome is `Info`.
     Unknown,
     Fail,
     Info,
@@ -173,7 +174,7 @@ fn a_lease_that_never_ends_in_a_run_without_faults_is_a_violation() {
     };
     let update = |from_ms, to_ms, end| Op { lease: 8, ..op("grant", from_ms, to_ms, end) };
     let late = |first_ms, second_ms| late_with(update(1_011, 11_010, OK), first_ms, second_ms);
-    // The last renewal completed at 10 ms. It lasts one second, plus ten seconds of grace.
+    // The grant completed at 10 ms, and the lease was not renewed. It may last for its TTL of one second, plus ten seconds of grace.
     assert_eq!(checked(&late(11_011, 13_022)), Invalid);
     assert_eq!(checked(&late(11_010, 13_022)), Valid, "the first read is within the grace period");
     assert_eq!(checked(&late(11_011, 13_021)), Valid, "the two reads are too close together");
@@ -213,8 +214,8 @@ fn the_lease_model_checks_the_duration_of_leases_as_well() {
     assert_eq!(validities, [("linearizable", Valid), ("lease-ttl", Invalid)]);
 }
 
-/// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille` thousandths of its TTL, plus up to
-/// `longer_ms`.
+/// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille` thousandths of its TTL, plus a random time
+/// of up to `longer_ms`.
 fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(3..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
@@ -255,7 +256,8 @@ fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec
     ops
 }
 
-/// A direct implementation of the definition, for one lease and one key.
+/// Returns whether the lease was seen to be gone while a grant or keep-alive still guaranteed it. This implements the checker's definition
+/// of an early expiry directly, for one lease and one key.
 fn is_too_early(ops: &[Op]) -> bool {
     let is = |op: &Op, f: &[&str]| f.contains(&op.f);
     let may_be_revoked_by = |ms| {
@@ -280,7 +282,7 @@ fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_store_is
     for number in 0..3000 {
         let mut rng = Seed(0x1ea5e).fork_index(number).rng();
         let is_correct = number % 3 == 0;
-        // Either a fast clock within the allowed drift, or a store that expires leases early.
+        // A correct store's clock is exact, or fast within the allowed drift. A broken store may expire leases much earlier.
         let lifetime_per_mille =
             if is_correct { [1000, 991][rng.random_range(0..2)] } else { rng.random_range(300..=1000) };
         let longer_ms = [0, 500][rng.random_range(0..2)];

@@ -1,4 +1,7 @@
-"""An inventory service. The first node is the primary. With `fallback`, the others take orders themselves while it is unreachable."""
+"""An inventory service. The first node is the primary.
+
+In the mode `fallback`, the other nodes take orders themselves while the primary is unreachable.
+"""
 
 import json, socket, sys, threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 
 class Error(Exception):
-    """There is no verdict: the history, an option or the model cannot be used, or `labrys` is not installed."""
+    """Raised if there is no verdict, because the history, an option or the model cannot be used, or `labrys` is not installed."""
 
 
 class Verdict:
-    """The result of `check`. It is true only if the history is valid, so an unknown verdict fails an assertion too."""
+    """The result of `check`. It is truthy only if the history is valid, so an unknown verdict fails an assertion too."""
 
     def __init__(self, details: dict[str, Any], text: str) -> None:
         self.validity: str = details["validity"]
@@ -40,7 +40,7 @@ class Verdict:
 
 
 def check(history: History | str | os.PathLike[str], model: str | os.PathLike[str] | None = None, **options: Any) -> Verdict:
-    """Checks a history with a built-in model, with a model file, or with the model that its operations imply.
+    """Checks a history with a built-in model, with a model file, or by default with a model that is detected from its operations.
 
     `options` are those of `labrys check`, such as `initial="nil"`, `report="report/"` or `all=True`; a list repeats an option. Unless
     the verdict is valid, its text is printed, and pytest shows that with the failed test.

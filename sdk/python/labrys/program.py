@@ -99,7 +99,7 @@ class Op:
             self._order = record["invoked_at"], get("completed_at", float("inf"))
 
     def before(self, other: Op) -> bool:
-        """Returns whether this operation completed before `other` was invoked. One with an unknown outcome never completes."""
+        """Returns whether this operation completed before `other` was invoked. An operation with an unknown outcome never completes."""
         return self._order[1] < other._order[0]
 
     def get(self, name: str, default: Any = None) -> Any:
@@ -134,11 +134,11 @@ class Unknown:
 
 
 class _Misuse(Exception):
-    """The file breaks a rule of docs/models.md. The message says which."""
+    """Raised if the user's file breaks a rule of docs/models.md. The message says which rule."""
 
 
 class _Hung(BaseException):
-    """Labrys gave up waiting. Not an `Exception`, so that the file's own handlers do not catch it."""
+    """Raised when Labrys stops waiting for a reply. It is not an `Exception`, so that handlers in the user's file do not catch it."""
 
 
 class _NoOutput:
@@ -152,21 +152,27 @@ class _NoOutput:
 
 
 def _yielded(name: str, result: Any) -> Any:
-    """Accepts only a generator or a list: a returned state that is a tuple would be mistaken for several states."""
+    """Returns `result`, the return value of the user's function `name`, if it is a generator or a list.
+
+    Anything else is rejected: if `step` returned a tuple as its next state, the elements would be mistaken for several states.
+    """
     if type(result) not in (GeneratorType, list):
         raise _Misuse(f"`{name}` must yield, but it returned {result!r}")
     return result
 
 
 def _all_of(name: str, result: Any) -> Iterator[Any]:
-    """Yields what the function yields. Rejects a return value, which would otherwise be dropped silently."""
+    """Yields the items of `result`. Raises an error if the generator also returns a value, which would otherwise be dropped silently."""
     returned = yield from _yielded(name, result)
     if returned is not None:
         raise _Misuse(f"`{name}` must yield, but it returned {returned!r}")
 
 
 def _is_verdict(state: Any, initial: Any) -> bool:
-    """Recognizes `yield ok` and Porcupine's `yield ok, state`, which would accept every operation."""
+    """Returns whether `state` looks like a mistaken `yield ok`, or `yield ok, state` in Porcupine's style.
+
+    Yielding anything accepts the operation, so a model with this mistake would accept every history.
+    """
     if type(state) is bool:
         return initial is not None and type(initial) is not bool
     if type(state) is not tuple or len(state) != 2 or type(state[0]) is not bool:
@@ -177,7 +183,7 @@ def _is_verdict(state: Any, initial: Any) -> bool:
 
 
 def _operation(op: Any) -> dict[str, Any]:
-    """Converts an operation that a workload yields. Its other entries are extra fields."""
+    """Converts a dict that a workload yields into a protocol operation. Entries other than `f`, `key` and `value` become extra fields."""
     if not isinstance(op, dict) or not isinstance(op.get("f"), str):
         raise _Misuse(f'an operation is a dict such as {{"f": "read", "key": 1}}, not {op!r}')
     fields = {name: value for name, value in op.items() if name not in ("f", "key", "value")}
@@ -185,7 +191,7 @@ def _operation(op: Any) -> dict[str, Any]:
 
 
 class _Host:
-    """Each public method answers the request of the same name."""
+    """Loads and runs the user's file. Each public method answers the protocol request of the same name."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -219,7 +225,7 @@ class _Host:
         except TypeError as error:
             hint = "Use tuple, frozenset and labrys.FrozenDict in place of list, set and dict"
             raise _Misuse(f"the state {state!r} is not hashable ({error}). {hint}") from None
-        # Check known states too: False equals 0, so it can get the handle of a legitimate state.
+        # Check even a state that already has a handle: False equals 0, so a mistaken `yield False` can match a legitimate state.
         if type(state) in (bool, tuple) and _is_verdict(state, self.file["initial"]):
             hint = "If that is a state, give `initial` the same shape"
             raise _Misuse(f"`step` yielded {state!r}. Yield only the next state, and nothing if the operation is impossible. {hint}")
@@ -317,7 +323,10 @@ def _on_timeout(*_: Any) -> NoReturn:
 
 
 def _exit_with_parent() -> None:
-    """Polls for the death of Labrys. A hung file never sees the end of its input, so this process would otherwise outlive it."""
+    """Checks every second whether Labrys has died, and exits if so.
+
+    While the user's code hangs, this process never reads the end of its input, so it would otherwise outlive Labrys.
+    """
     parent = os.getppid()
     signal.signal(signal.SIGALRM, lambda *_: os.getppid() == parent or os._exit(1))
     signal.setitimer(signal.ITIMER_REAL, 1, 1)
@@ -333,8 +342,8 @@ def serve(path: str) -> None:
     sys.path.append(os.path.dirname(os.path.abspath(path)))
     sys.modules["labrys.program"] = sys.modules[__name__]
     if not getattr(PathFinder.find_spec("labrys"), "origin", None):
-        sys.modules["labrys"] = sys.modules[__name__]  # `import labrys` works without the wheel.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Labrys decides what Ctrl-C ends.
+        sys.modules["labrys"] = sys.modules[__name__]  # Makes `import labrys` work even if the package is not installed.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Labrys handles Ctrl-C, and decides when this process ends.
     signal.signal(signal.SIGUSR1, _on_timeout)
     _exit_with_parent()
     gc.set_threshold(100_000)  # Collect rarely, because almost all objects stay alive.

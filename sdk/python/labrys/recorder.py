@@ -35,7 +35,7 @@ class History:
     def _record(self, operation: Operation, kind: str, fields: dict[str, Any]) -> None:
         if not _RESERVED.isdisjoint(fields):
             raise TypeError(f"{sorted(_RESERVED.intersection(fields))} cannot be the names of extra fields")
-        # A failed cas that has a value but no error would be read as a failed comparison.
+        # Omit the value of a failure that has no error. Otherwise Labrys would read a failed cas as proof that its comparison was false.
         value = None if kind == "fail" and operation._error is None else operation.value
         event = {"process": operation._process, "kind": kind, "f": operation._f, "value": value, **fields}
         if operation._key is not None:
@@ -56,7 +56,7 @@ def _line(event: dict[str, Any]) -> bytes:
 
 
 class _Thread(threading.local):
-    """Idle process IDs of the current thread: at most one, unless the thread runs asynchronous tasks."""
+    """The process IDs that the current thread can reuse. There is at most one, unless the thread runs asynchronous tasks."""
 
     def __init__(self) -> None:
         self.free: list[int] = []

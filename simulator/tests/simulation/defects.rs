@@ -1,4 +1,5 @@
-//! Searches find the defects, and find nothing in the correct store. This is a fast subset of `cargo xtask defects --testbed sim`.
+//! Tests that each defect's campaign exposes the defect in the simulator, and that the correct store passes the same campaigns. This is a
+//! fast subset of `cargo xtask defects --testbed sim`.
 
 use std::time::Duration;
 

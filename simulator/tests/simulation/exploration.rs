@@ -10,12 +10,13 @@ fn bounds(nodes: usize, highest_term: u64, restarts: u8) -> Bounds {
     Bounds { nodes, highest_term, restarts, ..Bounds::default() }
 }
 
-/// Bounds that reach figure 8 of the Raft paper: n1 leads, and there are four more elections.
+/// Returns bounds that are wide enough to reach figure 8 of the Raft paper: n1 starts as the leader of term 1, and later elections may
+/// go up to term 4.
 fn figure_8() -> Bounds {
     Bounds { from_leader: true, timeouts: Some(5), ..bounds(3, 4, 0) }
 }
 
-/// The bounds as options of `labrys scenario explore`.
+/// Formats the bounds as options of `labrys scenario explore`.
 fn options(bounds: &Bounds) -> String {
     let mut options = format!("--nodes {} --terms {}", bounds.nodes, bounds.highest_term);
     if let Some(timeouts) = bounds.timeouts {

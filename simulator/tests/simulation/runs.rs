@@ -1,4 +1,5 @@
-//! Complete simulated runs: they are deterministic, the correct store is always valid, and each oracle detects a defect.
+//! Complete simulated runs: they are deterministic, the correct store is always valid, and each oracle (a check of the nodes'
+//! internal state) detects a defect.
 
 use std::collections::BTreeSet;
 

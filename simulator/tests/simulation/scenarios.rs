@@ -1,4 +1,4 @@
-//! Every scenario gives its expected verdict, with the correct store and with each of its defects.
+//! Every scenario gives its expected verdict, both with the correct store and with each defect that the scenario lists.
 
 use labrys_checker::verdict::Validity;
 use labrys_simulator::scenario::{SCENARIOS, Scenario, ScenarioRun};
@@ -82,7 +82,8 @@ fn scenarios_are_deterministic() {
 #[test]
 fn drift_beyond_the_bound_breaks_lease_reads_in_the_correct_store() {
     let (_, text) = SCENARIOS.iter().find(|(name, _)| *name == "lease-and-drift").expect("it is built in");
-    // The extra drift shifts the last heartbeat, so n2 or n3 is elected without an `elect` step.
+    // The extra drift changes the time of n1's last heartbeat. So instead of electing n2 with an `elect` step, let time pass until n2
+    // or n3 is elected.
     let slower = text.replace("drift n1 -9%", "drift n1 -40%").replace("elect n2", "advance 500ms");
     let scenario_run =
         Scenario::parse("slower", &slower).expect("a scenario").run(&[]).expect("the scenario runs");

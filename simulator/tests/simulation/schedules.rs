@@ -1,8 +1,8 @@
 //! Replays the fault schedules in `tests/schedules`, which were shrunk from failing runs. Each must still expose its defect, and the
 //! correct store must pass under the same faults.
 //!
-//! A run depends on the code as well as on its schedule file. A change to the simulator or the store can shift events, and the file must
-//! then be regenerated:
+//! A run depends on the code as well as on its schedule file. A change to the simulator or the store can shift events so that a
+//! schedule no longer exposes its defect. In that case, regenerate the file:
 //! `cargo xtask defects --testbed sim --only NAME --no-correct-store --schedules simulator/tests/schedules`.
 
 use std::path::{Path, PathBuf};

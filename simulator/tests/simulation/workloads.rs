@@ -19,7 +19,7 @@ fn check_named<'a>(checker: &str, verdict: &'a Verdict) -> &'a CheckVerdict {
     found.unwrap_or_else(|| panic!("the verdict has no check by {checker}"))
 }
 
-/// Returns whether `condition` holds for any of ten seeds.
+/// Returns whether `condition` holds for at least one of ten seeds.
 fn holds_for_any_seed(condition: impl FnMut(u64) -> bool) -> bool {
     (1..=10).any(condition)
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_yaml_ng::Value as Yaml;
 
-/// Returns the value of an environment variable.
+/// A function that looks up the value of an environment variable.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Defaults that are nested more deeply are not expanded.
+/// Maximum nesting of variables, as in `${A:-${B}}`. Variables that are nested more deeply are not expanded.
 const MAX_DEPTH: usize = 16;
 
-/// Expands the variables in all values, and adds those without a value or default to `unset`.
+/// Expands the variables in every string value of `value`. Adds the names of variables that have neither a value nor a default to `unset`.
 pub(super) fn interpolate_all(value: &mut Yaml, lookup: Lookup<'_>, unset: &mut BTreeSet<String>) {
     match value {
         Yaml::String(text) => *text = interpolate(text, lookup, unset, 0),

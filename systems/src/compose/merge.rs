@@ -1,12 +1,17 @@
-//! Merges numbered services into one role.
+//! Merges numbered services, such as `db1` and `db2`, into one role.
 //!
-//! Texts that differ only in the service's position get `{member}`. Other differences become variables of the role.
+//! If the services' strings differ only in a number that equals the service's position, counted from 1, `{member}` replaces that number.
+//! Strings that differ in any other way become a variable of the role, with one value for each member.
 
 use toml::{Table, Value};
 
 use super::service::Service;
 
-/// Returns the fields of a role with one member for each service. The error is the field in whose structure they differ.
+/// Returns the fields of a role with one member for each service.
+///
+/// # Errors
+/// The name of a field that prevents the merge: it is `image` and differs, or it differs in more than the content of its strings.
+/// The name is `replicas` if one of several services has more than one replica.
 pub(super) fn merge(services: &[Service]) -> Result<Table, String> {
     if let [only] = services {
         return Ok(only.fields.clone());
@@ -61,7 +66,8 @@ fn merge_values(field: &str, values: &[&Value], variables: &mut Table) -> Result
     })))
 }
 
-/// Returns a template for texts that differ only in numbers that equal their position, from 1.
+/// Returns a template that yields each of `texts` when `{member}` is replaced by that text's position, counted from 1. Returns `None` if
+/// the texts differ in any other way.
 fn with_member(texts: &[&str]) -> Option<String> {
     let runs = |text: &str| -> Vec<Vec<u8>> {
         text.as_bytes()
@@ -72,7 +78,7 @@ fn with_member(texts: &[&str]) -> Option<String> {
     let (first, second) = (runs(texts[0]), runs(texts[1]));
     let parts = first.iter().zip(&second).map(|(one, other)| match one == other {
         true => String::from_utf8_lossy(one).into_owned(),
-        // Also the last digit of a longer number: 9091, 9092.
+        // Replace only the last digit, so that 9091 and 9092 become `909{member}`.
         false => format!("{}{{member}}", String::from_utf8_lossy(&one[..one.len() - 1])),
     });
     let template: String = parts.collect();

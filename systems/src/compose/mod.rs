@@ -1,7 +1,7 @@
 //! Translates a [Compose file](https://compose-spec.io) into a system description, for `labrys system new --from`.
 //!
-//! Each service becomes a role (`service`). Numbered services, such as `db1` and `db2`, become the members of one role (`merge`), so
-//! that faults treat them as a replication group. Whatever has no counterpart is reported, never dropped silently.
+//! Each service becomes a role (module `service`). Numbered services, such as `db1` and `db2`, become the members of one role (module
+//! `merge`), so that faults treat them as a replication group. Compose settings that a description cannot express are reported in notes.
 
 mod interpolate;
 mod merge;
@@ -41,18 +41,19 @@ pub struct Translation {
     pub description: String,
     /// One line about each role.
     pub roles: Vec<String>,
-    /// What was left out or guessed.
+    /// Notes for the user on settings that were left out or guessed.
     pub notes: Vec<String>,
 }
 
-/// One or more services as a role.
+/// A role, and the services from which it was translated.
 struct Role {
     name: String,
     services: Vec<Service>,
     fields: Table,
 }
 
-/// Translates `file` into a description that will be in `directory`. `environment` has the values for `${NAME}`, besides a `.env` file.
+/// Translates `file` into a description that the caller will save in `directory`. Variables such as `${NAME}` are looked up in
+/// `environment` first, and then in the `.env` file beside `file`.
 ///
 /// # Errors
 /// The file cannot be read, is not YAML, or has no service that can run as a node.
@@ -83,7 +84,7 @@ pub fn translate(file: &Path, directory: &Path, environment: Lookup<'_>) -> Resu
 fn read(file: &Path, lookup: Lookup<'_>, notes: &mut Vec<String>) -> Result<Yaml, String> {
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
     let mut compose: Yaml = serde_yaml_ng::from_str(&text).map_err(|error| error.to_string())?;
-    // Each call resolves one level of `<<` that refers to a mapping with its own.
+    // A YAML merge key (`<<`) can refer to a mapping that has a merge key itself. `apply_merge` resolves one level per call, so repeat it.
     loop {
         let before = compose.clone();
         compose.apply_merge().map_err(|error| error.to_string())?;
@@ -104,7 +105,7 @@ fn read(file: &Path, lookup: Lookup<'_>, notes: &mut Vec<String>) -> Result<Yaml
     Ok(compose)
 }
 
-/// Returns the services that keep running.
+/// Translates the services. Leaves out one-off jobs, i.e. services whose exit another service waits for.
 fn services_of(
     compose: &Yaml,
     context: &Context<'_>,
@@ -141,7 +142,7 @@ fn roles_of(services: Vec<Service>, notes: &mut Vec<String>) -> Vec<Role> {
     let mut by_stem: BTreeMap<String, Vec<Service>> = BTreeMap::new();
     for service in services {
         let stem = service.name.trim_end_matches(|c: char| c.is_ascii_digit());
-        // `db` and `db1` are not numbered alike.
+        // The trailing space keeps an unnumbered `db` out of the group of `db1` and `db2`.
         let key = if stem == service.name { format!("{stem} ") } else { stem.to_owned() };
         by_stem.entry(key).or_default().push(service);
     }
@@ -171,7 +172,7 @@ fn roles_of(services: Vec<Service>, notes: &mut Vec<String>) -> Vec<Role> {
     roles
 }
 
-/// Returns the nearest name that a role may have.
+/// Turns a service name into a valid role name, changing as little as possible.
 fn role_name(service: &str) -> String {
     let name = service.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     let name = name.trim_matches('-');
@@ -183,7 +184,8 @@ fn role_name(service: &str) -> String {
     if is_reserved(&name) || name.ends_with(|c: char| c.is_ascii_digit()) { name + "-node" } else { name }
 }
 
-/// Starts each role after those that it depends on. In a cycle, the orders end up arbitrary.
+/// Sets each role's `order` so that it starts after the roles that it depends on, and sorts the roles by it. Roles in a dependency cycle
+/// get an arbitrary order.
 fn set_order(roles: &mut [Role]) {
     let mut orders = vec![0; roles.len()];
     for _ in 0..roles.len() {
@@ -198,7 +200,8 @@ fn set_order(roles: &mut [Role]) {
     roles.sort_by_key(|role| (role.number("order"), role.name.clone()));
 }
 
-/// Marks the role that clients connect to: one that publishes a port, and starts last. Returns its built-in protocol, if it has one.
+/// Marks the role that clients connect to. Prefers roles that publish a port and, among those, the one that starts last. Returns the name
+/// of the built-in protocol that the role's port implies, if any.
 fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'static str> {
     let is_published = |role: &Role| role.services.iter().any(|service| service.is_published);
     let is_certain = roles.len() == 1 || roles.iter().filter(|role| is_published(role)).count() == 1;

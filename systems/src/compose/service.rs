@@ -9,13 +9,13 @@ use toml::{Table, Value};
 use super::PROTOCOL_PORTS;
 use super::interpolate::{Lookup, parse_env_file};
 
-/// Fields that are translated, or that make no difference to a test.
+/// Fields that are translated, or that make no difference to a test. Any other field is reported as ignored.
 const HANDLED: &str = "image build entrypoint command environment env_file user working_dir ports expose volumes depends_on healthcheck \
     deploy scale hostname container_name networks labels logging tty stdin_open init pull_policy restart";
 
-/// The surroundings of a Compose file.
+/// The inputs of a translation other than the content of the Compose file.
 pub(super) struct Context<'a> {
-    /// The directory of the file.
+    /// The directory of the Compose file.
     pub project: &'a Path,
     /// The name of the project.
     pub name: &'a str,
@@ -29,12 +29,12 @@ pub(super) struct Service {
     pub name: String,
     pub fields: Table,
     pub replicas: usize,
-    /// Whether it has a port on the machine.
+    /// Whether the service publishes a TCP port on the host.
     pub is_published: bool,
     pub dependencies: Vec<String>,
-    /// The dependencies that must have exited.
+    /// The dependencies that must exit before this service starts.
     pub awaited_jobs: Vec<String>,
-    /// The named volumes and directories that it writes to.
+    /// The named volumes and directories that the service writes to.
     pub volume_sources: Vec<String>,
 }
 
@@ -136,7 +136,7 @@ impl Translator<'_> {
         }
     }
 
-    /// Returns a command, which is a list or a string in the syntax of a shell.
+    /// Returns the words of the command in `field`. Compose accepts a list of words, or a string with shell quoting.
     fn words(&mut self, field: &str) -> Option<Vec<String>> {
         match &self.yaml[field] {
             Yaml::Null => None,
@@ -260,7 +260,7 @@ impl Translator<'_> {
     }
 }
 
-/// Returns a scalar as text, and anything else as an empty text.
+/// Returns a scalar as text, and anything else as an empty string.
 pub(super) fn text(value: &Yaml) -> String {
     match value {
         Yaml::String(text) => text.clone(),
@@ -270,7 +270,7 @@ pub(super) fn text(value: &Yaml) -> String {
     }
 }
 
-/// Returns the items of a list, or a single value as the only one.
+/// Returns the items of a list. Null counts as an empty list, and any other value as a list of one item.
 fn items(value: &Yaml) -> impl Iterator<Item = &Yaml> {
     let single = if value.is_null() { &[] } else { std::slice::from_ref(value) };
     value.as_sequence().map_or(single, Vec::as_slice).iter()
@@ -291,14 +291,15 @@ fn pairs(value: &Yaml) -> Vec<(String, Option<String>)> {
     }
 }
 
-/// Returns the container's side of `[[ADDRESS:]PUBLISHED:]PORT[-LAST][/PROTOCOL]`, or of the long syntax, unless it is UDP.
+/// Returns the container port of an entry, or `None` for a UDP port. The entry is `[[ADDRESS:]PUBLISHED:]PORT[-LAST][/PROTOCOL]`, or a
+/// mapping in Compose's long syntax.
 fn tcp_port(entry: &Yaml) -> Option<i64> {
     let written = text(entry.get("target").unwrap_or(entry));
     let port = written.rsplit(':').next()?.split(['-', '/']).next()?.parse::<u16>().ok()?;
     (!written.ends_with("/udp") && entry["protocol"] != "udp").then_some(port.into())
 }
 
-/// Returns the source, the target and the read-only flag of `[SOURCE:]TARGET[:FLAGS]`, or of the long syntax.
+/// Returns the source, the target and the read-only flag of `[SOURCE:]TARGET[:FLAGS]`, or of a mapping in Compose's long syntax.
 fn volume(entry: &Yaml) -> (String, String, bool) {
     match entry.as_str().map(|short| short.split(':').collect::<Vec<_>>()).as_deref() {
         Some([target]) => (String::new(), (*target).to_owned(), false),

@@ -146,7 +146,7 @@ struct TxnResponse {
 pub(super) struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// 0 if there is no leader.
+    /// The leader's member ID, or 0 if the node knows of no leader.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
     #[prost(uint64, tag = "6")]

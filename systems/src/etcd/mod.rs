@@ -4,7 +4,7 @@
 //! | --- | --- | --- | --- |
 //! | `read` | range | the value; nil if the key does not exist | never |
 //! | `write` | put | the argument | never |
-//! | `cas` | transaction; an expected nil: the key must not exist | the argument | the key had another value |
+//! | `cas` | transaction; if the expected value is nil, the key must not exist | the argument | the key had another value |
 //!
 //! A client talks to a single node. `is_definite` lists the errors that are `fail`.
 
@@ -79,13 +79,13 @@ impl RegisterProtocol for Etcd {
     }
 }
 
-/// Returns whether etcd reports `status` before it proposes anything (see `api/v3rpc/rpctypes/error.go` and
-/// `server/v3_server.go`). After any other error a write may still take effect.
+/// Returns whether `status` is an error that etcd reports only before it proposes the request to Raft (see `api/v3rpc/rpctypes/error.go`
+/// and `server/v3_server.go`). After any other error a write may still take effect.
 fn is_definite(status: &Status) -> bool {
     match status.code() {
         Code::InvalidArgument => true,
-        // "Database space exceeded" has the same code, and can follow an applied write. etcd's own client also tells them apart by the
-        // exact message.
+        // "Database space exceeded" has the same code, and can follow an applied write. etcd's own client also tells the two errors
+        // apart by the exact message.
         Code::ResourceExhausted => status.message() == "etcdserver: too many requests",
         _ => false,
     }
@@ -115,7 +115,7 @@ fn encode(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
 }
 
-/// Polls a node's status. Log positions are store revisions, which are the same on all nodes.
+/// Polls a node's status. It reports etcd's store revisions in place of log indexes; a revision means the same on all nodes.
 struct Source {
     address: String,
     from: Option<IpAddr>,
@@ -148,7 +148,8 @@ impl Source {
             // An error means that the node has not reached this revision.
             Some(Ok(revision)) => {
                 let hashed = client.hash(revision).await.ok();
-                // Hashes are not comparable between nodes that compacted at different revisions.
+                // Hashes are not comparable between nodes that compacted at different revisions, so report one only if this node has
+                // never compacted.
                 hashed.filter(|found| found.compact_revision <= 0).map(|found| format!("{:08x}", found.hash))
             }
             _ => None,

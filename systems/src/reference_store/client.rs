@@ -1,21 +1,21 @@
-//! Client for the reference store, with one session of the store's client library per process.
+//! Client for the reference store, built on the store's client library. Each process of the history has its own session.
 //!
 //! | f | call | `ok` with | `fail :precondition-failed` if |
 //! | --- | --- | --- | --- |
 //! | `read` | get | the value; the argument if the key does not exist | never |
 //! | `write` | put | the argument | never |
-//! | `cas` | compare-and-set; an expected nil: the key must not exist | the argument | the key had another value |
+//! | `cas` | compare-and-set; if the expected value is nil, the key must not exist | the argument | the key had another value |
 //!
 //! | f | call | `ok` with | `fail :lease-unknown` if |
 //! | --- | --- | --- | --- |
 //! | `grant` | grant a lease | the lease ID and its TTL | never; `fail :too-many-leases` if there are too many |
 //! | `put` | put with a lease | the argument | the lease has expired, was revoked, or never existed |
-//! | `keep-alive` | renew a lease | the argument | likewise |
-//! | `revoke` | revoke a lease | the argument | likewise |
+//! | `keep-alive` | renew a lease | the argument | the lease has expired, was revoked, or never existed |
+//! | `revoke` | revoke a lease | the argument | the lease has expired, was revoked, or never existed |
 //!
-//! `add` and `enqueue` append to a list, `increment` adds to a number, and `generate` adds 1 and returns the result, each
-//! atomically. `dequeue` reads the list and compare-and-sets it to its tail; it is `fail :conflict` if the list changed in
-//! between.
+//! `add` and `enqueue` append to a list, `increment` adds to a number, and `generate` adds 1 and returns the result. Each of these
+//! is atomic. `dequeue` reads the list and then removes its first element with a compare-and-set. It is `fail :conflict` if the list
+//! changed between the two requests.
 //!
 //! Transactions (`txn`), bank operations, row insertions, locks and watches may take several requests: see
 //! [`super::transactions`], [`super::accounts`], [`super::rows`], [`super::locks`] and [`super::watches`].
@@ -23,8 +23,8 @@
 //! Any other error is `[:name "detail"]`, named as in the client library, and is `fail` only if the library reports it as
 //! definite. `systems/labrys-store/client-errors.md` has the full table, which a test checks row by row.
 //!
-//! Keys are stored as EDN text, and values as decimal integers or, for `send`, as raw strings. Each element of a list is followed
-//! by a space.
+//! Keys are stored as EDN text, and values as decimal integers or, for the watch workload's `send`, as raw strings. Each element of a
+//! list is followed by a space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -60,16 +60,16 @@ use crate::registers::{self, error};
 
 /// Opens sessions with the store.
 ///
-/// Session IDs derive from the run's seed, and are distinct for each opening of each process. They are unique within a cluster
-/// only because every run has its own cluster. Two runs with the same seed against one cluster would share sessions, and the
-/// second run's writes would be deduplicated against the first's.
+/// Session IDs derive from the run's seed, and a process gets a new ID each time its client is opened. IDs are unique within a
+/// cluster only because every run has its own cluster. Two runs with the same seed against one cluster would share sessions, and
+/// the second run's writes would be deduplicated against the first's.
 pub(super) struct Sessions {
     addresses: Vec<String>,
     options: ClientOptions,
     /// The requested isolation level. Empty means strict serializability.
     consistency: String,
     sessions: Seed,
-    /// Number of times that each process has been opened.
+    /// Number of times that a client has been opened for each process.
     openings: Mutex<BTreeMap<u64, u64>>,
     retried_writes: Arc<AtomicU64>,
 }
@@ -97,8 +97,8 @@ impl Sessions {
     }
 }
 
-/// Returns the session ID for the `opening`-th opening of `process`, counted from 0. Each half of the ID is a bijection of one
-/// argument ([`Seed::fork_index`]), so IDs never collide.
+/// Returns the session ID for a client of `process`, where `opening` is the number of clients opened for that process before. The upper
+/// half of the ID is a bijection of `process`, and the lower half a bijection of `opening` ([`Seed::fork_index`]), so IDs never collide.
 pub fn session_of(sessions: Seed, process: u64, opening: u64) -> u128 {
     let of_process = sessions.fork("process").fork_index(process);
     let of_opening = sessions.fork("opening").fork_index(opening);
@@ -138,7 +138,7 @@ struct LabrysStoreClient {
     node: usize,
     /// Whether the last request was a watch, which bypasses the session.
     is_watching: bool,
-    /// Shared by all clients of the run.
+    /// Number of retried writes, summed over all clients of the run.
     retried_writes: Arc<AtomicU64>,
 }
 
@@ -209,7 +209,8 @@ impl Execution {
                 self.replies.push(success);
                 self.next_step()
             }
-            // Only this request decides the outcome. Earlier ones have no visible effect: at most they leave an unused lease.
+            // Only this request decides the outcome. The operation's earlier requests have no visible effect: at most they leave an
+            // unused lease.
             Err(error) => Next::Done(error_outcome(&error)),
         }
     }
@@ -249,7 +250,7 @@ pub(super) fn key_of(op: &Op) -> Bytes {
 /// Builds the request for a single-request operation.
 ///
 /// # Errors
-/// The outcome of an operation that cannot be sent.
+/// A `fail` outcome if the operation or its value is unsupported.
 fn request_of(op: &Op) -> Result<Request, Outcome> {
     let key = key_of(op);
     if let Some(op) = LeaseOp::parse(op) {
@@ -320,7 +321,7 @@ pub(super) fn outcome_of(op: &Op, success: &Success) -> Outcome {
             Done::Step(StepResult::NotSwapped { .. }) => {
                 Outcome::Fail { error: Value::keyword(PRECONDITION_FAILED) }
             }
-            // This is `generate`: an `increment` has a non-nil argument.
+            // Both `generate` and `increment` get this reply. Only `generate` has a nil argument, and only it returns the new value.
             Done::Step(StepResult::Incremented { value }) if op.value.is_nil() => {
                 Outcome::Ok(Value::Int(*value))
             }
@@ -359,7 +360,7 @@ pub(super) fn encode_element(value: &Value) -> Result<Bytes, Outcome> {
 /// must see.
 pub(super) fn decode(bytes: &Bytes) -> Value {
     let text = String::from_utf8_lossy(bytes);
-    // A list with a corrupt tail must stay a list: the list checker rejects histories that contain other values.
+    // Decode a list as a list even if its tail is corrupt: the list checker refuses to check a history in which a read returns a non-list.
     match text.contains(' ') {
         true => Value::vector(text.split_terminator(' ').map(registers::decode).collect::<Vec<Value>>()),
         false => registers::decode(&text),

@@ -1,4 +1,4 @@
-//! Locks with fencing tokens. Each lock has its own lease, and a write is a transaction conditional on holding the lock.
+//! Locks with fencing tokens. Each acquisition of a lock has its own lease, and a write is a transaction conditional on holding the lock.
 
 use labrys_history::Value;
 use labrys_store::client::Success;

@@ -77,7 +77,7 @@ fn client_options_of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Result<Clie
     })
 }
 
-/// Returns the defects that a test of a single Raft group enables. Refuses those that would have no effect.
+/// Returns the defects that a test of a single Raft group enables. Refuses defects of the sharded store, which would have no effect.
 pub fn defects(config: &TestConfig) -> Result<Defects, ConfigError> {
     let defects = all_defects(config)?;
     match defects.iter().find(|defect| defect.is_sharded()) {
@@ -104,7 +104,7 @@ fn check_flags(flags: &[String]) -> Result<(), ConfigError> {
     if let Some(name) = { names }.find(|name| HARNESS_FLAGS.contains(name)) {
         return Err(invalid("--option", format!("`{name}` is set by labrys test itself")));
     }
-    // Parsing one flag costs as much as parsing all, so go one by one only to locate an error.
+    // A call to the parser costs the same for one flag as for all. Parse them together first, and one by one only to locate an error.
     let all = std::iter::once(NAME).chain(flags.iter().map(String::as_str));
     if Arguments::try_parse_from(all).is_ok() {
         return Ok(());
@@ -221,7 +221,7 @@ fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
     parsed.map(observation).collect()
 }
 
-/// Cheap prefilter that spares most lines from JSON parsing.
+/// Returns whether `line` contains `part`. Used as a cheap filter, so that most lines need not be parsed as JSON.
 fn contains(line: &[u8], part: &[u8]) -> bool {
     line.windows(part.len()).any(|window| window == part)
 }

@@ -1,5 +1,5 @@
-//! Conditional row insertion: reads the range under the key and writes a row if it is empty. The commit lists the range in its
-//! read set, so a concurrent insertion is a conflict.
+//! Conditional row insertion: reads the range of rows that belongs to the key, and writes a row only if that range is empty. The commit
+//! lists the range in its read set, so under serializability a concurrent insertion is a conflict. Snapshot isolation allows both.
 
 use bytes::Bytes;
 use labrys_history::Value;

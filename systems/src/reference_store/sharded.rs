@@ -6,7 +6,7 @@
 //! | `read` of a bank | a snapshot, and one read of a range that spans both shards |
 //! | `generate` | a timestamp |
 //!
-//! Values are stored as by the client of a single group. Only the error `unknown` is `info`.
+//! Values are encoded as in the client of the unsharded store. The error `unknown` is `info`, and every other error is `fail`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -152,8 +152,11 @@ impl ShardedClient {
     }
 }
 
-/// Returns the stored key of the row `name` under a workload's `key`. The last character of the name decides on which side of the
-/// split `m` it lies. Higher keys lie closer to the split, so a range over one bank includes no older banks.
+/// Returns the stored key of the row `name` under a workload's `key`. The shards are split at the stored key `m`, and the last
+/// letter or digit of `name` decides which shard gets the row.
+///
+/// On both sides, rows of a higher `key` sort closer to the split. In the bank workload, each key is one bank and newer banks have higher
+/// keys, so the range that spans one bank's accounts includes no older bank.
 fn place(key: &Value, name: &Value) -> Bytes {
     let (number, name) = (key.as_int().unwrap_or(0).cast_unsigned(), name.to_string());
     let is_low = name.bytes().rfind(u8::is_ascii_alphanumeric).is_some_and(|last| last % 2 == 0);

@@ -20,7 +20,7 @@ use labrys_workloads::transactions::{Action, Step, completed};
 
 use super::client::{Next, decode, decode_record, encode, encode_element};
 
-/// Suffix of the level names for which a commit need not validate the read set.
+/// Suffix of the names of the isolation levels at which a commit need not validate the read set.
 const SNAPSHOT_ISOLATION: &str = "snapshot-isolation";
 
 /// How a client runs transactions.
@@ -28,7 +28,7 @@ const SNAPSHOT_ISOLATION: &str = "snapshot-isolation";
 pub enum TransactionMode {
     /// All steps in one command, which takes effect at a single log index.
     OneShot,
-    /// One request per key read, and then a commit at this level.
+    /// One request per key read, and then a commit at this isolation level.
     Interactive(Isolation),
 }
 
@@ -123,7 +123,7 @@ fn send<T>(request: Request) -> ControlFlow<Next, T> {
     ControlFlow::Break(Next::Send(request))
 }
 
-/// Fails a transaction that had no effect.
+/// Completes a transaction that had no effect as `fail`, with the error `reason`.
 fn refused<T>(reason: &str) -> ControlFlow<Next, T> {
     ControlFlow::Break(Next::Done(Outcome::Fail { error: Value::keyword(reason) }))
 }

@@ -39,8 +39,8 @@ impl PendingWatch {
         PendingWatch { range, from, until: record.modified, known, changes: Vec::new() }
     }
 
-    /// Records changes from a node, which are complete up to `through`. Returns the poll's outcome once the target revision is
-    /// reached.
+    /// Records changes from a node. The node has now sent every change up to revision `through`. Returns the poll's outcome once `through`
+    /// reaches the key's latest revision as of the start of the poll, and `None` until then.
     pub fn receive(&mut self, revisions: Vec<RevisionChanges>, through: Revision) -> Option<Outcome> {
         for RevisionChanges { revision, changes } in revisions {
             let position = Value::Int(revision.0.cast_signed());
@@ -87,7 +87,7 @@ pub(super) fn next(op: &Op, watch_op: WatchOp, replies: &[Success]) -> Next {
 /// Encodes a string for storage.
 ///
 /// # Errors
-/// A `fail` outcome if the value would not round-trip.
+/// A `fail` outcome if decoding the stored bytes would not return the same value.
 fn encode_text(value: &Value) -> Result<Bytes, Outcome> {
     let bytes = Bytes::from(value.as_text().unwrap_or_default().to_owned());
     if decode(&bytes) == *value { Ok(bytes) } else { encode(value) }

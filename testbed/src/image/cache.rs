@@ -1,7 +1,8 @@
 //! The cache of unpacked images.
 //!
-//! Each reference has a directory under `~/.cache/labrys/images`. It holds one directory for each version, named by the image's ID,
-//! and `current.json`, which names the latest. A run holds a shared lock on its version; the next fetch removes unused ones.
+//! Each image reference, such as `my-db:7`, has a directory under `~/.cache/labrys/images`. That directory holds a subdirectory for each
+//! version, named by the image's ID, and `current.json`, which names the latest version. A run holds a shared lock on the version that it
+//! uses. A fetch that unpacks the image again removes the older versions that no run has locked.
 
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -58,7 +59,7 @@ struct ConfigFile {
 }
 
 impl Image {
-    /// Opens an image that [`fetch`] has cached. It is not removed until this process exits.
+    /// Opens an image that [`fetch`] has cached. Locks it, so that no later fetch removes it before this process exits.
     pub fn open(reference: &str, directory: &Path) -> Result<Image> {
         let open = || {
             let cache = cache_of(&Source::parse(reference, directory)?)?;
@@ -84,10 +85,11 @@ impl Image {
     }
 }
 
-/// Caches the image that a description in `directory` refers to, and calls `on_start` first if there is anything to do.
+/// Caches the image `reference`, which a system description in `directory` names. If the image has to be downloaded or unpacked, calls
+/// `on_start` first.
 ///
-/// An archive, or an image of a local engine, is unpacked again when it has changed. An image of a registry is downloaded once, or
-/// again with `refresh`. Concurrent calls for the same reference take turns.
+/// An archive, or an image from a local container engine, is unpacked again when it has changed. An image from a registry is downloaded
+/// only once, unless `refresh` is set. Concurrent calls for the same reference take turns.
 pub fn fetch(reference: &str, directory: &Path, refresh: bool, on_start: impl FnOnce()) -> Result<()> {
     let fetch = || {
         let source = Source::parse(reference, directory)?;
@@ -123,7 +125,7 @@ fn add_version(source: &Source, cache: &Path, fingerprint: String) -> Result<()>
     Ok(write_atomically(&cache.join(CURRENT), &serde_json::to_vec(&Current { id, fingerprint })?)?)
 }
 
-/// Removes the draft, and the earlier versions that no run uses.
+/// Removes the `draft` directory, in which an image is unpacked, and the earlier versions that no run uses.
 fn remove_unused(cache: &Path) {
     let kept = current(cache).map(|current| cache.join(current.id));
     for path in fs::read_dir(cache).into_iter().flatten().flatten().map(|entry| entry.path()) {
@@ -134,7 +136,7 @@ fn remove_unused(cache: &Path) {
     }
 }
 
-/// Removes a directory if it can. After a failed unpacking, it may contain read-only directories.
+/// Removes a directory if it can. Makes it writable first, because a failed unpacking may leave read-only directories in it.
 fn remove(directory: &Path) {
     let _ = run(Command::new("chmod").args(["-R", "u+rwX"]).arg(directory));
     let _ = fs::remove_dir_all(directory);

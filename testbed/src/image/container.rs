@@ -20,20 +20,22 @@ use crate::supervisor::TestNamespaces;
 /// The `labrys` subcommand that interprets a launcher.
 pub const CONTAINER_PROCESS: &str = "container-process";
 
-/// In the private `/run` of the test's namespaces, so that layers and launchers, which may hold secrets, vanish with the run.
+/// The directory of the writable layers and the launchers. They may hold secrets, so it is in the private `/run` of the test's
+/// namespaces, which vanishes with the run.
 const STATE: &str = "/run/labrys";
 
-/// Directories in which programs keep no data that must survive a power cut. `/tmp` is not one: Kafka and ZooKeeper default to it.
+/// Directories in which programs keep no data that must survive a power cut. `/tmp` is not listed, because Kafka and
+/// ZooKeeper store their data there by default.
 const TRANSIENT: [&str; 7] = ["run", "etc", "dev", "var/run", "var/log", "var/cache", "var/lock"];
 
 /// An executable file that runs its arguments in a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Launcher {
-    /// Passes them to the entrypoint: the node's daemon.
+    /// Passes the arguments to the image's entrypoint, which starts the node's daemon.
     Start,
-    /// The same with the image that an upgrade switches to.
+    /// Like `Start`, but with the image that an upgrade switches to.
     StartOtherVersion,
-    /// Runs them as a command, like `docker exec`.
+    /// Runs the arguments as a command, like `docker exec`.
     Exec,
 }
 
@@ -47,7 +49,7 @@ impl Launcher {
         })
     }
 
-    /// Returns the directory of its layer, which `Start` and `Exec` share.
+    /// Returns the directory of this launcher's writable layer. `Start` and `Exec` share one layer.
     fn layer(self, node: &str) -> PathBuf {
         Path::new(STATE).join(node).join(if self == Launcher::StartOtherVersion {
             "other-layer"
@@ -79,7 +81,7 @@ impl Mount {
 /// Everything that a launcher needs to know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Container {
-    /// The launcher that it belongs to.
+    /// The launcher that uses these settings.
     pub launcher: Launcher,
     /// The name of the node.
     pub node: String,
@@ -87,13 +89,13 @@ pub struct Container {
     pub host_name: String,
     /// The [files of the image](super::Image::root).
     pub image: PathBuf,
-    /// The words before the launcher's arguments.
+    /// The start of the command line. The launcher's arguments are appended to it.
     pub command: Vec<String>,
     /// The complete environment.
     pub environment: BTreeMap<String, String>,
     /// The working directory, which is created if it is missing.
     pub working_directory: PathBuf,
-    /// The user.
+    /// The user as whom the program runs.
     pub user: User,
     /// The node's directory, which the container may read.
     pub directory: PathBuf,
@@ -106,12 +108,13 @@ pub struct Container {
 }
 
 impl Container {
-    /// Mounts the writable layer, creates the volumes, and writes the launcher. [`Launcher::Start`] must precede [`Launcher::Exec`].
+    /// Mounts the writable layer, creates the volumes, and writes the launcher. For [`Launcher::Exec`], only writes the launcher,
+    /// so [`Launcher::Start`] must be installed first.
     pub fn install(&self, namespaces: &TestNamespaces) -> Result<()> {
         if self.launcher != Launcher::Exec {
             self.mount_layer(namespaces)
                 .context("mounting the image; without root, this needs Linux 5.11")?;
-            // The container can create setuid files in its volumes.
+            // The container can create setuid files in its volumes, so keep the machine's other users out of the node's directory.
             fs::set_permissions(&self.directory, Permissions::from_mode(0o700))?;
             self.create_volumes()?;
         }
@@ -125,7 +128,7 @@ impl Container {
         Ok(serde_json::from_str(text.lines().nth(1).unwrap_or_default())?)
     }
 
-    /// Returns a part of the container's state.
+    /// Returns the path of the file or directory `name` in the directory of the container's writable layer.
     pub(super) fn state(&self, name: &str) -> PathBuf {
         self.launcher.layer(&self.node).join(name)
     }
@@ -135,7 +138,7 @@ impl Container {
             fs::create_dir_all(self.state(name))?;
         }
         fs::write(self.state("staged-file"), "")?;
-        // The image's own path may contain the separators of these options.
+        // Name the image by a file descriptor, because its path may contain `,` or `:`, which are separators in the mount options.
         let image = open_path(&self.image)?;
         let options = format!(
             "lowerdir={},upperdir={},workdir={}{}",
@@ -156,7 +159,7 @@ impl Container {
             if path.symlink_metadata().is_ok() {
                 continue;
             }
-            // The container cannot reach the draft, and so cannot redirect the copy.
+            // Build the volume in a draft directory that the container cannot change, so that a symbolic link cannot redirect the copy.
             let draft = self.data.with_file_name("volume-draft");
             let _ = fs::remove_dir_all(&draft);
             let create = || {

@@ -38,7 +38,8 @@ const NONE: Option<&str> = None;
 
 /// Replaces this process, which must have only one thread, by a program in the launcher's container.
 ///
-/// Returns only on failure, with an exit code: [`LAUNCH_FAILED`], or as a shell does, 126 or 127 if the program cannot be executed.
+/// Returns only on failure, with an exit code and the error. The code is [`LAUNCH_FAILED`] if the container cannot be entered. As in
+/// a shell, it is 127 if the program is not found, and 126 if it cannot be executed for another reason.
 pub fn launch(launcher: &Path, arguments: &[OsString]) -> (u8, anyhow::Error) {
     let mut command = match Container::read(launcher).and_then(|container| enter(&container, arguments)) {
         Ok(command) => command,
@@ -66,7 +67,7 @@ fn enter(container: &Container, arguments: &[OsString]) -> Result<Command> {
     let root = Root::new(&container.state("root"))?;
     mount_all(container, &root)?;
     root.create(&container.working_directory, true).context("the working directory")?;
-    // The container's `/proc` is read-only.
+    // `become_user` writes to `/proc/self`. Open it now, because the container's `/proc` is read-only.
     let process = open_path(Path::new("/proc/self"))?;
     fchdir(&root.0).and_then(|()| pivot_root(".", ".")).context("pivot_root")?;
     umount2(".", MntFlags::MNT_DETACH).context("detaching the machine's files")?;
@@ -74,7 +75,7 @@ fn enter(container: &Container, arguments: &[OsString]) -> Result<Command> {
         .context("the working directory")?;
     become_user(container, &process).context("creating a user namespace")?;
     if FileType::from_raw_mode(fstat(io::stdin())?.st_mode) == FileType::CharacterDevice {
-        // Through the inherited descriptor, root could change the permissions of the machine's device.
+        // Replace the inherited descriptor: through it, root in the container could change the permissions of the machine's device.
         command.stdin(File::open("/dev/null")?);
     }
     Ok(command)
@@ -89,7 +90,7 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
         Mount::in_place(&container.directory, false),
         Mount::in_place(&container.data, true),
     ];
-    // Hide the files underneath a fault-injecting disk.
+    // If the data directory is on a fault-injecting disk, hide the files that back that disk under an empty directory.
     let disk = container.data.parent().filter(|parent| *parent != container.directory);
     mounts.extend(disk.map(|disk| at(container.state("cover"), disk, true)));
     mounts.extend(DEVICES.map(|device| Mount::in_place(device, false)));
@@ -104,9 +105,9 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
             data.open(Path::new(&volume_name(volume))).with_context(|| format!("the volume {volume}"))?;
         opened.push((source, Path::new("/").join(volume), true));
     }
-    // Parents first.
+    // Mount a parent directory before the mounts below it, which it would otherwise hide.
     opened.sort_by_key(|(_, target, _)| target.components().count());
-    // Optional: in a container, the kernel refuses to reveal a `/sys` that is partly masked.
+    // Ignore a failure to mount `/sys`. If Labrys itself runs in a container whose `/sys` is partly masked, the kernel refuses.
     if let Ok(sys) =
         root.create(Path::new("/sys"), true).map_err(anyhow::Error::from).and_then(|sys| below(root, sys))
     {
@@ -119,13 +120,14 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
     }
     let devices = root.open(Path::new("/dev"))?;
     for (name, target) in DEVICE_LINKS {
-        // It exists from the second start on.
+        // Ignore errors: the link already exists from the second start on.
         let _ = symlinkat(target, &devices, name);
     }
     Ok(())
 }
 
-/// Mounts `source` in the container. The mount gets its flags first, at a place that the container cannot rename.
+/// Mounts `source` at `target` in the container. The mount is created and given its flags at a staging path that the container cannot
+/// rename, and is then moved to `target`.
 fn bind(
     container: &Container,
     root: &Root,
@@ -143,7 +145,7 @@ fn bind(
     let staged = container.state(if is_directory { "staged-directory" } else { "staged-file" });
     mount(Some(&path_of(source)), &staged, NONE, MsFlags::MS_BIND, NONE)?;
     if !is_writable {
-        // A user namespace may not clear these flags.
+        // Keep the flags in `KEPT`, because a remount in a user namespace is not allowed to clear them.
         let old = statvfs(&staged)?.flags();
         let kept = KEPT.into_iter().filter(|(flag, _)| old.contains(*flag)).map(|(_, flag)| flag);
         let flags = kept.collect::<MsFlags>() | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
@@ -152,7 +154,7 @@ fn bind(
     Ok(mount(Some(&staged), &path_of(&target), NONE, MsFlags::MS_MOVE, NONE)?)
 }
 
-/// Refuses the root itself as a mount point.
+/// Returns `target`, or an error if it is the container's root directory, which must not be used as a mount point.
 fn below(root: &Root, target: OwnedFd) -> Result<OwnedFd> {
     let identity = |file| fstat(file).map(|status| (status.st_dev, status.st_ino));
     ensure!(identity(&target)? != identity(&root.0)?, "it is the root directory");

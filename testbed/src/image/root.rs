@@ -19,7 +19,7 @@ impl Root {
         open_path(directory).map(Root)
     }
 
-    /// Returns a descriptor that only identifies the file; see [`path_of`].
+    /// Returns an `O_PATH` descriptor, which identifies the file but cannot read or write it. Use [`path_of`] to access the file.
     pub fn open(&self, path: &Path) -> io::Result<OwnedFd> {
         loop {
             let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
@@ -30,14 +30,14 @@ impl Root {
                 Mode::empty(),
                 resolve,
             ) {
-                // A rename or a mount happened during the lookup.
+                // A rename or a mount happened during the lookup, so try again.
                 Err(Errno::AGAIN) => {}
                 result => return Ok(result?),
             }
         }
     }
 
-    /// Like [`Root::open`], but creates a missing directory or empty file, and its parents.
+    /// Like [`Root::open`], but if the path is missing, first creates it as a directory or an empty file, along with its parents.
     pub fn create(&self, path: &Path, is_directory: bool) -> io::Result<OwnedFd> {
         let (Err(_), Some(parent), Some(name)) = (self.open(path), path.parent(), path.file_name()) else {
             return self.open(path);
@@ -55,7 +55,7 @@ impl Root {
         }
     }
 
-    /// Returns the start of a regular file, and nothing for a missing or special one.
+    /// Returns the first `MAX_READ_BYTES` of a regular file. Returns an empty string if the file is missing, special or unreadable.
     pub fn read(&self, path: &str) -> String {
         let mut content = Vec::new();
         if let Ok(file) = self.open(Path::new(path))
@@ -73,7 +73,7 @@ pub(super) fn open_path(path: &Path) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-/// Returns a path to an open file that no rename can redirect.
+/// Returns the path of an open file under `/proc`. This path keeps referring to the same file even if the file is renamed.
 pub(super) fn path_of(file: &OwnedFd) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }

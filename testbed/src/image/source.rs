@@ -12,7 +12,7 @@ pub const INSTALL_IMAGE_TOOLS: &str = "sudo apt-get install skopeo umoci";
 /// The formats of an archive, as skopeo names them.
 const ARCHIVES: [&str; 2] = ["docker-archive", "oci-archive"];
 
-/// The clients of local engines, in order of preference.
+/// The command-line clients of local container engines, in order of preference.
 const ENGINES: [&str; 2] = ["docker", "podman"];
 
 #[derive(Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(super) enum Source {
     Archive(PathBuf),
     /// A name in a registry.
     Registry(String),
-    /// A name in a local engine or, if none has it, in a registry.
+    /// A name that is looked up in the local engines first, and in a registry if no engine has it.
     Named(String),
     /// The ID of an image in a local engine.
     Engine { client: &'static str, id: String },
@@ -45,7 +45,7 @@ impl Source {
         Ok(if in_registry.is_some() { Source::Registry } else { Source::Named }(name.to_owned()))
     }
 
-    /// Looks for a name in the local engines.
+    /// Resolves `Named` to `Engine` if a local engine has the image, and to `Registry` otherwise. Returns other sources unchanged.
     pub fn locate(self) -> Source {
         let Source::Named(name) = self else { return self };
         let in_engine = |client: &'static str| {
@@ -55,7 +55,7 @@ impl Source {
         ENGINES.into_iter().find_map(in_engine).unwrap_or(Source::Registry(name))
     }
 
-    /// Returns a text that changes whenever a local image does. Registries are not asked.
+    /// Returns a text that changes whenever a local image does. For an image in a registry, the text is constant.
     pub fn fingerprint(&self) -> Result<String> {
         Ok(match self {
             Source::Archive(file) => {
@@ -81,7 +81,7 @@ impl Source {
         };
         match self {
             Source::Archive(file) => {
-                // skopeo would end the path at a colon.
+                // Pass the archive through a link, because skopeo would cut its real path off at the first colon.
                 std::os::unix::fs::symlink(file, into.join("archive"))?;
                 let [first, second] = ARCHIVES.map(|format| format!("{format}:archive"));
                 copy(&first, &[]).or_else(|one| copy(&second, &[]).map_err(|two| anyhow!("{one}; {two}")))?
@@ -96,22 +96,23 @@ impl Source {
             }
         };
         let config = run(tool("skopeo").args(["inspect", "--config", "--raw", &format!("oci:{LAYOUT}")]))?;
-        // Even for root: all files then belong to the caller, and device nodes become empty files.
+        // Use `--rootless` even as root: all files then belong to the caller, and device nodes become empty files.
         run(tool("umoci").args(["raw", "unpack", "--rootless", "--image", LAYOUT, "rootfs"]))?;
-        // The container's only user owns all files, and a read-only directory could not be removed. chmod follows no links.
+        // Make everything writable for the owner, because a read-only directory could not be removed later. Clear the setuid and setgid
+        // bits, which are useless when the container's only user owns all files. chmod does not follow symbolic links.
         run(tool("chmod").args(["-R", "u+rwX,ug-s", "rootfs"]))?;
         run(tool("rm").args(["-rf", "layout", "archive"]))?;
         Ok(config)
     }
 }
 
-/// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from the others.
+/// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from remote registries.
 fn is_on_loopback(name: &str) -> bool {
     let host = name.split_once('/').and_then(|(registry, _)| registry.split(':').next());
     matches!(host, Some("localhost" | "127.0.0.1"))
 }
 
-/// Runs a tool, and returns its standard output. An error has the last line of its standard error.
+/// Runs a tool, and returns its standard output. If the tool fails, the error quotes the last line of its standard error.
 pub(super) fn run(command: &mut Command) -> Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Image;
 use super::root::{Root, path_of};
 
-/// The user as whom a container runs. It owns all files, and is the user of Labrys outside.
+/// The user as whom a container runs. It owns all files. Outside the container, it maps to the user who runs Labrys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "named as in passwd(5)")]
 pub struct User {
@@ -18,10 +18,10 @@ pub struct User {
 }
 
 impl User {
-    /// Returns the user that `wanted` names as `USER[:GROUP]`, or else the image's.
+    /// Returns the user that `wanted` names as `USER[:GROUP]`, or else the user in the image's configuration.
     ///
-    /// Many images start as root, only to switch to the owner of their volume. A container with one user cannot switch, so it starts as
-    /// that owner.
+    /// If neither names a user, returns the first owner of one of the `volumes` other than root, or else root. Many images start as root
+    /// only to switch to the owner of their volume. A container with one user cannot switch, so it has to start as that owner.
     pub fn of(image: &Image, wanted: Option<&str>, volumes: &[String]) -> Result<User> {
         let root = Root::new(&image.root).with_context(|| image.root.display().to_string())?;
         let named = wanted.or(Some(image.user.as_str()).filter(|user| !user.is_empty()));
@@ -53,7 +53,8 @@ impl User {
 
 /// Returns the owner of a path in the image, unless that is root.
 ///
-/// umoci keeps it in an extended attribute, as a Protocol Buffers message whose first field is the UID (<https://rootlesscontaine.rs>).
+/// umoci keeps the original owner in an extended attribute, as a Protocol Buffers message whose first field is the UID
+/// (<https://rootlesscontaine.rs>).
 fn owner(root: &Root, path: &str) -> Option<u32> {
     let (file, mut message) = (root.open(Path::new(path)).ok()?, [0_u8; 16]);
     rustix::fs::getxattr(path_of(&file), "user.rootlesscontainers", &mut message[..]).ok()?;

@@ -57,7 +57,7 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-# A gateway exits if it starts before the directory.
+# This request fails if the directory is not up yet, so a gateway that starts before the directory exits.
 leaders = ask(f"http://{directory}/") if role == "gateway" else []
 signal.signal(signal.SIGTERM, shut_down)
 ThreadingHTTPServer((address, int(port)), Handler).serve_forever()

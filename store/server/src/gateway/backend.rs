@@ -20,9 +20,9 @@ const MAX_TIMEOUT_MS: u64 = 3_600_000;
 const BACKGROUND_TIMEOUT_MS: u64 = 2000;
 /// Maximum idle sessions per shard.
 const MAX_IDLE_SESSIONS: usize = 256;
-/// The wait for a lock doubles from 1 ms, at most this often.
+/// The backoff while waiting for a lock starts at 1 ms, and doubles at most this many times.
 const MAX_DOUBLINGS: u32 = 6;
-/// Delay after each of the oracle's nodes has failed once.
+/// Delay before the next round of attempts, once a request has failed at every node of the oracle.
 const ORACLE_BACKOFF: Duration = Duration::from_millis(20);
 
 type Waiter = oneshot::Sender<Timestamp>;
@@ -56,8 +56,9 @@ fn session(options: &GatewayOptions, shard: usize) -> Result<StoreClient, Addres
     StoreClient::connect(options.shards[shard].clone(), 0, client)
 }
 
-/// Keeps one request to the oracle in flight, for all who were waiting when it was sent. Timestamps are never fetched ahead: a
-/// cached one could be below a commit that another gateway has acknowledged since.
+/// Fetches timestamps from the oracle in batches, one request at a time. Each request serves the callers that were already waiting when
+/// it was sent. Timestamps are never prefetched: by the time a cached timestamp is used, another gateway could have acknowledged a commit
+/// with a higher one, and a read at the cached timestamp would miss that commit.
 async fn fetch_timestamps(
     mut nodes: Vec<StatusClient>,
     mut queue: mpsc::UnboundedReceiver<Waiter>,

@@ -39,13 +39,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct GatewayOptions {
     /// The addresses of the oracle's nodes.
     pub oracle: Vec<String>,
-    /// The addresses of each shard's nodes. There is one more shard than there are splits.
+    /// The addresses of each shard's nodes. There must be one more shard than there are keys in `settings.splits`.
     pub shards: Vec<Vec<String>>,
-    /// The settings of the protocol.
+    /// The settings of the transaction protocol.
     pub settings: Settings,
     /// How long to wait for one node before trying the next.
     pub attempt_timeout_ms: u64,
-    /// Credentials, both as a server and as a client.
+    /// Credentials, used both to serve clients and to connect to the oracle and the shards.
     pub security: Security,
     /// The clock for deadlines and the interval of garbage collection.
     pub clock: Clock,
@@ -68,7 +68,7 @@ impl Gateway {
         if let Some(tls) = security.server_tls() {
             server = server.tls_config(tls).map_err(|error| chain(&error))?;
         }
-        // The other half is for the connections to the shards.
+        // Clients get half of the usual connection limit. The other half is left for the gateway's own connections to the shards.
         let limit = connections::default_limit().map_err(|error| chain(&error))?.div_ceil(2);
         let listener = Listener { socket, connections: Connections::new(limit) };
         let service = GatewayServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -86,7 +86,7 @@ impl Gateway {
         Coordinator { cluster: Call::new(&self.0, timeout_ms), settings: &self.0.options.settings }
     }
 
-    /// Collects twice per retention time. All gateways do; concurrent rounds are safe.
+    /// Runs a round of garbage collection every `retention_ms / 2`. Every gateway does this, which is safe even if their rounds overlap.
     async fn collect_garbage(&self) {
         let GatewayOptions { clock, settings, .. } = &self.0.options;
         let mut due_ms = settings.retention_ms / 2;
@@ -120,7 +120,7 @@ impl gateway_server::Gateway for Gateway {
 
     async fn commit(&self, request: Request<CommitRequest>) -> Answer<Timestamp> {
         let (gateway, CommitRequest { snapshot, writes, timeout_ms }) = (self.clone(), request.into_inner());
-        // In its own task, so that a client that disconnects leaves no locks behind.
+        // Run the commit in its own task. Otherwise a client that disconnects would cancel it halfway, and leave its locks behind.
         let commit =
             tokio::spawn(async move { gateway.coordinator(timeout_ms).commit(snapshot, writes).await });
         commit.await.map(Response::new).map_err(|error| Status::internal(error.to_string()))

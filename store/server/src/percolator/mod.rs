@@ -1,12 +1,12 @@
-//! Transactions across shards with snapshot isolation, by Percolator (Peng and Dabek, "Large-scale Incremental Processing
+//! Transactions across shards with snapshot isolation, using the Percolator protocol (Peng and Dabek, "Large-scale Incremental Processing
 //! Using Distributed Transactions and Notifications", OSDI 2010). `docs/sharded.md` is the guide.
 //!
 //! - [`shard`]: locks, versions and rollback records, as a part of each Raft group's state machine
 //! - [`coordinator`]: reads, two-phase commit, lock resolution and garbage collection, as a gateway runs them
 //! - [`oracle`]: strictly increasing timestamps below a persisted bound
 //!
-//! Nothing here has a socket or a clock. The coordinator and the oracle are `async` over small traits, so their tests
-//! choose the interleaving.
+//! Nothing here has a socket or a clock. The coordinator and the oracle do all I/O through small `async` traits, so their tests
+//! can control how concurrent requests interleave.
 
 pub mod coordinator;
 pub mod oracle;
@@ -69,7 +69,7 @@ fn successor(key: &Bytes) -> Bytes {
     Bytes::from([&key[..], &[0]].concat())
 }
 
-/// A prefix of the rows in a range.
+/// The result of a range read: the first rows of the range, or all of them if they fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
     /// Keys and values, in order.
@@ -79,7 +79,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// A page takes no further rows once it has this size.
+    /// No further rows are added to a page once it has reached this size.
     const FULL_BYTES: usize = 1024 * 1024;
 
     fn row_bytes((key, value): &(Bytes, Bytes)) -> usize {
@@ -87,7 +87,7 @@ impl Page {
     }
 }
 
-/// The failure of a read or a commit. A commit has certainly had no effect, except after [`Error::Unknown`].
+/// The failure of a read or a commit. A commit that fails has had no effect, unless the error is [`Error::Unknown`].
 #[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Error {
     /// Another transaction has written this key since the snapshot, or is committing it.
@@ -96,7 +96,7 @@ pub enum Error {
     /// The transaction's locks expired, and another transaction rolled it back.
     #[error("the transaction's locks expired, and it was rolled back")]
     RolledBack,
-    /// The snapshot is below the safe point of garbage collection.
+    /// The snapshot is so old that garbage collection may have dropped versions that it needs.
     #[error("the snapshot is older than the retention time")]
     TooOld,
     /// The request is too large, or its snapshot is not from the oracle.
@@ -105,13 +105,13 @@ pub enum Error {
     /// A gateway, a shard or the oracle did not answer in time.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// The transaction may have committed, or may yet.
+    /// The transaction may have committed, or may still commit later.
     #[error("the outcome of the commit is unknown: {0}")]
     Unknown(String),
 }
 
 impl Error {
-    /// Returns the stable name, on which tools may rely.
+    /// Returns the error's name. The names are stable, so tools may rely on them.
     pub fn name(&self) -> &'static str {
         match self {
             Error::Conflict(_) => "conflict",

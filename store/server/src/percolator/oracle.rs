@@ -1,17 +1,18 @@
 //! The timestamp oracle (Percolator, section 2.3).
 //!
-//! The oracle's Raft group stores one number, an upper bound on all timestamps so far. The leader raises it about once a
-//! second, and hands out the timestamps below it from memory. A successor starts above the stored bound.
+//! The oracle's Raft group stores one number, an upper bound on all timestamps so far. The leader raises the bound about once a
+//! second, which reserves a *window* of timestamps that it then hands out from memory. A new leader starts above the stored bound.
 //!
-//! Each batch begins with a linearizable read of the bound. If another node has raised it, that node may have handed out higher
-//! timestamps, and the rest of this node's window is void. The order of timestamps therefore depends on no clock. The clock
-//! only paces them, so that their differences can serve as the ages of locks and snapshots.
+//! Before it hands out a batch of timestamps, a node reads the bound linearizably. If another node has raised the bound, that node may
+//! have handed out higher timestamps, so this node discards the rest of its window. The order of timestamps therefore depends on no
+//! clock. The clock only makes timestamps advance at about the rate of real time, so that the difference between two timestamps can serve
+//! as the age of a lock or a snapshot.
 
 use labrys_raft::{Defect, Defects};
 
 use super::{Error, Timestamp};
 
-/// How far the bound is set ahead. A failover skips at most this much.
+/// How far ahead of the latest timestamp the bound is set. At a failover, timestamps jump forward by at most this much.
 const WINDOW_MS: u64 = 1000;
 
 /// Maximum timestamps in a batch.
@@ -22,14 +23,14 @@ pub trait StoredBound {
     /// Returns the bound.
     fn load(&mut self) -> impl Future<Output = Result<Timestamp, Error>>;
 
-    /// Sets the bound to `new` if it is `old`, and fails otherwise. After an error, it may still be set.
+    /// Sets the bound to `new` if it is `old`, and fails otherwise. Even if this returns an error, the bound may still be set to `new`.
     fn replace(&mut self, old: Timestamp, new: Timestamp) -> impl Future<Output = Result<(), Error>>;
 }
 
 /// The timestamps that this node has reserved.
 #[derive(Debug)]
 struct Window {
-    /// The stored bound. It only grows, so its value identifies the node that wrote it.
+    /// The bound that this node last stored. The bound only grows, so if it still has this value, no other node has written it since.
     stored: Timestamp,
     next: Timestamp,
     /// Exclusive end.
@@ -51,8 +52,8 @@ impl Oracle {
         Oracle { window: None, defects }
     }
 
-    /// Allocates `count` consecutive timestamps, and returns the first. They exceed all that any node returned before this call.
-    /// `now_ms` is the local time, which may jump either way. Cancel-safe.
+    /// Allocates `count` consecutive timestamps, and returns the first. They are higher than every timestamp that any node returned
+    /// before this call. `now_ms` is the local time, which may jump forwards or backwards. Cancel-safe.
     pub async fn allocate(
         &mut self,
         bound: &mut impl StoredBound,

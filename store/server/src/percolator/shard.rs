@@ -1,7 +1,7 @@
 //! The rows of one shard: locks, committed versions and rollback records.
 //!
 //! Each [`Command`] is one entry of the shard's Raft log, so it is atomic. A transaction is identified by a timestamp, `txn`,
-//! which lies between its snapshot and its commit timestamp. On each key that it writes, it moves one way:
+//! which lies between its snapshot and its commit timestamp. On each key that it writes, its state can only follow these arrows:
 //!
 //! ```text
 //! nothing ──prewrite──► lock ──commit──► version
@@ -10,7 +10,8 @@
 //!
 //! The shard does not know which key is a transaction's primary. That is a convention of the [`super::coordinator`].
 //!
-//! Complexity: O(log n) per key, plus the key's versions since `txn` for [`Status`]. Cloning is O(1).
+//! Complexity: O(log n) per key. Finding a transaction's [`Status`] also scans the key's versions that are newer than `txn`. Cloning a
+//! shard is O(1).
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
@@ -32,22 +33,23 @@ pub enum Command {
         #[serde(deserialize_with = "bounded_list")]
         writes: Vec<Write>,
     },
-    /// Turns the transaction's locks on `keys` into versions at the timestamp `at`, unless it has lost one of them.
+    /// Turns the transaction's locks on `keys` into versions at the timestamp `at`. Does nothing if any of those locks was rolled back.
     Commit {
         txn: Timestamp,
         at: Timestamp,
         #[serde(deserialize_with = "bounded_list")]
         keys: Vec<Bytes>,
     },
-    /// Replaces the transaction's locks on `keys` with rollback records, unless it has committed one of them.
+    /// Replaces the transaction's locks on `keys` with rollback records. Does nothing if it has committed any of those keys.
     Rollback {
         txn: Timestamp,
         #[serde(deserialize_with = "bounded_list")]
         keys: Vec<Bytes>,
     },
-    /// Refuses reads and prewrites with a snapshot below this timestamp from now on.
+    /// Raises the *safe point* to this timestamp. The shard refuses reads and prewrites whose snapshot is below the safe point.
     RaiseSafePoint(Timestamp),
-    /// Drops what only snapshots below this timestamp need. No shard may still have, or accept, a lock below it.
+    /// Drops the versions and rollback records that only snapshots below this timestamp need. The caller must first ensure that no shard
+    /// has, or will accept, a lock of a transaction below this timestamp.
     Collect(Timestamp),
 }
 
@@ -59,18 +61,19 @@ pub enum Query {
     Scan { range: KeyRange, snapshot: Timestamp },
     /// Reads the state of a transaction on one key.
     Status { txn: Timestamp, key: Bytes },
-    /// Finds any lock of a transaction below this timestamp.
+    /// Finds one lock whose `txn` is below this timestamp, if there is any.
     LockBelow(Timestamp),
 }
 
 /// The result of a command or a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The command was executed, or there is no lock to find.
+    /// The command was executed, or a `LockBelow` query found no lock.
     Done,
     /// The result of a scan.
     Page(Page),
-    /// The transaction's state after a commit or rollback, or the state that refused its prewrite.
+    /// The transaction's state, in reply to a commit, a rollback or a `Status` query. A prewrite also gets this reply if it is refused
+    /// because the transaction was already rolled back.
     Status(Status),
     /// This lock must be resolved first.
     Locked(Lock),
@@ -89,7 +92,7 @@ pub enum Status {
     Committed(Timestamp),
     /// Rolled back.
     RolledBack,
-    /// Decided so long ago that the record may have been collected. No lock of the transaction is left.
+    /// Committed or rolled back so long ago that garbage collection may have dropped the evidence. No lock of the transaction is left.
     Forgotten,
 }
 
@@ -100,11 +103,11 @@ pub struct Lock {
     pub key: Bytes,
     /// The transaction that holds the lock.
     pub txn: Timestamp,
-    /// The key whose state decides the transaction.
+    /// The transaction's primary key, whose state determines whether the transaction has committed.
     pub primary: Bytes,
 }
 
-/// One item of a shard's state. Part of the snapshot format.
+/// One item of a shard's state, as it is stored in a Raft snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Item {
     Marks { safe_point: Timestamp, collected: Timestamp },
@@ -243,7 +246,8 @@ impl Shard {
         let page = self.page(range, snapshot);
         let covered = KeyRange { start: range.start.clone(), end: page.next.clone().or(range.end.clone()) };
         let locks = self.locks.range(range.start.clone()..).map(|(_, (lock, _))| lock);
-        // An older transaction may already have a commit timestamp below the snapshot. A newer one cannot get one.
+        // Only locks with `txn` below the snapshot block the read, because their transactions may have a commit timestamp below the
+        // snapshot. Any other transaction will commit above the snapshot, since a commit timestamp is always above `txn`.
         match locks.take_while(|lock| covered.contains(&lock.key)).find(|lock| lock.txn < snapshot) {
             Some(lock) if !defects.has(Defect::ShardedReadIgnoresLock) => Reply::Locked(lock.clone()),
             _ => Reply::Page(page),
@@ -268,8 +272,8 @@ impl Shard {
         Page { rows, next: None }
     }
 
-    /// Keeps only the newest version of each key below `below`, and not even that if it is a tombstone.
-    /// O(commits and rollbacks since the last collection).
+    /// Drops each key's versions below `below`, except for the newest of them. If that version is a tombstone, it is dropped too.
+    /// Complexity: O(commits and rollbacks since the last collection).
     fn collect(&mut self, below: Timestamp) {
         self.collected = self.collected.max(below);
         while let Some((at, key)) = pop_below(&mut self.uncollected, below) {
@@ -281,7 +285,7 @@ impl Shard {
                 self.versions.remove(&own);
             }
         }
-        // The safe point now refuses the prewrites that these records refused.
+        // These rollback records are no longer needed: a late prewrite of their transactions is now refused as below the safe point.
         while pop_below(&mut self.rollbacks, below).is_some() {}
     }
 
@@ -300,7 +304,7 @@ impl Shard {
         self.is_locked_by(key, txn).then(|| self.locks.remove(key))?.map(|(_, value)| value)
     }
 
-    /// Returns the whole state, for a snapshot. An unused shard has no items.
+    /// Returns the whole state, for a Raft snapshot. An unused shard has no items.
     pub(crate) fn items(&self) -> impl Iterator<Item = Item> {
         let Shard { locks, versions, rollbacks, uncollected, safe_point, collected } = self;
         let marks = Item::Marks { safe_point: *safe_point, collected: *collected };
@@ -317,7 +321,7 @@ impl Shard {
             .chain(uncollected.iter().cloned().map(|(at, key)| Item::Uncollected(at, key)))
     }
 
-    /// Adds an item of a snapshot.
+    /// Adds an item that was read from a Raft snapshot.
     pub(crate) fn restore(&mut self, item: Item) {
         match item {
             Item::Marks { safe_point, collected } => {

@@ -1,4 +1,4 @@
-//! The binary as a process: flags, exit codes, signals, restarts.
+//! Tests that run the store's binary as a child process: flags, exit codes, signals, restarts.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -121,8 +121,8 @@ fn without_a_majority_a_write_ends_indefinite_and_a_read_definite() {
     });
 }
 
-/// The client prefers a follower. A correct follower would redirect it; this one serves reads, so the client keeps
-/// reading there while it writes to the leader.
+/// The client prefers a follower. A correct follower would redirect the client to the leader. With the `follower-read` defect, the
+/// follower serves reads itself, so the client keeps reading there while it writes to the leader.
 #[test]
 fn with_follower_read_a_client_stays_with_its_follower() {
     block_on(async {
@@ -145,7 +145,7 @@ fn with_follower_read_a_client_stays_with_its_follower() {
     });
 }
 
-/// Without the defect, the follower redirects the client, so reads fail once the leader is gone.
+/// Without the `follower-read` defect, the follower redirects the client, so reads fail once the leader is gone.
 #[test]
 fn correct_follower_redirects_reads_to_the_leader() {
     block_on(async {

@@ -18,7 +18,8 @@ fn flood(address: &str) -> Vec<TcpStream> {
             stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
         }
         if number.is_multiple_of(64) {
-            // Wait for the node's response, because overflowing the listen backlog costs a second per connection.
+            // Let the node catch up by waiting for its response. If its listen backlog overflowed, each further connection would have
+            // to wait a second for TCP to retry.
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             let response = stream.read(&mut [0]).map_err(|error| error.kind());
             assert_ne!(response, Err(std::io::ErrorKind::WouldBlock), "connection {number} was not accepted");
@@ -38,7 +39,7 @@ fn start(directory: &Path, [first, second]: [&String; 2], id: u64, more: &[Strin
     node
 }
 
-/// The cluster has two nodes, so every write proves that they still reach each other.
+/// The cluster has two nodes, so every successful write proves that they still reach each other.
 #[test]
 fn a_node_with_1024_file_descriptors_survives_1030_idle_connections() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();

@@ -1,4 +1,4 @@
-//! A node records the cluster's initial members when it is created.
+//! A node records the cluster's initial members when it first starts.
 
 use std::path::Path;
 
@@ -61,7 +61,7 @@ fn peers_only_give_addresses_once_the_log_has_a_configuration() {
         run(&["ctl", "--timeout-ms", "30000", "--endpoints", &one, "members", "add", "4", "127.0.0.1:1"]);
     assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
     drop(first);
-    // The additional initial member is ignored.
+    // Node 9 is in `--peers` but not in the log's configuration, so it does not become a member.
     let first = start(1, &[(1, &one), (9, "127.0.0.1:1")], directory.path(), &[]);
     let message = first.event("peers_give_addresses_only");
     assert_eq!(message["configuration"].as_str().map(|text| text.contains('9')), Some(false), "{message}");

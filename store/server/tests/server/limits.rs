@@ -35,7 +35,7 @@ async fn channel(cluster: &Cluster) -> Channel {
     endpoint.connect().await.unwrap()
 }
 
-/// Sends waves of concurrent puts until some succeed and some are refused, then checks the effect of each.
+/// Sends waves of concurrent puts until some succeed and some are refused, then checks that exactly the successful ones took effect.
 #[test]
 fn overload_is_refused_definitely() {
     block_on(async {
@@ -104,7 +104,7 @@ fn oversized_and_expired_requests_are_refused_and_counted() {
             let reply = put(channel.clone(), 1, bytes, timeout_ms).await.unwrap();
             assert!(matches!(reply, Reply::Failed { error, .. } if error == expected), "{reply:?}");
         }
-        // The transport rejects this one before decoding it.
+        // This request exceeds the gRPC message limit, so the transport rejects it before decoding it.
         assert!(put(channel, 1, MAX_MESSAGE_BYTES, 1000).await.is_err());
         let mut client = cluster.client(0);
         let error = client.put("x", vec![7; MAX_MESSAGE_BYTES], TIMEOUT).await.unwrap_err();

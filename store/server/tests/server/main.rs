@@ -1,7 +1,7 @@
-//! Integration tests of the server, in-process and as a binary. They share one test executable, because linking takes
-//! longer than most of them.
+//! Integration tests of the server, in-process and as a binary. They share one test executable, because linking an executable
+//! takes longer than running most of the tests.
 
-#![allow(clippy::disallowed_methods)] // Tests own clocks and start programs.
+#![allow(clippy::disallowed_methods)] // Tests need to read real clocks and start programs.
 
 mod binary;
 mod cluster;

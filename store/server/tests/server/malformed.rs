@@ -20,7 +20,7 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Every method of the service but `Deliver`.
+/// Every method of the service except `Deliver`, which carries Raft messages and is tested separately.
 const METHODS: [&str; 5] = ["Ask", "Watch", "Status", "TakeSnapshot", "Failpoints"];
 /// Limit on the node's memory growth: more than the freed memory that the allocator keeps, and far less than the node would allocate if
 /// it trusted the length fields in the inputs.
@@ -54,7 +54,7 @@ fn frame() -> impl Strategy<Value = Vec<u8>> {
     )
 }
 
-/// Bytes that serialize to themselves.
+/// Bytes that are serialized verbatim, without a length prefix.
 struct Raw(Vec<u8>);
 
 impl Serialize for Raw {
@@ -65,7 +65,7 @@ impl Serialize for Raw {
     }
 }
 
-/// Calls a method and waits briefly, because a valid request may block forever.
+/// Calls a method, and waits only briefly for the reply, because the bytes may happen to be a valid request that blocks forever.
 async fn call(grpc: &mut Grpc<Channel>, method: &str, message: Vec<u8>) {
     let path = format!("/labrys.store.Node/{method}").parse().unwrap();
     grpc.ready().await.unwrap();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const DONE: i32 = 0;
 const DID_NOT_HAPPEN: i32 = 11;
 
-/// Runs `ctl`, and returns its exit code with its JSON output or its one-line error.
+/// Runs `ctl`, and returns its exit code together with either its JSON output or its one-line error message.
 async fn ctl(endpoints: &str, arguments: &[&str]) -> (i32, Value) {
     let mut command = binary();
     command.args(["ctl", "--timeout-ms", "20000", "--endpoints", endpoints]).args(arguments);

@@ -149,7 +149,7 @@ fn invalid_credential_files_are_reported() {
     }
 }
 
-/// The three nodes reach a quorum only if their links authenticate.
+/// This also tests authentication between peers: the three nodes reach a quorum only if they accept each other's credentials.
 #[test]
 fn client_needs_both_the_certificate_and_the_token() {
     let directory = tempfile::tempdir().unwrap();
@@ -263,7 +263,7 @@ fn a_client_certificate_does_not_authorize_raft_traffic() {
         let status = deliver(&nodes.addresses[0], files, headers).unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated, "{status}");
     }
-    // A node that this one does not know yet, such as a leader that was added later.
+    // With a node's certificate, even an unknown sender is accepted: it could be a leader that was added to the cluster later.
     deliver(&nodes.addresses[0], &node, &claim("9", "127.0.0.1:1")).unwrap();
 }
 

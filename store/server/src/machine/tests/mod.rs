@@ -70,7 +70,7 @@ impl Driver {
         self.done(Operation::Transaction(Transaction { conditions, then, otherwise }))
     }
 
-    /// Advances the log time with a tick.
+    /// Advances the log time by applying a `Tick` entry.
     fn advance(&mut self, duration_ms: u64) {
         self.time_ms += duration_ms;
         self.body(Body::Tick { revoked: Vec::new() });

@@ -7,7 +7,7 @@ use super::*;
 #[derive(Clone, Debug)]
 pub(super) enum Event {
     Operation(Operation),
-    /// Repeats the previous sequence number.
+    /// Sends a write with the previous sequence number, as a client does when it retries.
     Retry,
     Pass(u64),
 }
@@ -167,7 +167,7 @@ fn check_reads(driver: &Driver, reference: &Reference, revision: Revision, range
 
 type Changes = Vec<(Bytes, Option<Record>)>;
 
-/// A watch that polls for bounded batches and resumes after the last one.
+/// A watch that polls for changes in batches of limited size. Each poll resumes where the previous batch ended.
 struct Watcher {
     range: RangeQuery,
     next: Revision,

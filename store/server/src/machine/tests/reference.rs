@@ -274,7 +274,7 @@ impl Reference {
         }
     }
 
-    /// Reports the earliest conflict; the machine may report a different one.
+    /// Executes a commit. If there are several conflicts, this reports the earliest, whereas the real state machine may report any of them.
     fn commit(&mut self, commit: &Commit) -> Done {
         if let Err(problem) = self.readable(commit.snapshot) {
             return Done::Revision(problem);

@@ -70,8 +70,8 @@ fn short_ttl_does_not_evict_a_session_whose_first_write_may_be_retried() {
     assert_eq!(driver.value("x"), Some(&b"3"[..]));
 }
 
-/// An action of a correct client, which numbers its writes, may retry the current one, and marks its session as
-/// established after a reply.
+/// An action of a correct client. A correct client numbers its writes, retries only its latest write, and marks its session as
+/// established once it has received a reply.
 #[derive(Clone, Debug)]
 enum Move {
     /// Begins its next write.

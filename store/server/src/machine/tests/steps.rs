@@ -1,5 +1,5 @@
-//! Examples of the operations, and cases that the random tests in `properties` do not reach. Those random tests cover all steps,
-//! conditions and conflicts.
+//! Examples of the operations, and cases that the random tests in `properties` do not reach. The examples are not exhaustive,
+//! because the random tests already cover all steps, conditions and conflicts.
 
 use super::*;
 

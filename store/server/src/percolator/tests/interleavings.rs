@@ -41,7 +41,7 @@ impl Chance {
         self.is_faulty.get() && self.below(one_in) == 0
     }
 
-    /// Lets other tasks run, sometimes for long.
+    /// Yields to other tasks a random number of times: usually at most twice, but sometimes much more often.
     async fn delay(&self) {
         for _ in 0..self.below(if self.fault(8) { 60 } else { 3 }) {
             let mut is_first = true;
@@ -52,7 +52,7 @@ impl Chance {
         }
     }
 
-    /// Runs the tasks, `width` at a time. A fault drops a task, as a crash does.
+    /// Runs the tasks, `width` at a time. Sometimes drops an unfinished task, which simulates a crash.
     fn run<'a>(&self, width: usize, mut waiting: impl Iterator<Item = Task<'a>>, between: impl Fn()) {
         let mut running: Vec<Task<'a>> = waiting.by_ref().take(width).collect();
         while !running.is_empty() {
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Checks snapshot isolation: reads see exactly the commits below their snapshot, concurrent commits write disjoint keys,
-    /// and definite outcomes are true.
+    /// and every commit or definite failure that a coordinator reported matches what happened on the shards.
     fn check(&self) -> Result<(), String> {
         let transactions = self.transactions.borrow();
         let committed: BTreeMap<Timestamp, &Transaction> =
@@ -217,7 +217,7 @@ fn settings(lock_ttl_ms: u64, retention_ms: u64, defects: Defects) -> Settings {
     Settings { splits: vec!["c".into(), "e".into()], lock_ttl_ms, retention_ms, defects }
 }
 
-/// Runs random transactions and collections with faults, and then collects all garbage and reads everything without.
+/// Runs random transactions and garbage collections under faults. Then turns the faults off, collects all garbage and reads all keys.
 fn run_transactions(seed: u64, defects: Defects) -> World {
     let world = World { chance: Chance::new(seed), defects, ..World::default() };
     let chance = &world.chance;
@@ -320,8 +320,8 @@ impl StoredBound for (&Chance, &Cell<Timestamp>) {
     }
 }
 
-/// Runs competing oracles with jumping clocks. Returns whether all batches were disjoint, and above those that had been returned
-/// before they were requested.
+/// Runs competing oracles with jumping clocks. Returns whether all batches of timestamps were disjoint, and each batch was above
+/// every batch that had been returned before it was requested.
 fn timestamps_increase(seed: u64, defects: Defects) -> bool {
     let (chance, bound) = (Chance::new(seed), Cell::default());
     let (batches, is_ordered) = (RefCell::new(Vec::<(u64, u64)>::new()), Cell::new(true));

@@ -1,4 +1,4 @@
-//! Single steps of the protocol. [`interleavings`] has the randomized tests.
+//! Tests of single steps of the protocol. [`interleavings`] has the randomized tests.
 
 mod interleavings;
 
@@ -14,7 +14,7 @@ fn apply(shard: &mut Shard, command: Command) -> Reply {
     shard.apply(command, Defects::NONE)
 }
 
-/// Prewrites for the transaction `txn`, whose snapshot is the timestamp before it.
+/// Prewrites for the transaction `txn`, with `txn - 1` as its snapshot.
 fn prewrite(shard: &mut Shard, txn: u64, value: Option<&'static str>) -> Reply {
     let writes = vec![(KEY, value.map(Bytes::from))];
     apply(

@@ -99,7 +99,7 @@ impl Cluster {
         self.nodes.insert(id, Server::start(listener, &options).unwrap());
     }
 
-    /// Starts a node that knows its own address only and waits to be added.
+    /// Starts a node that knows only its own address, and that stays idle until it is added to the cluster.
     pub fn join(&mut self, id: u64) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let own = BTreeMap::from([(id, listener.local_addr().unwrap().to_string())]);

@@ -1,4 +1,4 @@
-//! The binary as a process.
+//! Helpers that run the store's binary as a child process.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
