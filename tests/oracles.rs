@@ -71,6 +71,26 @@ fn assertions_of_the_antithesis_sdks_are_honoured() {
 
 #[requires("python3")]
 #[test]
+fn an_assertion_is_not_lost_when_the_next_process_truncates_its_file() {
+    let directory = example("start = ['./v1', '{address}', '{data}']");
+    let record = r#"{"antithesis_assert":{"assert_type":"always","message":"no gap","hit":true,"must_hit":true,"condition":false}}"#;
+    // The record is written during the shutdown, a few milliseconds before the next start.
+    fs::write(directory.path().join("db/record"), record).unwrap();
+    let script = format!(
+        ": > $ANTITHESIS_SDK_LOCAL_OUTPUT\n[ -e started ] || {{ touch started; trap 'cat {}/db/record > $ANTITHESIS_SDK_LOCAL_OUTPUT; exit' TERM; }}",
+        directory.path().display()
+    );
+    write_program(directory.path(), "v1", &script, "values & wait");
+    let restart =
+        "faults = [{ at-ms = 500, duration-ms = 20, kind = 'restart', data = 'intact', target = 'all' }]";
+    fs::write(directory.path().join("f.toml"), restart).unwrap();
+    run(directory.path(), &format!("{TEST} --faults f.toml --time-limit 1500ms"))
+        .expect_code(INVALID)
+        .expect_words(&["the assertion `no gap` failed"]);
+}
+
+#[requires("python3")]
+#[test]
 fn an_upgrade_to_a_version_that_ignores_the_old_data_loses_writes() {
     let directory = example("start = ['./v1', '{address}', '{data}']\nupgrade-to = './v2'");
     write_program(directory.path(), "v1", "", "values");
@@ -160,9 +180,10 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
         let fault = |at_ms| format!("{{ at-ms = {at_ms}, duration-ms = 600, target = 'all', {faults} }}");
         fs::write(directory.path().join("f.toml"), format!("faults = [{}, {}]", fault(1_000), fault(3_500)))
             .unwrap();
+        // The workload ends with the second fault. Otherwise new writes could overwrite every lost value before anything reads it.
         run(
             directory.path(),
-            "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 5500ms",
+            "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 4100ms",
         )
     };
     let (flawed, atomic) = (
