@@ -271,16 +271,19 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
     fs::write(system.join("system.toml"), description).unwrap();
     let workload = "import itertools\nready = {'f': 'get', 'key': 0}\ndef generate(random, client):\n    for n in itertools.count(): yield {'f': 'get', 'key': n % 5}\ndef check(history):\n    yield from ()\n";
     fs::write(directory.path().join("w.py"), workload).unwrap();
-    for (mistake, code) in [("{}['owner']", UNKNOWN), ("int('unavailable')", 0)] {
-        let client = format!("import labrys\nlabrys.client(lambda op: {mistake} if op.key == 3 else 1)\n");
+    fs::write(system.join("replies.py"), "def owner(reply): return reply['owner']\n").unwrap();
+    for (mistake, reason) in [
+        ("replies.owner({})", Some("KeyError: 'owner' at replies.py:1")),
+        ("json.loads('[1, garbage')", Some("(char 4) at client.py:2")),
+        ("json.loads('')", None),
+    ] {
+        let client = format!(
+            "import json, labrys, replies\nlabrys.client(lambda op: {mistake} if op.key == 3 else 1)\n"
+        );
         fs::write(system.join("client.py"), client).unwrap();
         let test = "test --system ./db --workload ./w.py --swarm false --nodes 1 --concurrency 1 --nemesis none --time-limit 2s";
-        let finished = run(directory.path(), test).expect_code(code);
-        assert_eq!(
-            finished.stdout.contains("KeyError: 'owner' at client.py:2"),
-            code != 0,
-            "{}",
-            finished.stdout
-        );
+        run(directory.path(), test)
+            .expect_code(reason.map_or(0, |_| UNKNOWN))
+            .expect_words(reason.as_slice());
     }
 }

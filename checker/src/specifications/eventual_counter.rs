@@ -6,10 +6,13 @@
 //! | anomaly | description |
 //! | --- | --- |
 //! | `unexpected` | a read is above the greatest, or below the least, total that the updates invoked by then can produce |
-//! | `lost` | a final read differs from the sum of the acknowledged updates by more than the indeterminate ones explain |
+//! | `lost` | a final read is not the sum of the acknowledged updates and any subset of the indeterminate ones |
 //! | `diverged` | the counter only grows, and a final read is below an earlier read that is not final |
 //!
-//! O(n log n).
+//! The verdict is unknown if final reads disagree in some other way. An indeterminate update may have taken effect between them, but the
+//! history does not show that the replicas converge.
+//!
+//! O(n log n), and O(n) more for each final read.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -83,6 +86,14 @@ pub(super) fn check(
             check_final_read(read, total, counter.init(), (&updates, &reads), findings);
         }
     }
+    let mut totals = reads.iter().filter(|(read, _)| is_marked_final(read)).map(|(_, total)| total);
+    if let Some((first, other)) =
+        totals.next().and_then(|first| Some((first, totals.find(|other| *other != first)?)))
+    {
+        findings.mark_unknown(format!(
+            "convergence was not observed: final reads returned both {first} and {other}"
+        ));
+    }
     let has_result =
         |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. });
     let mut last = operations.iter().filter(|operation| is_marked_final(operation)).peekable();
@@ -111,6 +122,9 @@ fn check_final_read(
             true => Range(range.0 + i128::from(amount), range.1 + i128::from(amount)),
             false => range.widened(amount),
         });
+    // The least total includes every negative update, so leaving one of those out adds its absolute value.
+    let optional = updates.iter().filter(|(update, _)| !is_before(update));
+    let optional: Vec<i128> = optional.map(|(_, amount)| i128::from(*amount).abs()).collect();
     let earlier = reads
         .iter()
         .filter(|(other, _)| !is_marked_final(other) && is_before(other))
@@ -121,6 +135,14 @@ fn check_final_read(
             &[read],
             &format!("a final read returned {total}, but the updates add up to {expected}"),
         );
+    } else if !is_subset_sum(i128::from(total) - expected.0, &optional, findings) {
+        findings.add(
+            "lost",
+            &[read],
+            &format!(
+                "a final read returned {total}, but no choice of the indeterminate updates adds up to that"
+            ),
+        );
     } else if let Some((other, higher)) =
         earlier.filter(|(_, higher)| *higher > total && updates.iter().all(|(_, amount)| *amount >= 0))
     {
@@ -130,4 +152,40 @@ fn check_final_read(
             &format!("a final read returned {total}, but an earlier read returned {higher}"),
         );
     }
+}
+
+/// Returns whether some of `amounts`, none of which is negative, add up to `target`. If there are too many distinct sums to tell, marks the
+/// verdict as unknown and returns true.
+fn is_subset_sum(target: i128, amounts: &[i128], findings: &mut Findings) -> bool {
+    const MAX_RANGES: usize = 10_000;
+    // With small amounts first, the sums usually merge into a few ranges.
+    let mut amounts = amounts.to_vec();
+    amounts.sort_unstable();
+    let unit = amounts.iter().fold(0, |divisor, amount| greatest_common_divisor(divisor, *amount)).max(1);
+    let mut sums = vec![Range(0, 0)];
+    for amount in amounts.iter().map(|amount| amount / unit) {
+        let mut all: Vec<Range> =
+            sums.iter().flat_map(|sum| [*sum, Range(sum.0 + amount, sum.1 + amount)]).collect();
+        all.sort_unstable_by_key(|range| range.0);
+        all.dedup_by(|next, kept| {
+            let is_adjacent = next.0 <= kept.1 + 1;
+            if is_adjacent {
+                kept.1 = kept.1.max(next.1);
+            }
+            is_adjacent
+        });
+        if all.len() > MAX_RANGES {
+            findings.mark_unknown(
+                "the indeterminate updates allow too many distinct totals to check the final reads"
+                    .to_owned(),
+            );
+            return true;
+        }
+        sums = all;
+    }
+    target % unit == 0 && sums.iter().any(|sum| (sum.0..=sum.1).contains(&(target / unit)))
+}
+
+fn greatest_common_divisor(a: i128, b: i128) -> i128 {
+    if b == 0 { a } else { greatest_common_divisor(b, a % b) }
 }

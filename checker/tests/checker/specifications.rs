@@ -482,3 +482,39 @@ fn an_element_added_between_the_final_reads_and_never_read_leaves_convergence_un
     let config = CheckConfig::linearizable("set-full", None).unwrap();
     assert_eq!(check(&history, &config).unwrap().checks[0].validity, Validity::Unknown);
 }
+
+#[test]
+fn final_reads_of_a_counter_must_agree_on_a_possible_total() {
+    let validity = |indeterminate: &[i64], totals: &[i64]| {
+        let mut text =
+            "{:process 0 :type :invoke :f :add :value 1}\n{:process 0 :type :ok :f :add :value 1}\n"
+                .to_owned();
+        for (process, amount) in (1..).zip(indeterminate) {
+            text += &format!("{{:process {process} :type :invoke :f :add :value {amount}}}\n");
+            text += &format!("{{:process {process} :type :info :f :add :value {amount}}}\n");
+        }
+        for total in totals {
+            text += "{:process 0 :type :invoke :f :read :value nil :final? true}\n";
+            text += &format!("{{:process 0 :type :ok :f :read :value {total} :final? true}}\n");
+        }
+        let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
+        check(&history, &CheckConfig::linearizable("eventual-counter", None).unwrap()).unwrap().checks[0]
+            .validity
+    };
+    for amounts in [vec![], vec![5], vec![4, 6], vec![-3, 5, 5], vec![1, 1, 2, -7]] {
+        let sum_of = |subset: usize| {
+            amounts
+                .iter()
+                .enumerate()
+                .filter(|(bit, _)| subset >> bit & 1 == 1)
+                .map(|(_, amount)| amount)
+                .sum::<i64>()
+        };
+        for total in -10..15 {
+            let is_possible = (0..1 << amounts.len()).any(|subset| 1 + sum_of(subset) == total);
+            let expected = if is_possible { Validity::Valid } else { Validity::Invalid };
+            assert_eq!(validity(&amounts, &[total, total]), expected, "{amounts:?}, {total}");
+        }
+    }
+    assert_eq!(validity(&[5], &[1, 6]), Validity::Unknown);
+}

@@ -42,21 +42,30 @@ class Fail(Exception):
 
 
 def _place_of_bug(error: Exception) -> str | None:
-    """Returns `file:line` if `error` is a programming error of the client itself, rather than of a library that it calls."""
-    last = error.__traceback__
-    while last is not None and last.tb_next is not None:
-        last = last.tb_next
-    if last is None or not isinstance(error, (LookupError, TypeError, NameError, AttributeError)):
+    """Returns `file:line` if `error` is a programming error of the client, or a reply that it could not parse; None for a library's error."""
+    # An empty reply, as in `json.loads(socket.readline())`, means that the connection was closed.
+    is_empty = not error.doc.strip() if isinstance(error, json.JSONDecodeError) else str(error).endswith((": ''", ": b''", "got 0)"))
+    is_unparsed = isinstance(error, ValueError) and not isinstance(error, OSError) and not is_empty
+    if not (is_unparsed or isinstance(error, (LookupError, TypeError, NameError, AttributeError))):
         return None
-    is_own = last.tb_frame.f_globals.get("__name__") in ("__main__", __name__)
-    return f"{os.path.basename(last.tb_frame.f_code.co_filename)}:{last.tb_lineno}" if is_own else None
+    frame, line, entry = None, 0, error.__traceback__
+    while entry is not None:
+        if entry.tb_frame.f_globals.get("__package__") != "json":
+            frame, line = entry.tb_frame, entry.tb_lineno
+        entry = entry.tb_next
+    if frame is None:
+        return None
+    file = frame.f_code.co_filename
+    is_beside_main = file.endswith(".py") and os.path.dirname(os.path.realpath(file)) == os.path.dirname(os.path.realpath(sys.argv[0]))
+    return f"{os.path.basename(file)}:{line}" if is_beside_main or frame.f_globals.get("__name__") in ("__main__", __name__) else None
 
 
 def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> None:
     """Answers each operation with the result of `execute`, until standard input ends.
 
     An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it counts as a failure.
-    A programming error in the client's own file, such as a `KeyError`, also makes the verdict unknown, because it may hide a violation.
+    A programming error in the client's own files, such as a `KeyError`, also makes the verdict unknown, because it may hide a violation. So
+    does a `ValueError`, which a corrupt reply causes.
     """
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # Whatever `execute` prints goes to clients.log.
