@@ -67,6 +67,7 @@ fn describe_config(config: &TestConfig) -> RunDescription {
         defects: config.defect.clone(),
         workload: config.workload.clone(),
         nodes: config.node_names(),
+        groups: config.groups.iter().map(|group| (group.name.clone(), group.nodes.clone())).collect(),
         seed: Some(config.seed.0),
         concurrency: Some(config.threads() as u64),
         testbed,

@@ -10,7 +10,7 @@ use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
 use labrys_testbed::supervisor::TestNamespaces;
 use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 
-use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
+use crate::config::{ATTACHED, ClockControl, SSH, TestConfig};
 use crate::faults::planned;
 use crate::run_directory::RunDirectory;
 use crate::system::{
@@ -139,10 +139,10 @@ fn set_up(
     Ok((disks, Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?)))
 }
 
-fn node_clock(by: ClockBy) -> Result<NodeClock> {
+fn node_clock(by: ClockControl) -> Result<NodeClock> {
     match by {
-        ClockBy::Own => Ok(NodeClock::File),
-        ClockBy::Libfaketime => find_libfaketime().map(NodeClock::Libfaketime).map_err(|places| {
+        ClockControl::Own => Ok(NodeClock::File),
+        ClockControl::Libfaketime => find_libfaketime().map(NodeClock::Libfaketime).map_err(|places| {
             not_found("libfaketime", &places, &format!("For clock faults {LIBFAKETIME_FIX}"))
         }),
     }

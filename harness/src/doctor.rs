@@ -22,7 +22,7 @@ use nix::sys::statvfs::statvfs;
 
 use crate::config::{NETNS, SIMULATOR};
 use crate::memory::mount_point;
-use crate::system::{System, find_programs};
+use crate::system::{Condition, System, find_programs};
 
 /// Runs all probes. `isolation` holds the namespaces in which the probes run, or the error from creating them. `out` is the directory for
 /// runs.
@@ -42,7 +42,7 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
         probe("cgroups", "the fault `resource-memory`, which otherwise uses rlimits", false, cgroups()),
         probe("disk-space", "logs, histories and the nodes' data", true, disk_space(out)),
         probe("open-files", "connections of clients and nodes", true, open_files()),
-        probe(&system.name, "the default system under test", true, programs(system)),
+        probe(&system.name, "runs without --system", false, programs(system)),
     ]);
     Diagnosis { probes }
 }
@@ -280,7 +280,7 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
 
 /// Returns the fault families for which a testbed lacks a device or kernel module. Remote machines are not probed, so
 /// they are assumed to lack all of them.
-pub fn missing_families(testbed: &str) -> Vec<Family> {
+fn missing_on_testbed(testbed: &str) -> Vec<Family> {
     let mut missing = Vec::new();
     if testbed == SIMULATOR {
         return missing;
@@ -292,6 +292,18 @@ pub fn missing_families(testbed: &str) -> Vec<Family> {
     if !is_local || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
     }
+    missing
+}
+
+/// Returns the fault families that `testbed` cannot inject into `system`. Clock faults need libfaketime, unless the system has a clock file.
+pub fn missing_families(system: &System, testbed: &str) -> Vec<Family> {
+    let mut missing = missing_on_testbed(testbed);
+    let description = &system.description;
+    let needs_libfaketime =
+        description.faults.contains(&Family::Clock) && !description.when.contains_key(&Condition::ClockFile);
+    missing.extend(
+        (needs_libfaketime && (testbed != NETNS || find_libfaketime().is_err())).then_some(Family::Clock),
+    );
     missing
 }
 
@@ -371,7 +383,7 @@ mod tests {
 
     #[test]
     fn no_family_is_missing_in_the_simulator_and_probed_ones_are_missing_over_ssh() {
-        assert_eq!(missing_families(SIMULATOR), []);
-        assert_eq!(missing_families("ssh"), [Family::Disk, Family::PowerCut, Family::Network]);
+        assert_eq!(missing_on_testbed(SIMULATOR), []);
+        assert_eq!(missing_on_testbed("ssh"), [Family::Disk, Family::PowerCut, Family::Network]);
     }
 }

@@ -95,6 +95,8 @@ pub struct MembershipCommands {
     pub joint_promote: String,
     pub joint_remove: String,
     pub joint_demote: String,
+    /// The program of a daemon that joins, if it is not the node's usual one: e.g. a script that waits until the member has been added.
+    pub joiner_program: Option<PathBuf>,
     /// Arguments of a daemon that joins as member `{id}`.
     pub joiner_args: Vec<String>,
     /// The data directory, which is emptied before the node joins as a new member.

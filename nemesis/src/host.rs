@@ -73,6 +73,10 @@ pub struct DaemonSpec {
     pub directory: PathBuf,
     /// The file to which its standard output and error are appended.
     pub log_file: PathBuf,
+    /// Files that the daemon overwrites when it starts, each with an archive. Before a start, their content is moved to the end of the
+    /// archive.
+    #[serde(default)]
+    pub archived_files: Vec<(PathBuf, PathBuf)>,
     /// The TCP port on which it serves clients, if known. The nemesis uses it to check that a kill or pause reaches the process that serves
     /// clients.
     pub port: Option<u16>,

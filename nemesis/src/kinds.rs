@@ -154,10 +154,15 @@ impl FaultKind {
         matches!(self.spec.generate, Generate::Sequence(_))
     }
 
+    /// Returns whether its faults fire only when a node reaches an I/O point.
+    pub(crate) fn waits_for_io_point(&self) -> bool {
+        self.name().starts_with("disk-point-")
+    }
+
     /// Returns whether it works only on real nodes, and not in the simulator.
     pub fn needs_real_nodes(&self) -> bool {
         self.name() == "disk-read-errors"
-            || self.name().starts_with("disk-point-")
+            || self.waits_for_io_point()
             || self.family().is_some_and(Family::needs_real_nodes)
     }
 

@@ -46,6 +46,9 @@ const SEQUENCES_FILLING_A_RUN: usize = 4;
 /// Typical length of a sequence, in failover times.
 const SEQUENCE_FAILOVERS: u64 = 6;
 
+/// Typical time for which a fault at an I/O point stays armed, in failover times.
+const IO_POINT_FAILOVERS: u64 = 3;
+
 /// Length of an episode, in failover times. This is also the maximum length of a log-uniform fault.
 const EPISODE_FAILOVERS: u64 = 10;
 
@@ -201,12 +204,16 @@ impl Timing {
         }
     }
 
-    /// Draws the length of a window. Sequences are longer, so that the cluster can react to each step.
+    /// Draws the length of a window. Sequences are longer, so that the cluster can react to each step. So are faults at I/O points, which
+    /// must last until a node reaches a rare point.
     fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
         match self {
             Timing::LogUniform(ms) if kind.is_sequence() => {
                 let typical_ms = ms.saturating_mul(SEQUENCE_FAILOVERS);
                 rng.random_range(typical_ms - typical_ms / 3..=typical_ms.saturating_add(typical_ms / 3))
+            }
+            Timing::LogUniform(ms) if kind.waits_for_io_point() => {
+                uniform(ms.saturating_mul(IO_POINT_FAILOVERS), rng)
             }
             times => times.draw(rng),
         }

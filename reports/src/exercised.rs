@@ -1,5 +1,7 @@
 //! Reports which situations a run exercised and which it missed. A valid verdict says nothing about missed situations.
 
+use std::collections::BTreeSet;
+
 use labrys_checker::invariants::seconds_with_success;
 use labrys_history::Process;
 
@@ -64,7 +66,7 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
                 facts.faults.iter().find(|fault| fault.kind == kind && !fault.evidence.is_empty()) =>
             {
                 format!(
-                    "{kind} faults (none took effect: {})",
+                    "{kind} faults (none took effect: the first one reported \"{}\")",
                     crate::describe::shortened(&fault.evidence, 300)
                 )
             }
@@ -72,9 +74,21 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
         }
     }));
     missing.extend(idle_nodes(facts));
+    lines.extend(faults_by_group(facts));
     lines.extend((!seen.is_empty()).then(|| seen.join(", ")));
     lines.extend((!missing.is_empty()).then(|| format!("not exercised: {}", missing.join(", "))));
     lines
+}
+
+/// Returns a line for each group of a system with roles, with the families of the faults that took effect on its nodes.
+fn faults_by_group<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = String> + 'a {
+    facts.inputs.run.groups.iter().map(|(group, nodes)| {
+        let effective = facts.faults.iter().filter(|fault| fault.took_effect == Some(true));
+        let on_group = effective.filter(|fault| fault.nodes.iter().any(|node| nodes.contains(node)));
+        let kinds: BTreeSet<String> = on_group.map(|fault| display_name(&fault.kind)).collect();
+        let kinds = if kinds.is_empty() { "none".to_owned() } else { Vec::from_iter(kinds).join(", ") };
+        format!("faults on {} ({}): {kinds}", display_name(group), display_name(nodes.join(" ")))
+    })
 }
 
 /// Counts the reads that were in flight at any of `times_ns`, which must be sorted.

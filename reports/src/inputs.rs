@@ -29,6 +29,8 @@ pub struct RunDescription {
     pub workload: String,
     /// The names of the nodes.
     pub nodes: Vec<String>,
+    /// For a system with roles, the name of each group and its nodes.
+    pub groups: Vec<(String, Vec<String>)>,
     /// Where the nodes ran, e.g. `simulated`.
     pub testbed: String,
     /// The requested fault kinds.

@@ -482,7 +482,8 @@ pub(crate) fn statement(what: &str, events: &[u64]) -> String {
 }
 
 fn exercised(out: &mut String, facts: &Facts<'_>) {
-    let _ = writeln!(out, "\nOperations and faults in {}", facts.times.duration(facts.end_ns));
+    let _ =
+        writeln!(out, "\nOperations and faults (the history spans {})", facts.times.duration(facts.end_ns));
     let names = facts.functions.keys().chain(&facts.fault_kinds);
     let width = names.map(|name| display_name(name).chars().count()).max().unwrap_or(0);
     for (name, function) in &facts.functions {

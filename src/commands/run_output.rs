@@ -72,7 +72,7 @@ pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &Sys
 pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: &System) {
     let are_randomized = |given: TestOptions| given.nemesis.is_none() && given.faults.is_none();
     if config.testbed == NETNS && given_to_swarm(options, system).is_some_and(are_randomized) {
-        for family in missing_families(NETNS) {
+        for family in missing_families(system, NETNS) {
             eprintln!("{family} faults are not available on this machine: see `labrys doctor`");
         }
     }

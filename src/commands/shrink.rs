@@ -56,7 +56,7 @@ pub struct Arguments {
     /// Time to spend on real nodes
     #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
     budget: Duration,
-    /// Number of seeds with which each smaller configuration is tried; raised if the failure is rare on real nodes
+    /// Number of seeds to try for each smaller configuration. On real nodes, a rare failure gets more
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
         value_parser = at_least_one)]
     seeds_per_step: u64,

@@ -7,9 +7,10 @@ values, lock = {}, threading.Lock()
 os.makedirs(os.path.dirname(path), exist_ok=True)
 log = open(path, "a+")
 log.seek(0)
-for line in log:
-    if line.endswith("\n"):
-        values.update(json.loads(line))
+lines = [line for line in log if line.endswith("\n")]
+log.truncate(sum(map(len, lines)))  # Drop a torn last line.
+for line in lines:
+    values.update(json.loads(line))
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use include_dir::{Dir, include_dir};
 use labrys_harness::config::{
-    ATTACHED, ClockBy, ConfigError, NETNS, NO_WORKLOAD, TestConfig, TestOptions, invalid,
+    ATTACHED, ClockControl, ConfigError, NETNS, NO_WORKLOAD, TestConfig, TestOptions, invalid,
 };
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
@@ -258,7 +258,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let randomizes_faults = options.swarm == Some(true) && !has_own_kinds && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
-        let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
+        let missing = missing_families(&system, options.testbed.as_deref().unwrap_or(NETNS));
         options = swarm::randomize(options, seed, &system.description, &missing);
     }
     // Default to the journaled disk: few systems fsync their directories, because common file systems do not require it.
@@ -271,7 +271,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let names = options.nemesis.iter().flatten();
     let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock"))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
-    defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockBy::Libfaketime);
+    defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockControl::Libfaketime);
     defaults.workload =
         system.description.workloads.first().filter(|_| !system.description.supports_register()).cloned();
     let mut options = options.or(defaults);
@@ -392,12 +392,13 @@ mod tests {
         let by_library = nemesis("system = 'redis'\nnemesis = ['all']\nclock-by = 'libfaketime'");
         assert!(by_library.contains(&"clock".to_owned()), "{by_library:?}");
         assert!(of_etcd.contains(&"application=3s".to_owned()), "{of_etcd:?}");
-        assert!(!of_etcd.iter().any(|kind| kind.starts_with("membership")), "{of_etcd:?}");
+        assert!(of_etcd.contains(&"membership=3s".to_owned()), "{of_etcd:?}");
+        assert!(!by_library.iter().any(|kind| kind.starts_with("membership")), "{by_library:?}");
         assert!(!by_library.iter().any(|kind| kind.starts_with("application")), "{by_library:?}");
-        let refused = of("system = 'etcd'\nnemesis = ['membership']").err().map(|error| error.to_string());
-        assert!(refused.unwrap_or_default().starts_with("--nemesis: `etcd` has no `commands`"));
-        let refused = of("system = 'etcd'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
-        assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `etcd` has no commands"));
+        let refused = of("system = 'redis'\nnemesis = ['membership']").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--nemesis: `redis` has no `commands`"));
+        let refused = of("system = 'redis'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `redis` has no commands"));
     }
 
     #[test]

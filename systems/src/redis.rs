@@ -35,6 +35,9 @@ pub struct Redis {
     sentinel: Option<String>,
     /// The primary's name in the Sentinel configuration.
     primary_name: String,
+    user: Option<String>,
+    /// If set, each connection to a node starts with `AUTH`.
+    password: Option<String>,
 }
 
 impl Default for Redis {
@@ -46,11 +49,24 @@ impl Default for Redis {
             cas: command(&["EVAL", COMPARE_AND_SET, "1", "{key}", "{expected}", "{new}"]),
             sentinel: None,
             primary_name: "mymaster".to_owned(),
+            user: None,
+            password: None,
         }
     }
 }
 
 type Connection = BufReader<TcpStream>;
+
+impl Redis {
+    async fn log_in(&self, mut connection: Connection) -> Result<Connection, String> {
+        let Some(password) = &self.password else { return Ok(connection) };
+        let command = [Some("AUTH".to_owned()), self.user.clone(), Some(password.clone())];
+        match call(&mut connection, &command.into_iter().flatten().collect::<Vec<_>>()).await? {
+            Reply::Error(error) => Err(format!("cannot log in: {error}")),
+            _ => Ok(connection),
+        }
+    }
+}
 
 #[async_trait]
 impl RegisterProtocol for Redis {
@@ -64,11 +80,13 @@ impl RegisterProtocol for Redis {
     async fn connect(&self, address: &str) -> Result<Connection, String> {
         let mut connection = BufReader::new(tcp(address).await?);
         if self.sentinel.as_deref() != Some(address) {
-            return Ok(connection);
+            return self.log_in(connection).await;
         }
         let command = ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
         match call(&mut connection, &command).await? {
-            Reply::List(host_and_port) => Ok(BufReader::new(tcp(&host_and_port.join(":")).await?)),
+            Reply::List(host_and_port) => {
+                self.log_in(BufReader::new(tcp(&host_and_port.join(":")).await?)).await
+            }
             other => Err(format!("Sentinel at {address} does not know `{}`: {other:?}", self.primary_name)),
         }
     }
@@ -214,6 +232,12 @@ mod tests {
             assert_prefixes(&outcomes::<Redis>("", &[reaction]).await, expected);
         }
         assert_prefixes(&outcomes_at::<Redis>("", &unused_address().await).await, UNSENT);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_sent_after_a_refused_password() {
+        let refusal = replies_with("-WRONGPASS invalid username-password pair\r\n");
+        assert_prefixes(&outcomes::<Redis>("password = 'guess'", &[refusal]).await, UNSENT);
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@
 //! fatal signal (SIGKILL or SIGTERM) *before* it is sent, and for each exit. The harness and the nemesis both start and signal daemons,
 //! so both append to this file.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -26,6 +27,9 @@ pub(crate) enum LifecycleEvent {
         #[serde(flatten)]
         process: ProcessIdentity,
         unix_ms: u64,
+        /// The length of the node's log before this process wrote to it.
+        #[serde(default)]
+        log_bytes: u64,
     },
     /// A fatal signal is about to be sent.
     Signal {
@@ -59,6 +63,8 @@ pub struct DaemonExit {
     pub got_sigterm: bool,
     /// When the exit was observed, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
+    /// The bytes of the node's log that were written between this process's start and the next one's.
+    pub log_range: Range<u64>,
 }
 
 impl DaemonExit {
@@ -84,10 +90,13 @@ pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostE
 }
 
 fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<DaemonExit> {
-    let was_started = |target: ProcessIdentity| {
-        events
-            .iter()
-            .any(|event| matches!(event, LifecycleEvent::Start { process, .. } if *process == target))
+    let log_range_of = |target: ProcessIdentity| {
+        let starts = events.iter().filter_map(|event| match event {
+            LifecycleEvent::Start { process, log_bytes, .. } => Some((*process, *log_bytes)),
+            _ => None,
+        });
+        let mut offsets = starts.skip_while(|(process, _)| *process != target).map(|(_, offset)| offset);
+        Some(offsets.next()?..offsets.next().unwrap_or(u64::MAX))
     };
     let signals_to = |target: ProcessIdentity| {
         events.iter().filter_map(move |event| match event {
@@ -98,7 +107,8 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
     let mut exits: Vec<DaemonExit> = Vec::new();
     for event in events.iter().chain(orphans) {
         let LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms } = *event else { continue };
-        if !was_started(process) || exits.iter().any(|known| known.process == process) {
+        let Some(log_range) = log_range_of(process) else { continue };
+        if exits.iter().any(|known| known.process == process) {
             continue;
         }
         // The status is unknown if the parent died first. Assume that the signal worked.
@@ -113,6 +123,7 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
             expected: signals_to(process).any(was_caused_by),
             got_sigterm: signals_to(process).any(|signal| signal == Signal::Terminate),
             unix_ms,
+            log_range,
         });
     }
     exits
@@ -152,7 +163,7 @@ mod tests {
     const SECOND: ProcessIdentity = ProcessIdentity { pid: 10, start_ticks: 200 };
 
     fn start(process: ProcessIdentity) -> LifecycleEvent {
-        LifecycleEvent::Start { process, unix_ms: 0 }
+        LifecycleEvent::Start { process, unix_ms: 0, log_bytes: 0 }
     }
 
     fn exit(process: ProcessIdentity, exit_code: Option<i32>, killed_by: Option<i32>) -> LifecycleEvent {

@@ -9,7 +9,7 @@
 //! remains its descendant. Finding these processes needs no privileges.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -215,13 +215,13 @@ impl LocalHost {
     }
 
     /// Records the new daemon's identity. This must happen before the daemon is reaped, because its PID could be reused afterwards.
-    fn register(&self, child: &Child) -> Result<ProcessIdentity, HostError> {
+    fn register(&self, child: &Child, log_bytes: u64) -> Result<ProcessIdentity, HostError> {
         let pid = child.id().cast_signed();
         let unread = ProcessIdentity { pid, start_ticks: 0 };
         let start_ticks =
             process::start_ticks(pid).ok_or_else(|| self.process_error(unread, "has no /proc entry"))?;
         let identity = ProcessIdentity { pid, start_ticks };
-        self.record(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms() })?;
+        self.record(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms(), log_bytes })?;
         self.record_daemon(identity)?;
         Ok(identity)
     }
@@ -327,6 +327,18 @@ impl LocalHost {
     }
 }
 
+/// Appends the content of `file`, if it has any, to `archive` as whole lines, and empties `file`. Renaming would not do, because `file` may
+/// be mounted in a container.
+fn move_content(file: &Path, archive: &Path) -> std::io::Result<()> {
+    let mut content = std::fs::read(file).unwrap_or_default();
+    if content.is_empty() {
+        return Ok(());
+    }
+    content.push(b'\n');
+    OpenOptions::new().create(true).append(true).open(archive)?.write_all(&content)?;
+    std::fs::write(file, "")
+}
+
 fn enter_network(namespace: Option<&File>) -> nix::Result<()> {
     namespace.map_or(Ok(()), |namespace| setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET))
 }
@@ -375,8 +387,12 @@ impl Host for LocalHost {
         {
             return Err(self.process_error(last, "the previous daemon is still alive"));
         }
+        for (file, archive) in &spec.archived_files {
+            move_content(file, archive).map_err(|source| self.file_error(archive, source))?;
+        }
+        let log_bytes = std::fs::metadata(&spec.log_file).map_or(0, |log| log.len());
         let mut child = self.spawn(spec)?;
-        match self.register(&child) {
+        match self.register(&child, log_bytes) {
             Ok(identity) => {
                 self.reap_in_background(child, identity);
                 Ok(identity)

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
+use labrys_checker::verdict::Verdict;
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
@@ -18,6 +19,7 @@ use labrys_history::{ReadOptions, read_history};
 use labrys_nemesis::{
     Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
 };
+use labrys_simulator::failure::Failure as Violation;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -208,11 +210,16 @@ fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec
     let (verdict, level) = (directory.read_verdict()?, config.consistency_level());
     let history = read_history(directory.history(), &ReadOptions::default())?.history;
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
-    let detected_ms = first_violation(&history, &verdict, level).map(|(time_ns, _)| time_ns / 1_000_000);
     let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-    // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
-    let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
-    Ok(violations(&verdict, level).into_iter().map(|failure| Failed { failure, size, last_ms }).collect())
+    let failed = |failure: Violation| {
+        let checks = verdict.checks.iter().filter(|check| check.checker == checker_of(&failure));
+        let own = Verdict::of(checks.cloned().collect());
+        let detected_ms = first_violation(&history, &own, level).map(|(time_ns, _)| time_ns / 1_000_000);
+        // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
+        let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
+        Failed { failure, size, last_ms }
+    };
+    Ok(violations(&verdict, level).into_iter().map(failed).collect())
 }
 
 fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {

@@ -225,7 +225,7 @@ fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<Ti
 
 /// Returns the fault with its target replaced. A fault that has no target is returned unchanged.
 fn with_target(timed: &TimedFault, target: Target) -> TimedFault {
-    TimedFault { fault: timed.fault.clone().aimed_at(target), ..timed.clone() }
+    TimedFault { fault: timed.fault.clone().with_target(target), ..timed.clone() }
 }
 
 /// Returns `config` with only the first `nodes` nodes, and its faults restricted to them.
@@ -234,7 +234,6 @@ fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
     let is_kept_endpoint = |name: &str| is_kept(name) || name == CLIENTS;
     let restrict = |timed: TimedFault| -> Option<TimedFault> {
         match &timed.fault {
-            // `DataLinks` becomes `Links` here. They differ only in whether TCP acknowledgements pass, and the simulator has none.
             Fault::Partition(cut) if cut.shape.links().is_some() => {
                 let links = cut
                     .shape
@@ -243,7 +242,10 @@ fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
                     .flatten()
                     .filter(|link| is_kept_endpoint(&link.from) && is_kept_endpoint(&link.to));
                 let links: Vec<_> = links.cloned().collect();
-                let fault = Fault::partition(PartitionShape::Links(links.clone()));
+                let fault = Fault::partition(match cut.shape {
+                    PartitionShape::DataLinks(_) => PartitionShape::DataLinks(links.clone()),
+                    _ => PartitionShape::Links(links.clone()),
+                });
                 (!links.is_empty()).then_some(TimedFault { fault, ..timed })
             }
             fault => match fault.target() {

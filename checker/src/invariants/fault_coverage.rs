@@ -14,6 +14,7 @@ use labrys_history::{Completion, History, Operation, Process, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::checker::{CheckError, Checker, Context};
+use crate::models::PRECONDITION_FAILED;
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Validity};
 
@@ -55,7 +56,7 @@ pub struct KindCoverage {
     pub active_ms: u64,
     /// Operations in flight during that time.
     pub operations: u64,
-    /// How many of those operations failed or have an unknown outcome.
+    /// How many of those operations failed or have an unknown outcome. A failed precondition is a normal answer, and does not count.
     pub not_ok: u64,
     /// How many of those operations succeeded slowly.
     pub slow: u64,
@@ -106,7 +107,7 @@ impl Checker for FaultCoverage {
             for operation in operations.iter().filter(|operation| overlaps(span(operation), &merged)) {
                 coverage.operations += 1;
                 match latency_ns(operation) {
-                    None => coverage.not_ok += 1,
+                    None => coverage.not_ok += u64::from(!is_mismatch(operation)),
                     Some(ns) => coverage.slow += u64::from(slow_ns.is_some_and(|slow_ns| ns > slow_ns)),
                 }
             }
@@ -164,6 +165,10 @@ pub(super) fn span(operation: &Operation<'_>) -> (u64, u64) {
 pub(super) fn overlaps((begins_ns, ends_ns): (u64, u64), merged: &[(u64, u64)]) -> bool {
     let begun = merged.partition_point(|(from_ns, _)| *from_ns <= ends_ns);
     begun > 0 && merged[begun - 1].1 >= begins_ns
+}
+
+fn is_mismatch(operation: &Operation<'_>) -> bool {
+    matches!(operation.completion(), Completion::Fail { error, .. } if error.and_then(Value::as_text) == Some(PRECONDITION_FAILED))
 }
 
 /// Returns the latency of a successful operation.

@@ -4,7 +4,7 @@
 
 use labrys_nemesis::{DiskKind, Family, Fault, FaultKind, PowerLoss};
 
-use super::{ClockBy, ConfigError, NETNS, TestConfig, check};
+use super::{ClockControl, ConfigError, NETNS, TestConfig, check};
 
 /// The only storage fault kind that a real file system supports.
 const PLAIN_POWER_CUT: &str = "power-cut-plain";
@@ -16,7 +16,7 @@ impl TestConfig {
         match (self.disk, family) {
             (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),
             (DiskKind::Ext4, "disk") => None,
-            (_, "resource") if self.clock_by == ClockBy::Libfaketime => Some("resource-processor"),
+            (_, "resource") if self.clock_by == ClockControl::Libfaketime => Some("resource-processor"),
             _ => Some(family),
         }
     }

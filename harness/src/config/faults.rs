@@ -32,7 +32,7 @@ pub(crate) fn tolerated_families() -> impl Iterator<Item = &'static str> {
 /// The mechanism for clock faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-pub enum ClockBy {
+pub enum ClockControl {
     /// The system's own clock; or the real clocks of machines (`real-clock` in hosts.toml)
     Own,
     /// The wall clock of the process, by the library libfaketime; works for dynamically linked programs that are not written in Go
@@ -219,7 +219,7 @@ impl TestConfig {
 
     /// Checks that libfaketime is used only for local nodes, and only with faults that it supports.
     pub(super) fn check_clock_by(&self) -> Result<(), ConfigError> {
-        check(self.clock_by == ClockBy::Own || self.testbed == NETNS, "clock-by", || {
+        check(self.clock_by == ClockControl::Own || self.testbed == NETNS, "clock-by", || {
             format!(
                 "`libfaketime` works only with --testbed netns. Remove `clock-by` for --testbed {}; for other machines see \
                  `real-clock` in docs/ssh.md",
@@ -232,7 +232,7 @@ impl TestConfig {
                 Fault::Resource { fault, .. } => !matches!(fault, ResourceFault::CpuPercent(_)),
                 _ => false,
             });
-        check(self.clock_by == ClockBy::Own || !limits_files, "clock-by", || {
+        check(self.clock_by == ClockControl::Own || !limits_files, "clock-by", || {
             format!(
                 "`libfaketime` does not work with {}: it opens a file at each read of the clock. Remove these faults, or `clock-by`",
                 KINDS_THAT_BLOCK_OPEN.join(", ")
@@ -244,7 +244,7 @@ impl TestConfig {
             }
             _ => false,
         });
-        check(self.clock_by == ClockBy::Own || !is_too_fast, "--faults", || {
+        check(self.clock_by == ClockControl::Own || !is_too_fast, "--faults", || {
             format!(
                 "`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = 'libfaketime'"
             )

@@ -34,7 +34,7 @@ use thiserror::Error;
 
 pub use self::commands::UserCommands;
 pub use self::concurrency::Concurrency;
-pub use self::faults::{ClockBy, InboundCut};
+pub use self::faults::{ClockControl, InboundCut};
 pub use self::simulation::SimulationOptions;
 
 use self::faults::read_faults;
@@ -254,7 +254,7 @@ options! {
     /// nodes that report their leader
     [value_name = "ROLE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// What clock faults change: own (the system's own clock, if it has one) or libfaketime (the wall clock of its process)
-    @skip clock_by: ClockBy = |_| ClockBy::Own;
+    @skip clock_by: ClockControl = |_| ClockControl::Own;
     /// Which evidence the verdict may use
     [value_name = "EVIDENCE", value_enum] checks: Checks = |_| Checks::All;
     /// How long the checker may search before the verdict is unknown

@@ -234,9 +234,9 @@ const TWO_MACHINES: &str = "testbed = 'ssh'\nhosts = { hosts = [{ name = 'a', ad
 
 #[test]
 fn libfaketime_requires_the_local_testbed() {
-    assert_eq!(config("").clock_by, ClockBy::Own);
+    assert_eq!(config("").clock_by, ClockControl::Own);
     let libfaketime = config("clock-by = 'libfaketime'");
-    assert_eq!(libfaketime.clock_by, ClockBy::Libfaketime);
+    assert_eq!(libfaketime.clock_by, ClockControl::Libfaketime);
     assert!(libfaketime.to_toml().contains("clock-by = \"libfaketime\"\n"));
     let cases: [(&str, &str); 7] = [
         ("testbed = 'sim'", "clock-by: `libfaketime` works only with --testbed netns"),

@@ -22,7 +22,7 @@ use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use crate::config::{
-    ATTACHED, ClockBy, Concurrency, InboundCut, NETNS, SIMULATOR, SSH, SimulationOptions, TestConfig,
+    ATTACHED, ClockControl, Concurrency, InboundCut, NETNS, SIMULATOR, SSH, SimulationOptions, TestConfig,
     TestOptions, is_valid_consistency, merge_options, tolerated_families,
 };
 use crate::faults::planned;
@@ -388,8 +388,11 @@ impl<'a> Swarm<'a> {
             _ => true,
         };
         let has_failpoints = self.description.when.contains_key(&Condition::Failpoints);
+        // Under libfaketime, a change of the clock's rate breaks the timers of many runtimes, whereas a jump is harmless.
+        let has_own_clock = self.description.when.contains_key(&Condition::ClockFile);
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
+            && (has_own_clock || kind.family() != Some(Family::Clock) || kind.name() == "clock-jump")
             && EXTRA_FAMILIES.iter().all(|(what, family)| *what != kind.name() || self.has_family(*family))
             && (has_failpoints || kind.name() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()
@@ -416,7 +419,7 @@ impl<'a> Swarm<'a> {
             names.extend(tolerated_families().map(|name| -> &str { name }));
         }
         // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts as choosing `clock-jump`.
-        names.extend((self.given.clock_by == Some(ClockBy::Libfaketime)).then_some("clock-jump"));
+        names.extend((self.given.clock_by == Some(ClockControl::Libfaketime)).then_some("clock-jump"));
         names.extend(self.given.inbound_cut.map(liveness_check));
         names.insert(self.testbed());
         names

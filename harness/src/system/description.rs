@@ -310,7 +310,7 @@ pub struct Exits {
     pub environment: BTreeMap<String, String>,
     /// Codes with which a node may exit after a disk error. Default: any.
     pub disk: Option<Vec<i32>>,
-    /// Codes with which a node exits at a failpoint.
+    /// Codes with which a node exits on command: at a failpoint, or when it is removed from the cluster.
     pub ordered: Vec<i32>,
     /// Codes with which a node may exit after SIGTERM. Default: any.
     pub asked: Option<Vec<i32>>,

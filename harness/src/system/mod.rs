@@ -38,7 +38,7 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::Family;
 use labrys_testbed::Upload;
 
-use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, NO_WORKLOAD, SSH, TestConfig, is_path};
+use crate::config::{ClockControl, ConfigError, InboundCut, NETNS, NO_WORKLOAD, SSH, TestConfig, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub use description::{
@@ -105,7 +105,7 @@ impl System {
     /// description. Clock faults need a clock file or libfaketime.
     pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
         let has_clock = self.description.when.contains_key(&Condition::ClockFile)
-            || config.clock_by == ClockBy::Libfaketime
+            || config.clock_by == ClockControl::Libfaketime
             || config.testbed != NETNS;
         if self.has_commands_for(Some(Family::Membership)) && has_clock {
             return Ok(config);

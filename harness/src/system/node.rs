@@ -9,7 +9,7 @@ use labrys_testbed::image::Launcher;
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
-use super::oracles::{ASSERTIONS_FILE, ASSERTIONS_VARIABLE};
+use super::oracles::{ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE};
 use super::program::find;
 use super::roles::Member;
 use super::{ClusterSettings, Condition, Description, NodeClock, System, Variables};
@@ -252,6 +252,7 @@ pub(super) fn daemon_spec(
         env,
         directory: directory.to_owned(),
         log_file: directory.join(format!("{}.log", system.short_name())),
+        archived_files: vec![(directory.join(ASSERTIONS_FILE), directory.join(ASSERTIONS_ARCHIVE))],
         port: variables.fill("{port}").parse().ok().filter(|port| *port != 0),
         clock: settings.clock.as_ref().map(|clock| clock_mechanism(directory, clock)),
         commands,

@@ -3,6 +3,8 @@
 //! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion is logged when it is registered, when it
 //! first passes and when it first fails. All functions here are pure, and linear in the length of their text.
 
+use std::ops::Range;
+
 use regex::{Regex, RegexSet};
 use serde::Deserialize;
 
@@ -12,6 +14,8 @@ use super::Observation;
 pub(super) const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 /// The name of that file in a node's directory.
 pub(super) const ASSERTIONS_FILE: &str = "assertions.jsonl";
+/// The name of the file that keeps the output of the node's earlier processes. The SDKs truncate their file when a process starts.
+pub(super) const ASSERTIONS_ARCHIVE: &str = "earlier-assertions.jsonl";
 
 /// Panics, failed assertions and sanitizer reports, as the runtimes of Rust, Go, C, Java and Python print them.
 const FAILURES: [&str; 6] = [
@@ -43,10 +47,10 @@ pub struct LogPatterns {
 }
 
 /// The circumstances that explain some default failures in a node's log.
-#[derive(Clone, Copy)]
 pub(super) struct Circumstances {
-    /// The node crashed. The crash is reported separately, so the default patterns would only repeat it.
-    pub has_crashed: bool,
+    /// The byte ranges of the log that were written by processes that crashed. A crash is either reported separately or excused by a fault,
+    /// so the default patterns do not apply there.
+    pub crashes: Vec<Range<u64>>,
     pub has_disk_faults: bool,
 }
 
@@ -61,24 +65,30 @@ impl LogPatterns {
     pub(super) fn scan(
         &self,
         node: &str,
-        log: &str,
-        circumstances: Circumstances,
+        log: &[u8],
+        circumstances: &Circumstances,
         age_ms: impl Fn(u64) -> u64,
     ) -> Result<Vec<Observation>, regex::Error> {
         let defaults = FAILURES.into_iter().chain((!circumstances.has_disk_faults).then_some(CORRUPTION));
-        let failures = RegexSet::new(
-            defaults.filter(|_| !circumstances.has_crashed).chain(self.failures.iter().map(String::as_str)),
-        )?;
-        let allowed = RegexSet::new(&self.allowed)?;
-        let lines = (1..)
-            .zip(log.lines())
-            .filter(|(_, line): &(u64, &str)| failures.is_match(line) && !allowed.is_match(line));
-        let finding = |(number, line): (u64, &str)| {
-            let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
-            let what = format!("{line} (line {number} of its log)");
-            Observation::LoggedFailure { node: node.to_owned(), what, age_ms: age_ms(number) }
-        };
-        Ok(lines.take(MAX_FINDINGS).map(finding).collect())
+        let (defaults, own, allowed) =
+            (RegexSet::new(defaults)?, RegexSet::new(&self.failures)?, RegexSet::new(&self.allowed)?);
+        let (mut findings, mut offset) = (Vec::new(), 0);
+        for (number, bytes) in (1..).zip(log.split(|byte| *byte == b'\n')) {
+            let line = String::from_utf8_lossy(bytes.strip_suffix(b"\r").unwrap_or(bytes));
+            let is_of_crash = || circumstances.crashes.iter().any(|range| range.contains(&offset));
+            let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_of_crash();
+            if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS {
+                let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
+                let what = format!("{line} (line {number} of its log)");
+                findings.push(Observation::LoggedFailure {
+                    node: node.to_owned(),
+                    what,
+                    age_ms: age_ms(number),
+                });
+            }
+            offset += bytes.len() as u64 + 1;
+        }
+        Ok(findings)
     }
 }
 
@@ -127,8 +137,9 @@ mod tests {
     use super::*;
 
     fn failures(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
+        let crashes = has_crashed.then_some(0..u64::MAX).into_iter().collect();
         patterns
-            .scan("n1", log, Circumstances { has_crashed, has_disk_faults }, |_| 0)
+            .scan("n1", log.as_bytes(), &Circumstances { crashes, has_disk_faults }, |_| 0)
             .expect("valid patterns")
             .len()
     }
@@ -160,6 +171,15 @@ mod tests {
             ),
             0
         );
+    }
+
+    #[test]
+    fn a_crash_excuses_only_the_lines_of_the_process_that_crashed() {
+        let log = b"\xff\npanic: first\npanic: second\n";
+        let circumstances = Circumstances { crashes: vec![0..2, 2..15], has_disk_faults: true };
+        let found = LogPatterns::default().scan("n1", log, &circumstances, |_| 0).expect("valid patterns");
+        let [Observation::LoggedFailure { what, .. }] = &found[..] else { panic!("{found:?}") };
+        assert_eq!(what, "panic: second (line 3 of its log)");
     }
 
     #[test]

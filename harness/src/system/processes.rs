@@ -3,6 +3,7 @@
 //! All methods block, so [`super::Cluster`] calls them on a blocking thread.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -244,22 +245,23 @@ impl Processes {
         Ok(read_if_present(host.as_ref(), &spec.log_file)?)
     }
 
-    /// Returns the outcomes of the assertions that the node's current process has written.
+    /// Returns the outcomes of the assertions that the node's processes have written.
     pub fn assertions(&self, node: usize) -> Result<Vec<Observation>> {
         let NodeProcess { host, directory, .. } = &self.nodes[node];
-        let output = read_if_present(host.as_ref(), &directory.join(oracles::ASSERTIONS_FILE))?;
+        let read = |name| read_if_present(host.as_ref(), &directory.join(name));
+        let output = [read(oracles::ASSERTIONS_ARCHIVE)?, read(oracles::ASSERTIONS_FILE)?].concat();
         Ok(oracles::assertions(host.name(), &String::from_utf8_lossy(&output)))
     }
 
-    /// Returns whether a daemon of the node ever exited with a nonzero code or died of a signal other than SIGKILL and SIGTERM, even if a
-    /// fault made that exit expected.
-    pub fn has_crashed(&self, node: usize) -> Result<bool> {
+    /// Returns the byte ranges of the node's log that were written by daemons that crashed: they exited with a nonzero code or died of a
+    /// signal other than SIGKILL and SIGTERM, even if a fault made that exit expected.
+    pub fn logs_of_crashes(&self, node: usize) -> Result<Vec<Range<u64>>> {
         use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
         let is_crash = |exit: &DaemonExit| {
             exit.exit_code.is_some_and(|code| code != 0)
                 || exit.killed_by.is_some_and(|signal| ![SIGKILL as i32, SIGTERM as i32].contains(&signal))
         };
-        Ok(self.exits(node)?.iter().any(is_crash))
+        Ok(self.exits(node)?.into_iter().filter(is_crash).map(|exit| exit.log_range).collect())
     }
 
     /// Fails if the daemon exited unexpectedly, since waiting for it would be pointless. A daemon that the nemesis
@@ -333,6 +335,7 @@ mod tests {
                     expected,
                     got_sigterm: false,
                     unix_ms: 0,
+                    log_range: 0..0,
                 })
                 .is_some()
         };

@@ -254,7 +254,7 @@ impl Watch {
             }
             let processes = Arc::clone(&self.processes);
             let node = self.node;
-            // Read the assertions on every poll: the SDKs that report them truncate their output file when a process restarts.
+            // Read the assertions on every poll, so that a violation gets its place on the timeline.
             let poll = move || Ok((exits_with_log(&processes, node)?, processes.assertions(node)?));
             let found = tokio::task::spawn_blocking(poll).await;
             match found {

@@ -3,7 +3,7 @@
 //! | file | writer | content |
 //! | --- | --- | --- |
 //! | `disk.json` | the injectors, atomically | [`DiskCommand`]: the desired state. Removing the file stops the disk |
-//! | `disk.json.answer` | the disk, after each command | [`DiskAnswer`] |
+//! | `disk.json.answer` | the disk, after each command | [`DiskResponse`] |
 //! | `disk.json.errors` | the disk, line by line | [`DiskError`]: the processes that a fault has hit |
 //! | `disk.json.points` | the disk, line by line | the I/O points that the node has reached |
 //! | `disk.json.log` | the disk | its error output |
@@ -137,7 +137,7 @@ pub struct DiskError {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct DiskAnswer {
+pub(crate) struct DiskResponse {
     /// Sequence number of the last executed command.
     pub serial: u64,
     /// The disk process; `None` before its first response.

@@ -34,7 +34,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::Signal;
 
-use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskOutcome, Lost, image_file};
+use super::command::{DiskAction, DiskCommand, DiskOutcome, DiskResponse, Lost, image_file};
 use super::process::Backend;
 use crate::cpu_limiter::send;
 use crate::faults::PowerLoss;
@@ -194,7 +194,7 @@ impl Ext4 {
 
 impl Backend for Ext4 {
     /// Starts the command's new actions. A command without new actions is the request to measure the data that the last power cut lost.
-    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
+    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskResponse) {
         let mut has_new_action = false;
         for (fault_id, act) in &command.acts {
             if !answer.outcomes.contains_key(fault_id) {

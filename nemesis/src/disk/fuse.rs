@@ -12,7 +12,7 @@ use fuser::{BackgroundSession, Config, INodeNo, MountOption, Session, SessionACL
 use labrys_seed::Seed;
 use nix::mount::{MntFlags, umount2};
 
-use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskOutcome};
+use super::command::{DiskAction, DiskCommand, DiskOutcome, DiskResponse};
 use super::corruption;
 use super::device::Disk;
 use super::faults::ActiveFaults;
@@ -58,7 +58,7 @@ impl Fuse {
 }
 
 impl Backend for Fuse {
-    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
+    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskResponse) {
         let mut changed = BTreeSet::new();
         {
             let mut disk = lock(&self.disk);

@@ -31,7 +31,7 @@ mod volume;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use command::{DiskAction, DiskAnswer, DiskOutcome};
+pub(crate) use command::{DiskAction, DiskOutcome, DiskResponse};
 pub use command::{DiskError, DiskKind, Lost, errors_file, points_file};
 pub use process::run_disk;
 pub(crate) use remote::DiskClient;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::command::{DiskAnswer, DiskCommand, DiskKind, errors_file, points_file};
+use super::command::{DiskCommand, DiskKind, DiskResponse, errors_file, points_file};
 use super::ext4::Ext4;
 use super::fuse::Fuse;
 use crate::cpu_limiter::this_process;
@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 pub(super) trait Backend {
     /// Starts the command's new actions, ends the actions that it no longer lists, and records the results in `answer`.
-    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer);
+    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskResponse);
 
     fn is_gone(&self) -> bool {
         false
@@ -37,7 +37,7 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
     let first: Option<DiskCommand> = read_command(command_file)?;
     let first = first.ok_or_else(|| FileError::new(command_file, "the file is missing"))?;
     let mut disk = mount(command_file, &first).map_err(|error| FileError::new(&first.directory, error))?;
-    let mut response = DiskAnswer { process: Some(this_process()), ..DiskAnswer::default() };
+    let mut response = DiskResponse { process: Some(this_process()), ..DiskResponse::default() };
     let mut next = Some(first);
     while let Some(command) = next {
         if command.serial > response.serial {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskError, DiskKind, errors_file, image_file};
+use super::command::{DiskAction, DiskCommand, DiskError, DiskKind, DiskResponse, errors_file, image_file};
 use crate::files::{answer_file, read, read_json, remove, start_process, with_suffix};
 use crate::host::{Host, HostError, ProcessState};
 use crate::poll::Timeouts;
@@ -123,7 +123,7 @@ impl DiskClient<'_> {
         Ok(errors.filter(|error| error.fault_id == fault_id).map(|error| error.pid).collect())
     }
 
-    pub fn answer(&self) -> Result<Option<DiskAnswer>, HostError> {
+    pub fn answer(&self) -> Result<Option<DiskResponse>, HostError> {
         read_json(self.host, &answer_file(&self.command_file))
     }
 
@@ -132,7 +132,7 @@ impl DiskClient<'_> {
         &self,
         timeouts: Timeouts,
         change: impl FnOnce(&mut BTreeMap<u64, DiskAction>),
-    ) -> Result<Option<DiskAnswer>, HostError> {
+    ) -> Result<Option<DiskResponse>, HostError> {
         let Some(mut command) = self.command()? else { return Ok(None) };
         change(&mut command.acts);
         command.serial += 1;

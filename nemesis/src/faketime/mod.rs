@@ -10,7 +10,7 @@
 //!   `CLOCK_REALTIME`, and *S'* its start on the requested clock. Changing the rate R would thus make the clock jump by an amount that
 //!   depends on these start times, which only the process knows. However, the library takes the start times from the shared memory that
 //!   `FAKETIME_SHARED` names. We create that memory in advance, with [`EPOCH_NS`] as the start time on every clock. The fake time is
-//!   then a function of the file and the machine's clock alone, and another process can read it ([`Course`]).
+//!   then a function of the file and the machine's clock alone, and another process can read it ([`FakeTime`]).
 //! - To freeze the clock, we write an absolute time without a sign (in seconds, because `FAKETIME_FMT` is `%s`). The rate `x0` would
 //!   freeze it too, but the library divides sleep times by the rate, so a sleeping thread would never wake.
 //! - The library keeps using a rate until it reads another one, so every file that we write specifies a rate.
@@ -122,7 +122,7 @@ impl Libfaketime {
         replace(&memory, &shared_memory())?;
         replace(&semaphore, &semaphore_content())?;
         if !self.file.exists() {
-            replace(&self.file, Course::right(0).text().as_bytes())?;
+            replace(&self.file, FakeTime::accurate(0).text().as_bytes())?;
         }
         Ok(())
     }
@@ -198,9 +198,9 @@ fn has_no_interpreter(head: &[u8]) -> bool {
 
 /// A fake clock as a linear function of the machine's clock.
 ///
-/// The first line of its [text](Course::text) is for the library. The second line is this struct as JSON, which the next update reads back.
+/// The first line of its [text](FakeTime::text) is for the library. The second line is this struct as JSON, which the next update reads back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Course {
+pub(crate) struct FakeTime {
     /// Reference point on the machine's wall clock.
     pub at_ns: i64,
     /// Offset at the reference point.
@@ -217,13 +217,13 @@ pub(crate) struct Jump {
     pub to_ns: i64,
 }
 
-/// Time allowed between reading the machine's clock and writing a new course to the file. If that takes longer, the fake clock may step
+/// Time allowed between reading the machine's clock and writing a new setting to the file. If that takes longer, the fake clock may step
 /// back.
 const INSTALL_WINDOW_NS: i64 = 50_000_000;
 
-impl Course {
-    pub fn right(at_ns: i64) -> Course {
-        Course { at_ns, ahead_ns: 0, rate_permille: 1000, jumps: BTreeMap::new() }
+impl FakeTime {
+    pub fn accurate(at_ns: i64) -> FakeTime {
+        FakeTime { at_ns, ahead_ns: 0, rate_permille: 1000, jumps: BTreeMap::new() }
     }
 
     /// Returns the fake time at a machine time.
@@ -238,15 +238,20 @@ impl Course {
         self.reading_ns(machine_ns).saturating_sub(machine_ns)
     }
 
-    /// Returns a course that continues at another rate. If it is installed within [`INSTALL_WINDOW_NS`], the clock does not step back.
+    /// Returns a setting that continues at another rate. If it is installed within [`INSTALL_WINDOW_NS`], the clock does not step back.
     /// It may step forward, by at most that window multiplied by the difference between the two rates.
-    pub fn at_rate(&self, now_ns: i64, rate_permille: u64) -> Course {
+    pub fn at_rate(&self, now_ns: i64, rate_permille: u64) -> FakeTime {
         let meet_ns = if rate_permille < self.rate_permille { now_ns + INSTALL_WINDOW_NS } else { now_ns };
-        Course { at_ns: meet_ns, ahead_ns: self.ahead_ns(meet_ns), rate_permille, jumps: self.jumps.clone() }
+        FakeTime {
+            at_ns: meet_ns,
+            ahead_ns: self.ahead_ns(meet_ns),
+            rate_permille,
+            jumps: self.jumps.clone(),
+        }
     }
 
-    /// Returns the course after a jump. Idempotent per fault.
-    pub fn jumped(mut self, fault: u64, by_ms: u64) -> Course {
+    /// Returns the setting after a jump. Idempotent per fault.
+    pub fn jumped(mut self, fault: u64, by_ms: u64) -> FakeTime {
         if !self.jumps.contains_key(&fault) {
             let from_ns = self.ahead_ns;
             let by_ns = i64::try_from(by_ms).unwrap_or(i64::MAX).saturating_mul(1_000_000);
@@ -276,7 +281,7 @@ impl Course {
         format!("{offset_ns:+}e-9 x{}e-3", self.rate_permille)
     }
 
-    pub fn read(text: &str) -> Option<Course> {
+    pub fn read(text: &str) -> Option<FakeTime> {
         serde_json::from_str(text.lines().nth(1)?.strip_prefix("# ")?).ok()
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of clock courses, their file format, and the checks before a daemon starts.
+//! Tests of clock settings, their file format, and the checks before a daemon starts.
 
 use proptest::prelude::*;
 
@@ -8,8 +8,8 @@ const NOW_NS: i64 = 1_795_000_000_123_456_789;
 const SECOND_NS: i64 = 1_000_000_000;
 
 #[test]
-fn a_new_clock_course_continues_from_the_last_reading() {
-    let right = Course::right(NOW_NS);
+fn a_new_clock_setting_continues_from_the_last_reading() {
+    let right = FakeTime::accurate(NOW_NS);
     let fast = right.at_rate(NOW_NS, 1_040);
     assert_eq!(fast.ahead_ns(NOW_NS), 0);
     assert_eq!(fast.ahead_ns(NOW_NS + 10 * SECOND_NS), 400_000_000);
@@ -21,13 +21,13 @@ fn a_new_clock_course_continues_from_the_last_reading() {
     assert_eq!(frozen.reading_ns(NOW_NS + 99 * SECOND_NS), frozen_at);
     let again = frozen.at_rate(NOW_NS + 20 * SECOND_NS, 1_000);
     assert_eq!(again.reading_ns(NOW_NS + 20 * SECOND_NS), frozen_at, "the offset remains");
-    assert_eq!(Course::read(&again.text()), Some(again));
+    assert_eq!(FakeTime::read(&again.text()), Some(again));
 }
 
 #[test]
 fn the_file_for_libfaketime_has_whole_numbers_and_always_a_rate() {
-    let line = |course: &Course| course.text().lines().next().unwrap().to_owned();
-    let right = Course::right(NOW_NS);
+    let line = |setting: &FakeTime| setting.text().lines().next().unwrap().to_owned();
+    let right = FakeTime::accurate(NOW_NS);
     assert_eq!(line(&right), "+0e-9 x1000e-3");
     assert_eq!(line(&right.clone().jumped(1, 1_500)), "+1500000000e-9 x1000e-3");
     let fast = right.at_rate(NOW_NS, 1_100);
@@ -38,9 +38,9 @@ fn the_file_for_libfaketime_has_whole_numbers_and_always_a_rate() {
 }
 
 #[test]
-fn a_file_without_a_clock_course_is_read_as_none() {
+fn a_file_without_a_clock_setting_is_read_as_none() {
     for text in ["", "+0", "+0\n{}", "+0 x1\n# {\"at_ns\":1}\n", "+0 x1\n# \u{0}"] {
-        assert_eq!(Course::read(text), None, "{text:?}");
+        assert_eq!(FakeTime::read(text), None, "{text:?}");
     }
 }
 
@@ -104,18 +104,18 @@ proptest! {
         changes in prop::collection::vec((0_i64..5 * SECOND_NS, 0_i64..INSTALL_WINDOW_NS, 0_u64..3_000, 0_u64..2_000), 1..20)
     ) {
         let mut now_ns = NOW_NS;
-        let mut course = Course::right(now_ns);
+        let mut setting = FakeTime::accurate(now_ns);
         for (number, (passed_ns, late_ns, rate_permille, jump_ms)) in (0..).zip(changes) {
             now_ns += passed_ns;
-            let next = course.at_rate(now_ns, rate_permille);
+            let next = setting.at_rate(now_ns, rate_permille);
             let begins_ns = now_ns + late_ns;
-            let gap_ns = next.reading_ns(begins_ns) - course.reading_ns(begins_ns);
-            let most_ns = INSTALL_WINDOW_NS * i64::try_from(rate_permille.abs_diff(course.rate_permille)).unwrap() / 1000;
+            let gap_ns = next.reading_ns(begins_ns) - setting.reading_ns(begins_ns);
+            let most_ns = INSTALL_WINDOW_NS * i64::try_from(rate_permille.abs_diff(setting.rate_permille)).unwrap() / 1000;
             // Allow for two roundings.
             prop_assert!((-2..=most_ns + 2).contains(&gap_ns), "{gap_ns}");
-            course = next.jumped(number, jump_ms);
-            prop_assert!(course.command().len() < 255);
-            prop_assert_eq!(Course::read(&course.text()), Some(course.clone()));
+            setting = next.jumped(number, jump_ms);
+            prop_assert!(setting.command().len() < 255);
+            prop_assert_eq!(FakeTime::read(&setting.text()), Some(setting.clone()));
             now_ns = begins_ns;
         }
     }

@@ -22,7 +22,7 @@ use super::io_point::{self, PointAction};
 use super::network::MAX_DELAY_MS;
 use super::resource::is_suspended;
 use super::{Fault, not_in};
-use crate::disk::{DiskAction, DiskAnswer, DiskClient, DiskKind, DiskOutcome};
+use crate::disk::{DiskAction, DiskClient, DiskKind, DiskOutcome, DiskResponse};
 use crate::evidence::Effect;
 use crate::kinds::{KindSpec, TargetChooser};
 use crate::poll::Timeouts;
@@ -240,7 +240,7 @@ impl Injector for Disk {
 /// Waits until a daemon that got an error has either exited or completed another sync, so that undo knows whether to restart it.
 /// Gives up after a fifth of `settle_ms`, to avoid delaying other faults. Does not wait for a daemon that was not hit or is
 /// suspended.
-pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult {
+pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskResponse) -> StepResult {
     let disk = remote(node)?;
     let hit_pids = disk.hit_pids(node.fault_id())?;
     let timeouts = Timeouts { settle_ms: node.engine.timeouts.settle_ms / 5, ..node.engine.timeouts };
@@ -258,7 +258,7 @@ pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> 
 
 /// Ends the fault's action on the disk. Returns `None` if the disk process has died. In that case the disk is unmounted, unless it is
 /// an ext4 disk on which the daemon is still running.
-pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskAnswer>, StepError> {
+pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskResponse>, StepError> {
     let disk = remote(node)?;
     let answer = disk.change_actions(node.engine.timeouts, |acts| {
         acts.remove(&node.fault_id());

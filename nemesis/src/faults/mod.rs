@@ -228,7 +228,7 @@ impl<On: Stage> Fault<On> {
     ///
     /// # Errors
     /// A partition has no target field to map, so its cut is returned as the error.
-    pub fn aimed<To: Stage>(self, map_target: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
+    pub fn map_target<To: Stage>(self, map_target: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
         Ok(match self {
             Fault::Partition(cut) => return Err(cut),
             Fault::Pause { target } => Fault::Pause { target: map_target(target) },
@@ -283,8 +283,9 @@ impl Fault {
     }
 
     /// Replaces the target, if the fault has one.
-    pub fn aimed_at(self, target: Target) -> Fault {
-        self.aimed(|_| target.clone()).unwrap_or_else(|cut| Fault::partition(cut.shape.aimed_at(target)))
+    pub fn with_target(self, target: Target) -> Fault {
+        self.map_target(|_| target.clone())
+            .unwrap_or_else(|cut| Fault::partition(cut.shape.with_target(target)))
     }
 
     /// Returns a message if a field is out of range, so that the fault can be rejected before the run.
@@ -380,7 +381,7 @@ impl fmt::Display for Fault<Nodes> {
 /// Returns a planned fault that always resolves to this one. Used for replays and shrunk schedules.
 impl From<Fault<Nodes>> for Fault {
     fn from(applied: Fault<Nodes>) -> Fault {
-        applied.aimed(Target::Named).unwrap_or_else(|cut| {
+        applied.map_target(Target::Named).unwrap_or_else(|cut| {
             let shape = if cut.content_only { PartitionShape::DataLinks } else { PartitionShape::Links };
             Fault::partition(shape(cut.links))
         })

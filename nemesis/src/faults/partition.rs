@@ -113,7 +113,7 @@ impl PartitionShape {
         }
     }
 
-    pub(super) fn aimed_at(self, target: Target) -> PartitionShape {
+    pub(super) fn with_target(self, target: Target) -> PartitionShape {
         match self {
             PartitionShape::Apart(_) => PartitionShape::Apart(target),
             PartitionShape::Inbound(_) => PartitionShape::Inbound(target),

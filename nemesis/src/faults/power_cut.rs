@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::injector::{Injector, Node, StepError, StepResult};
 use super::{Fault, disk};
-use crate::disk::{DiskAction, DiskAnswer, DiskKind, DiskOutcome};
+use crate::disk::{DiskAction, DiskKind, DiskOutcome, DiskResponse};
 use crate::evidence::Effect;
 use crate::host::Signal;
 use crate::kinds::{KindSpec, TargetChooser};
@@ -138,7 +138,7 @@ impl Injector for PowerCut {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        if let Some(DiskAnswer { still_off: Some(why), .. }) = disk::end_action(node)? {
+        if let Some(DiskResponse { still_off: Some(why), .. }) = disk::end_action(node)? {
             return Err(why.into());
         }
         node.restart()
@@ -146,7 +146,7 @@ impl Injector for PowerCut {
 }
 
 /// Returns the fault's outcome. Fails if the disk process has died or does not support the fault.
-fn outcome(node: &Node<'_>, answer: Option<DiskAnswer>) -> Result<DiskOutcome, StepError> {
+fn outcome(node: &Node<'_>, answer: Option<DiskResponse>) -> Result<DiskOutcome, StepError> {
     match answer.ok_or(disk::GONE)?.outcomes.remove(&node.fault_id()) {
         Some(DiskOutcome::Failed(why)) => Err(why.into()),
         outcome => Ok(outcome.unwrap_or(DiskOutcome::Holds)),

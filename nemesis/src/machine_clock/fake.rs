@@ -78,7 +78,7 @@ impl Machine for FakeMachine {
         Ok(())
     }
 
-    fn keepers(&self) -> io::Result<Vec<String>> {
+    fn time_services(&self) -> io::Result<Vec<String>> {
         Ok(self.running.clone())
     }
 

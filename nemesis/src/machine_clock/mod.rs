@@ -53,7 +53,7 @@ pub trait Machine {
     /// Sets the tick length.
     fn set_tick_us(&mut self, tick_us: i64) -> io::Result<()>;
     /// Returns the names of the time services that are running.
-    fn keepers(&self) -> io::Result<Vec<String>>;
+    fn time_services(&self) -> io::Result<Vec<String>>;
     /// Starts or stops a time service.
     fn keep(&mut self, service: &str, runs: bool) -> io::Result<()>;
 }
@@ -127,7 +127,7 @@ fn hold(
                 boot_id: machine.boot_id()?,
                 offset_ns: machine.read()?.offset_ns(),
                 tick_us: machine.tick_us()?,
-                stopped: machine.keepers()?,
+                stopped: machine.time_services()?,
                 ahead_ms: 0,
             };
             write_state(directory, &state)?;

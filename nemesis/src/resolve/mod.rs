@@ -141,7 +141,7 @@ impl Resolver {
 ///   does not apply if the target names nodes, or is `majority` or `all`.
 ///   With groups, the limit is a minority of each, which spares those of one or two nodes if there are larger ones.
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
-    let mut resolved = match fault.clone().aimed(|target| chosen_nodes(&target, view, rng)) {
+    let mut resolved = match fault.clone().map_target(|target| chosen_nodes(&target, view, rng)) {
         Ok(resolved) => resolved,
         Err(PlannedCut { shape }) => return Fault::Partition(links(&shape, view, rng)),
     };

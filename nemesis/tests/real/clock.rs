@@ -59,7 +59,7 @@ fn clock_printer() -> Bench {
 }
 
 impl Bench {
-    fn course(&self) -> String {
+    fn setting(&self) -> String {
         std::fs::read_to_string(self.host.directory.join("faketime")).unwrap()
     }
 
@@ -170,8 +170,8 @@ fn the_stronger_clock_fault_wins_until_it_is_undone() {
         wait_for("the clock to advance", || (bench.printed().reading_us > jumped.reading_us).then_some(()));
         nemesis.undo_all().unwrap();
     });
-    let course = bench.course();
-    assert!(course.contains(" x1000e-3\n") && course.contains("\"jumps\":{}"), "{course}");
+    let setting = bench.setting();
+    assert!(setting.contains(" x1000e-3\n") && setting.contains("\"jumps\":{}"), "{setting}");
 }
 
 #[requires("faketime")]
@@ -208,11 +208,11 @@ fn a_program_that_has_not_loaded_the_library_is_refused_and_nothing_is_changed()
     let name = || std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok();
     wait_for("the program to start", || name().filter(|name| name.trim() == "sleep"));
     bench.config.timeouts.settle_ms = 1_000;
-    let before = bench.course();
+    let before = bench.setting();
     bench.with_nemesis(|nemesis| {
         let refusal = nemesis.apply(0, clock(ClockChange::Freeze)).unwrap_err().to_string();
         assert!(refusal.contains("is not loaded in process"), "{refusal}");
     });
-    let after = bench.course();
+    let after = bench.setting();
     assert!(after.starts_with(before.lines().next().unwrap()), "{after}");
 }

@@ -146,7 +146,7 @@ fn an_empty_history_is_unknown_and_says_so() {
     ? UNKNOWN
       No operation succeeded.
 
-    Operations and faults in 0 ns
+    Operations and faults (the history spans 0 ns)
       no operations
       no faults
     ");
@@ -167,7 +167,7 @@ fn a_broken_invariant_names_its_events_and_escape_sequences_are_disarmed() {
     one-leader-per-term is violated
       n1 and �[31mn2�[0m led term 4  (events #12, #31)
 
-    Operations and faults in 0 ns
+    Operations and faults (the history spans 0 ns)
       no operations
       no faults
     ");

@@ -27,7 +27,9 @@ const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
 /// The order of a role's fields in the description. Tables follow them.
 const FIELDS: [&str; 8] = ["image", "count", "order", "clients", "port", "host-names", "start", "ready"];
 
-const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace the table by a client program in any language (docs/clients.md):
+const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace the table by another built-in client, or by a program in any language (docs/clients.md):
+#   client = "etcd"                             # or "redis" or "postgresql"
+#   client = { redis = { password = "…" } }
 #   client = ["python3", "client.py", "{address}:{port}"]
 [client.http]
 read = "GET /{key}"
@@ -116,7 +118,9 @@ fn services_of(
     for (name, definition) in entries {
         services.extend(Service::new(&service::text(name), definition, context, notes));
     }
-    let jobs: BTreeSet<String> = services.iter().flat_map(|service| service.awaited_jobs.clone()).collect();
+    let awaited = services.iter().flat_map(|service| &service.awaited_jobs);
+    let marked = services.iter().filter(|service| service.looks_like_job).map(|service| &service.name);
+    let jobs: BTreeSet<String> = awaited.chain(marked).cloned().collect();
     services.retain(|service| !jobs.contains(&service.name));
     notes.extend(jobs.iter().map(|job| {
         format!("{job}: left out, because it exits, and a node that exits has crashed. Put its command in `prepare` or `form-cluster`")
@@ -205,7 +209,7 @@ fn set_order(roles: &mut [Role]) {
 fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'static str> {
     let is_published = |role: &Role| role.services.iter().any(|service| service.is_published);
     let is_certain = roles.len() == 1 || roles.iter().filter(|role| is_published(role)).count() == 1;
-    let protocol = |role: &Role| PROTOCOL_PORTS.iter().find(|(port, _)| role.number("port") == Some(*port));
+    let protocol = |role: &Role| role.services.iter().find_map(|service| service.protocol);
     let rank =
         |role: &&mut Role| (is_published(role), role.number("order"), protocol(role), role.number("count"));
     let role = roles.iter_mut().max_by_key(rank)?;
@@ -216,7 +220,7 @@ fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'stati
             role.name
         ));
     }
-    protocol(role).map(|(_, name)| *name)
+    protocol(role)
 }
 
 fn render(name: &str, protocol: Option<&str>, roles: &[Role]) -> String {

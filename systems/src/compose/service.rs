@@ -31,6 +31,10 @@ pub(super) struct Service {
     pub replicas: usize,
     /// Whether the service publishes a TCP port on the host.
     pub is_published: bool,
+    /// The built-in client that one of its ports suggests.
+    pub protocol: Option<&'static str>,
+    /// Whether it seems to run once and exit: it waits for other services, has no port or health check, and sets `restart: "no"`.
+    pub looks_like_job: bool,
     pub dependencies: Vec<String>,
     /// The dependencies that must exit before this service starts.
     pub awaited_jobs: Vec<String>,
@@ -100,7 +104,15 @@ impl Translator<'_> {
                 "Labrys does not build images. Run `docker compose build`, which creates `{image}`"
             ));
         }
-        self.set("image", image);
+        // An archive's path is relative to the Compose file here, but to the description there.
+        let (format, file) = image.split_at(image.find("-archive:").map_or(0, |at| at + "-archive:".len()));
+        let path = self.context.project.join(file);
+        match Path::new(file).is_relative() && path.is_file() {
+            true => {
+                self.set("image", format!("{format}{}", relative(&path, self.context.description).display()))
+            }
+            false => self.set("image", image.as_str()),
+        }
         if self.service.replicas > 1 {
             self.set("count", self.service.replicas as i64);
         }
@@ -156,8 +168,15 @@ impl Translator<'_> {
         } else {
             published
         };
-        let known = ports.iter().find(|port| PROTOCOL_PORTS.iter().any(|(known, _)| known == *port));
-        let Some(port) = known.or(ports.first()) else { return };
+        // A proxy may listen on any port, and publish it under the protocol's usual number.
+        let entries = || items(&self.yaml["ports"]).chain(items(&self.yaml["expose"]));
+        let known = entries().find_map(|entry| {
+            let port = tcp_port(entry).filter(|port| ports.contains(port))?;
+            let is_usual = |usual: i64| usual == port || published_port(entry) == Some(usual);
+            PROTOCOL_PORTS.iter().find(|(usual, _)| is_usual(*usual)).map(|(_, name)| (port, *name))
+        });
+        self.service.protocol = known.map(|(_, name)| name);
+        let Some(port) = known.as_ref().map(|(port, _)| port).or(ports.first()) else { return };
         self.set("port", *port);
         if known.is_none() && ports.iter().any(|other| other != port) {
             self.note(&format!("`port` is {port}, the first of several. The others stay reachable"));
@@ -228,6 +247,8 @@ impl Translator<'_> {
             |name: &&String| depends_on[name.as_str()]["condition"] == "service_completed_successfully";
         self.service.awaited_jobs = self.service.dependencies.iter().filter(is_job).cloned().collect();
         let check = &self.yaml["healthcheck"];
+        let is_server = self.service.fields.contains_key("port") || !check.is_null();
+        self.service.looks_like_job = !is_server && !depends_on.is_null() && self.yaml["restart"] == "no";
         let test: Vec<String> = items(&check["test"]).map(text).collect();
         let command = match &test.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             _ if check["disable"] == true => return,
@@ -297,6 +318,14 @@ fn tcp_port(entry: &Yaml) -> Option<i64> {
     let written = text(entry.get("target").unwrap_or(entry));
     let port = written.rsplit(':').next()?.split(['-', '/']).next()?.parse::<u16>().ok()?;
     (!written.ends_with("/udp") && entry["protocol"] != "udp").then_some(port.into())
+}
+
+/// Returns the machine's side of an entry of `ports`.
+fn published_port(entry: &Yaml) -> Option<i64> {
+    match entry.get("published") {
+        Some(port) => text(port).parse().ok(),
+        None => text(entry).rsplit(':').nth(1)?.parse().ok(),
+    }
 }
 
 /// Returns the source, the target and the read-only flag of `[SOURCE:]TARGET[:FLAGS]`, or of a mapping in Compose's long syntax.

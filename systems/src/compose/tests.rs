@@ -97,6 +97,22 @@ services:
 }
 
 #[test]
+fn archives_jobs_and_proxies_are_recognized() {
+    let translation = translated(
+        r#"
+services:
+  gateway: { image: "oci-archive:app.conf", ports: ["2379:23790"] }
+  seed: { image: tools, depends_on: [gateway], restart: "no" }
+"#,
+    )
+    .expect("translated");
+    let description = "gateway = { image = 'oci-archive:../app.conf', clients = true, port = 23790, host-names = ['gateway'] }";
+    assert_eq!(roles(&translation), expected(description));
+    assert!(translation.description.contains("\nclient = \"etcd\"\n"), "{}", translation.description);
+    assert!(translation.notes[0].starts_with("seed: left out, because it exits"), "{:?}", translation.notes);
+}
+
+#[test]
 fn malformed_files_are_refused_or_reported() {
     for compose in ["", "[", "services: []", "services: { a: 1 }", "services: { a: { <<: 1 } }"] {
         assert!(translated(compose).is_err(), "{compose}");

@@ -70,7 +70,7 @@ pub enum Work {
 pub enum HostWork {
     // `within_ms` overrides the default command timeout.
     Run { program: String, args: Vec<String>, within_ms: Option<u64> },
-    StartDaemon(DaemonSpec),
+    StartDaemon(Box<DaemonSpec>),
     FindDaemon,
     ProcessState(ProcessIdentity),
     Signal { process: ProcessIdentity, signal: Signal },

@@ -90,7 +90,7 @@ impl Host for AgentConnection {
     }
 
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
-        self.call_host("start the daemon", HostWork::StartDaemon(spec.clone()))
+        self.call_host("start the daemon", HostWork::StartDaemon(Box::new(spec.clone())))
     }
 
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {

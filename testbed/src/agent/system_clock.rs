@@ -57,7 +57,7 @@ impl Machine for ThisMachine {
         adjust(change).map(drop)
     }
 
-    fn keepers(&self) -> io::Result<Vec<String>> {
+    fn time_services(&self) -> io::Result<Vec<String>> {
         let mut running = Vec::new();
         for service in TIME_SERVICES {
             match systemctl(&["is-active", "--quiet", service]) {

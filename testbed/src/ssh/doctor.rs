@@ -93,7 +93,7 @@ fn script(inventory: &Inventory, port: u16) -> String {
          else echo \"unwritable $e\" | head -n 1; fi; \
          if cat /proc/net/tcp /proc/net/tcp6 2> /dev/null | grep -q '{listening}'; then echo 'port taken {port}'; else echo 'port free {port}'; fi; \
          echo \"capabilities $($s sed -n 's/^CapEff:[[:space:]]*//p' /proc/self/status 2> /dev/null)\"; \
-         k=; for u in {time_services}; do systemctl is-active --quiet $u 2> /dev/null && k=\"$k $u\"; done; echo \"keepers${{k:- none}}\"; \
+         k=; for u in {time_services}; do systemctl is-active --quiet $u 2> /dev/null && k=\"$k $u\"; done; echo \"time_services${{k:- none}}\"; \
          if [ -c /dev/fuse ]; then echo 'fuse there'; fi; echo 'end .'"
     )
 }
@@ -244,7 +244,7 @@ fn real_clock(script_output: &ScriptOutput<'_>) -> ProbeResult {
             "set `sudo = true` or `user = \"root\"` in hosts.toml. In a container, remove `real-clock`: the clock is the host's",
         ));
     }
-    match script_output.field("keepers") {
+    match script_output.field("time_services") {
         Some("none") | None => Ok("may be set; no known time service is running".to_owned()),
         Some(time_services) => Ok(format!("may be set; stopped during clock faults: {time_services}")),
     }

@@ -121,13 +121,13 @@ impl Cluster {
             let exits_of = |node: usize| {
                 let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
                 let circumstances =
-                    Circumstances { has_crashed: processes.has_crashed(node)?, has_disk_faults };
+                    Circumstances { crashes: processes.logs_of_crashes(node)?, has_disk_faults };
                 let mut findings =
                     protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
-                let log = String::from_utf8_lossy(&log);
                 let age_ms =
                     |line| followed[node].first_seen(line).map_or(0, |at| at.elapsed().as_millis() as u64);
-                findings.extend(patterns.scan(name, &log, circumstances, age_ms)?);
+                findings.extend(patterns.scan(name, &log, &circumstances, age_ms)?);
+                let log = String::from_utf8_lossy(&log);
                 // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
                 let mut counts: BTreeMap<&String, u64> =
                     followed[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();

@@ -6,6 +6,7 @@
 mod proxy;
 mod workload;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -191,7 +192,9 @@ impl<'a> Trial<'a> {
             }
         }
         match stale.is_empty() {
-            true => works(format!("every node returned a value written through {first}")),
+            true => works(format!(
+                "a value written through {first} was read through every node that serves clients"
+            )),
             false => limited(format!(
                 "stale reads after a write of 7 ({}). If this system allows stale reads, linearizability tests will be invalid",
                 stale.join(", ")
@@ -357,13 +360,25 @@ impl<'a> Trial<'a> {
     }
 
     async fn kill_a_node(&mut self) -> StepResult {
-        let last = self.cluster.node_names().len() - 1;
-        let name = self.cluster.node_names()[last].clone();
-        self.cluster.kill(last).await?;
-        self.cluster.start(last).await?;
-        let began = Instant::now();
-        wait_until_recovered(self.cluster, self.within).await?;
-        works(format!("{name} recovered after {:.1} s", began.elapsed().as_secs_f64()))
+        let names = self.cluster.node_names();
+        // Roles start in different ways, so restart the last node of each.
+        let mut victims: BTreeMap<String, String> = BTreeMap::new();
+        for group in self.cluster.groups() {
+            victims.extend(group.nodes.last().map(|node| (group.role, node.clone())));
+        }
+        let is_victim = |(node, name): &(usize, &String)| match victims.is_empty() {
+            true => node + 1 == names.len(),
+            false => victims.values().any(|victim| victim == *name),
+        };
+        let mut recoveries = Vec::new();
+        for (node, name) in names.iter().enumerate().filter(is_victim) {
+            self.cluster.kill(node).await?;
+            self.cluster.start(node).await?;
+            let began = Instant::now();
+            wait_until_recovered(self.cluster, self.within).await?;
+            recoveries.push(format!("{name} recovered after {:.1} s", began.elapsed().as_secs_f64()));
+        }
+        works(recoveries.join(", "))
     }
 
     async fn cut_a_node_off(&mut self) -> StepResult {

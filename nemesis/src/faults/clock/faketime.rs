@@ -2,13 +2,13 @@
 //!
 //! Verification checks that the daemon has mapped the library and that its environment names the timestamp file. It then runs `date`
 //! under the same library and file, so that `date` sees the same clock as the daemon. Each reading is bracketed by two readings of the
-//! machine's clock, and must match the expected fake time (the `Course`) at some moment in between. To verify a rate, readings are
+//! machine's clock, and must match the expected fake time (the `FakeTime`) at some moment in between. To verify a rate, readings are
 //! taken until the drift between two of them exceeds their uncertainty.
 //!
 //! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier jumps.
 
 use super::{DaemonClock, Measurement, NORMAL_PERMILLE};
-use crate::faketime::{Course, Libfaketime, is_go};
+use crate::faketime::{FakeTime, Libfaketime, is_go};
 use crate::faults::injector::{Node, StepError, StepResult};
 use crate::files;
 use crate::host::ProcessState;
@@ -75,9 +75,9 @@ impl DaemonClock for Clock<'_> {
     }
 
     fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> StepResult {
-        let course = self.course()?;
+        let setting = self.setting()?;
         let now_ns = number(&self.node.host.run("date", &["+%s%N"])?)?;
-        let mut next = course.at_rate(now_ns, rate_permille);
+        let mut next = setting.at_rate(now_ns, rate_permille);
         match jump_ms {
             Some(by_ms) => next = next.jumped(self.node.fault_id(), by_ms),
             None => {
@@ -88,7 +88,7 @@ impl DaemonClock for Clock<'_> {
     }
 
     fn check(&self, _: u64) -> StepResult {
-        match self.course()?.jumps.contains_key(&self.node.fault_id()) {
+        match self.setting()?.jumps.contains_key(&self.node.fault_id()) {
             true => Err("the clock file still contains this fault's jump".into()),
             // `watch` verifies the rate.
             false => Ok(()),
@@ -96,28 +96,28 @@ impl DaemonClock for Clock<'_> {
     }
 
     fn jumped(&self, _: u64) -> Result<Option<Measurement>, StepError> {
-        let course = self.course()?;
-        let jump = course
+        let setting = self.setting()?;
+        let jump = setting
             .jumps
             .get(&self.node.fault_id())
             .ok_or("the clock file does not contain this fault's jump")?;
-        self.sample(&course)?;
+        self.sample(&setting)?;
         Ok(Some(Measurement { from_ns: jump.from_ns, to_ns: jump.to_ns, within_ns: 0 }))
     }
 
     fn watch(&self, rate_permille: u64) -> Result<Option<Measurement>, StepError> {
-        let course = self.course()?;
-        if course.rate_permille != rate_permille {
+        let setting = self.setting()?;
+        if setting.rate_permille != rate_permille {
             let detail = format!(
                 "its clock is set to run at {} per mille of the machine's rate instead of {rate_permille}",
-                course.rate_permille
+                setting.rate_permille
             );
             return Err(detail.into());
         }
         let off_permille = i64::try_from(rate_permille.abs_diff(NORMAL_PERMILLE)).unwrap_or(i64::MAX);
-        let mut samples = vec![self.sample(&course)?];
+        let mut samples = vec![self.sample(&setting)?];
         let watched = self.node.engine.timeouts.wait_for(|| {
-            let later = self.sample(&course)?;
+            let later = self.sample(&setting)?;
             let shows_drift = |first: &&Sample| {
                 let passed_ns = later.before_ns - first.after_ns;
                 // The combined uncertainty of both samples.
@@ -130,26 +130,26 @@ impl DaemonClock for Clock<'_> {
             samples.push(later);
             Ok::<_, StepError>(pair)
         })?;
-        // If no pair of samples was far enough apart, the result is `None`: the samples match the course, but are too imprecise to show
+        // If no pair of samples was far enough apart, the result is `None`: the samples match the setting, but are too imprecise to show
         // a drift.
         Ok(watched.map(|(first, later)| Measurement {
-            from_ns: course.ahead_ns(first.after_ns),
-            to_ns: course.ahead_ns(later.before_ns),
+            from_ns: setting.ahead_ns(first.after_ns),
+            to_ns: setting.ahead_ns(later.before_ns),
             within_ns: (later.before_ns - first.after_ns).unsigned_abs(),
         }))
     }
 }
 
 impl Clock<'_> {
-    /// Reads the current course. Without a file, the clock is unmodified.
-    fn course(&self) -> Result<Course, StepError> {
+    /// Reads the current setting. Without a file, the clock is unmodified.
+    fn setting(&self) -> Result<FakeTime, StepError> {
         let file = &self.libfaketime.file;
-        let Some(content) = files::read(self.node.host, file)? else { return Ok(Course::right(0)) };
+        let Some(content) = files::read(self.node.host, file)? else { return Ok(FakeTime::accurate(0)) };
         let malformed = || format!("{} is malformed. Remove it to reset the clock", file.display());
-        Ok(Course::read(&String::from_utf8_lossy(&content)).ok_or_else(malformed)?)
+        Ok(FakeTime::read(&String::from_utf8_lossy(&content)).ok_or_else(malformed)?)
     }
 
-    fn sample(&self, course: &Course) -> Result<Sample, StepError> {
+    fn sample(&self, setting: &FakeTime) -> Result<Sample, StepError> {
         let pairs = self.libfaketime.environment().into_iter().map(|(name, value)| format!("{name}={value}"));
         let pairs: Vec<String> = pairs.collect();
         let arguments = ["-c", SAMPLE_SCRIPT, "sh"].into_iter().chain(pairs.iter().map(String::as_str));
@@ -161,7 +161,7 @@ impl Clock<'_> {
             after_ns: one[2],
         });
         let samples: Vec<Sample> = samples.collect();
-        samples.iter().try_for_each(|sample| sample.check(course))?;
+        samples.iter().try_for_each(|sample| sample.check(setting))?;
         Ok(samples.into_iter().min_by_key(Sample::uncertainty_ns).ok_or("`date` printed nothing")?)
     }
 }
@@ -171,17 +171,17 @@ impl Sample {
         self.after_ns - self.before_ns
     }
 
-    fn check(&self, course: &Course) -> StepResult {
+    fn check(&self, setting: &FakeTime) -> StepResult {
         let reading_ns = self.reading_ns;
-        let earliest_ns = course.reading_ns(self.before_ns).saturating_sub(PRECISION_NS);
-        let latest_ns = course.reading_ns(self.after_ns).saturating_add(PRECISION_NS);
+        let earliest_ns = setting.reading_ns(self.before_ns).saturating_sub(PRECISION_NS);
+        let latest_ns = setting.reading_ns(self.after_ns).saturating_add(PRECISION_NS);
         if (earliest_ns..=latest_ns).contains(&reading_ns) {
             return Ok(());
         }
         let detail = format!(
             "under libfaketime the clock reads {reading_ns} ns, which is not between {earliest_ns} and {latest_ns}, as it should at {} \
              thousandths of the machine's rate",
-            course.rate_permille
+            setting.rate_permille
         );
         Err(detail.into())
     }

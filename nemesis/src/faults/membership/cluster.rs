@@ -255,7 +255,9 @@ impl<'a> Cluster<'a> {
         node.kill()?;
         empty(node.host, &commands.data_directory)?;
         let args = CommandLine(commands.joiner_args.clone()).filled(&[("id", &id.to_string())]).0;
-        let daemon = DaemonSpec { args, ..node.daemon()?.clone() };
+        let previous = node.daemon()?.clone();
+        let program = commands.joiner_program.clone().unwrap_or(previous.program);
+        let daemon = DaemonSpec { program, args, ..previous };
         // Journal first: any later restart must use the new member's arguments.
         let daemons = BTreeMap::from([(name.to_owned(), daemon.clone())]);
         let mut journal = node.engine.journal.lock().unwrap_or_else(PoisonError::into_inner);

@@ -72,7 +72,7 @@ fn requests_scheduled_after_shutdown_are_rejected() {
     let report = fixture.agent.end("the test is over", false);
     assert_eq!((report.left.len(), report.ended.len()), (0, 1), "{report:?}");
     // Two requests that obtained the session before shutdown, and resume only now.
-    let late = fixture.agent.on_machine(&session, HostWork::StartDaemon(fixture.sleeper()));
+    let late = fixture.agent.on_machine(&session, HostWork::StartDaemon(Box::new(fixture.sleeper())));
     assert!(matches!(late, Response::Host(Err(_))), "{late:?}");
     assert_eq!(
         session.host.daemon().expect("the query succeeds"),
@@ -95,7 +95,7 @@ fn a_daemon_started_during_shutdown_is_stopped() {
     let held = std::fs::File::create(fixture.setup.directory.join("daemon.lock")).expect("a file");
     held.lock().expect("locked");
     std::thread::scope(|threads| {
-        let start = HostWork::StartDaemon(fixture.sleeper());
+        let start = HostWork::StartDaemon(Box::new(fixture.sleeper()));
         let (agent, session) = (&fixture.agent, &session);
         let starting = threads.spawn(move || agent.on_machine(session, start));
         // The blocked starter has the lock file open.
@@ -193,7 +193,7 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
     let (mut stream, serving) = served(&fixture);
     send(
         stream.get_ref(),
-        &ToAgent::Request { id: 1, work: Work::Host(HostWork::StartDaemon(fixture.sleeper())) },
+        &ToAgent::Request { id: 1, work: Work::Host(HostWork::StartDaemon(Box::new(fixture.sleeper()))) },
     );
     let started = receive(&mut stream);
     let FromAgent::Response { answer, .. } = started else { panic!("{started:?}") };

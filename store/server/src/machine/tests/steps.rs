@@ -52,12 +52,16 @@ fn every_revision_can_be_read_until_it_is_compacted() {
     let compact = |revision| Operation::Compact { revision: Revision(revision) };
     assert_eq!(driver.done(compact(6)), Done::Revision(RevisionProblem::Future { current: Revision(5) }));
     assert_eq!(driver.done(compact(4)), Done::Compacted { first: Revision(4) });
-    assert_eq!(driver.done(compact(2)), Done::Compacted { first: Revision(4) }, "the mark never moves back");
+    assert_eq!(
+        driver.done(compact(2)),
+        Done::Compacted { first: Revision(4) },
+        "the compaction point never moves back"
+    );
     let gone = Err(RevisionProblem::Compacted { first: Revision(4) });
     assert_eq!(history(&driver)[2..], [gone.clone(), gone.clone(), Ok(None), some("3")]);
     assert_eq!(driver.at(4, "a"), some("2"));
     let watch = |from| driver.machine.changes(Revision(from), &all(""), 10, 1000).map(|batch| batch.through);
-    assert_eq!(watch(4), Err(Revision(5)), "the changes of the revision at the mark are gone");
+    assert_eq!(watch(4), Err(Revision(5)), "the changes of the revision at the compaction point are gone");
     assert_eq!(watch(5), Ok(Revision(5)));
     assert_eq!(driver.machine.state.keys.past_len(), 0, "unreadable versions are freed");
 }

@@ -1,0 +1,87 @@
+"""Usage: members.py ADDRESS MEMBERS DATA COMMAND [ARGUMENT…]. Adapts etcd's membership API to Labrys's membership faults.
+
+Labrys starts a node under a new ID and then adds it. etcd chooses the ID itself, and a node must be added before it starts. So here a voter's
+ID is the number of its node, a newcomer's is always NEW (etcd allows one learner at a time), and `join` waits until its node has been added.
+"""
+import json, os, signal, subprocess, sys, time
+from http.client import HTTPConnection, HTTPException
+
+NEW = 1000
+address, initial, data, command, *arguments = sys.argv[1:]
+names = {url: name for name, url in (member.split("=") for member in initial.split(","))}
+
+def peer_url(host):
+    return f"http://{host}:2380"
+
+def host_of(url):
+    return url.split("/")[2].split(":")[0]
+
+def call(path, host=address, **request):
+    connection = HTTPConnection(host, 2379, timeout=1)
+    connection.request("POST", f"/v3/{path}", json.dumps(request))
+    response = connection.getresponse()
+    if response.status != 200:
+        raise HTTPException(response.read().decode())
+    return json.load(response)
+
+def members(host=address):
+    """Returns etcd's members by their IDs in Labrys."""
+    listed = call("cluster/member/list", host)["members"]
+    return {NEW if member.get("isLearner") else int(names[member["peerURLs"][0]][1:]): member for member in listed}
+
+def has_log():
+    return os.path.isdir(f"{data}/member/wal")
+
+def list_members():
+    listed, status = members(), call("maintenance/status")
+    ids = {member["ID"]: number for number, member in listed.items()}
+    return {
+        "node": ids[status["header"]["member_id"]], "leader": ids.get(status.get("leader")),
+        "members": [{"id": number, "address": host_of(member["peerURLs"][0]), "role": "learner" if number == NEW else "voter"}
+                    for number, member in sorted(listed.items())],
+        "joint": False, "index": int(status["raftAppliedIndex"]), "committed": True, "last_id": NEW - 1,
+    }
+
+def join(line):
+    """Runs etcd as a new member. Until it has a log, a failure only means that it could not reach a peer that knows it, so it is retried."""
+    while not has_log():
+        for url in names:
+            try:
+                listed = members(host_of(url))
+            except (OSError, HTTPException):
+                continue
+            if NEW in listed and listed[NEW]["peerURLs"] == [peer_url(address)]:
+                cluster = ",".join(f"{names[url]}={url}" for member in listed.values() for url in member["peerURLs"])
+                status = subprocess.call([*line, f"--initial-cluster={cluster}", "--initial-cluster-state=existing"])
+                if status < 0:
+                    signal.raise_signal(-status)
+                if has_log():
+                    sys.exit(status)
+        time.sleep(0.1)
+    os.execv(line[0], line)
+
+def change(action, number):
+    if action == "demote":
+        sys.exit("etcd cannot demote a voter")
+    if action == "transfer":
+        call("maintenance/transfer-leadership", targetID=members()[number]["ID"])
+    else:
+        call(f"cluster/member/{action}", ID=members()[number]["ID"])
+
+if command == "join":
+    join(arguments)
+try:
+    if command == "list":
+        print(json.dumps(list_members()))
+    elif command == "identify":
+        print(json.dumps({"id": NEW if not has_log() or call("maintenance/status").get("isLearner") else int(names[peer_url(address)][1:])}))
+    elif command == "add":
+        call("cluster/member/add", peerURLs=[peer_url(arguments[0])], isLearner=True)
+    elif "=" in command:
+        for action, numbers in (word.split("=") for word in [command, *arguments]):
+            for number in numbers.split(","):
+                change(action, int(number))
+    else:
+        change(command, int(arguments[0]))
+except (OSError, HTTPException, KeyError) as error:
+    sys.exit(f"{command}: {error!r}")
