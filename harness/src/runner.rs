@@ -14,7 +14,7 @@ use labrys_checker::observer::{RUN_ENDED, RUN_STARTED, STOPPED_EARLY, finding};
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_checker::{Budget, CheckError, Checker};
 use labrys_history::{MonotonicClock, ReadOptions, Recorder, Value, read_history};
-use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
+use labrys_nemesis::{FailpointCommands, NodeCommandName, Request, Schedule, View};
 use labrys_programs::{Model, ProgramError, Session};
 use labrys_testbed::FaultLink;
 use labrys_testbed::supervisor::TestNamespaces;
@@ -560,7 +560,14 @@ fn start_nemesis(
     });
     let daemons: BTreeMap<_, _> = daemons.collect();
     let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
+    let is_supported = |name: &NodeCommandName| {
+        daemons
+            .values()
+            .filter_map(|daemon| daemon.commands.as_ref())
+            .any(|commands| commands.by_name.contains_key(name.key()))
+    };
     let view = View {
+        standard_commands: NodeCommandName::STANDARD.into_iter().filter(is_supported).collect(),
         nodes: config.node_names(),
         groups: deployment.cluster.groups(),
         commands: config.commands.custom_names(),

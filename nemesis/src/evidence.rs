@@ -123,7 +123,7 @@ pub enum Effect {
     /// How often the process hit its memory limit.
     MemoryRefused { process: ProcessIdentity, times: u64 },
     /// The process exited under the memory limit.
-    MemoryEnded { process: ProcessIdentity },
+    ExitedUnderMemoryLimit { process: ProcessIdentity },
     /// Number of disk operations that failed, were delayed or returned corrupted data.
     DiskAffected { operations: u64 },
     /// The unsynced data that a power cut discarded or kept.
@@ -162,7 +162,7 @@ impl Effect {
             | Effect::ProcessKilled { .. }
             | Effect::PowerLost { .. }
             | Effect::ClockChanged
-            | Effect::MemoryEnded { .. }
+            | Effect::ExitedUnderMemoryLimit { .. }
             | Effect::FailpointEnded { .. }
             | Effect::CommandSucceeded { .. } => true,
             Effect::CommandChecked { before, after, .. }
@@ -198,7 +198,7 @@ impl Observation {
             Effect::MemoryRefused { times: times @ 1.., .. } => {
                 format!("{node}: refused memory {times} times")
             }
-            Effect::MemoryEnded { .. } => format!("{node} ran out of memory"),
+            Effect::ExitedUnderMemoryLimit { .. } => format!("{node} ran out of memory"),
             Effect::FailpointCleared { failpoint, hits: times @ 1.. } => {
                 format!("{node}: {failpoint}, {times} times")
             }

@@ -1,4 +1,4 @@
-//! Operations as programs see them: plain JSON, and their default descriptions.
+//! Encodes operations as JSON for external models and checkers, and formats them for people.
 
 use std::fmt::Write as _;
 

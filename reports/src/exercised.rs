@@ -14,7 +14,7 @@ use crate::facts::Facts;
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some((working_s, all_s)) = seconds_with_success(facts.inputs.history) else { return Vec::new() };
     let mut lines = vec![format!(
-        "{} of the workload's {} had a successful operation",
+        "operations succeeded in {} of the workload's {}",
         count(working_s),
         plural(all_s, "second")
     )];

@@ -359,7 +359,7 @@ fn record_end(world: &mut World, ended: &Ended) {
         Ended::Completed => Some(finding(
             "available",
             Validity::Valid,
-            "the cluster makes progress after all faults are healed",
+            "the cluster met the simulator's deadline for progress after the faults",
         )),
         Ended::Unavailable { what } => Some(finding("available", Validity::Invalid, what)),
         Ended::Interrupted(interrupted) => {

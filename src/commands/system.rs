@@ -161,6 +161,9 @@ fn show(system: &System) -> Outcome {
         println!("{}: {}\n", system.name, description.summary);
     }
     println!("workloads: {}", description.supported_workloads().join(", "));
+    if description.supported_workloads().iter().any(|name| name.contains("{system}")) {
+        println!("  (type `{{system}}` as shown; it stands for the system's directory)");
+    }
     let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
         .iter()
         .chain(&description.faults)

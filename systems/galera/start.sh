@@ -1,12 +1,22 @@
 # Starts a node. The first node bootstraps the cluster on its first start, and rejoins like the others after that.
 number=$1 data=$2
 set -- mariadbd --defaults-file="$PWD/galera.cnf"
-if [ "$number" = 1 ] && ! [ -e founded ]; then
-  touch founded
-  exec "$@" --wsrep-new-cluster
-fi
-# Recover the node's replication position, as Debian's service does, so that the node can skip a full state transfer.
-if [ -e "$data/grastate.dat" ]; then
-  position=$("$@" --wsrep-recover 2>&1 | sed -n 's/.*WSREP: Recovered position: *//p')
-fi
-exec "$@" ${position:+--wsrep-start-position="$position"}
+# The server gets SIGTERM too, so keep waiting for it.
+trap : TERM
+while :; do
+  position= bootstrap=
+  if [ "$number" = 1 ] && ! [ -e founded ]; then
+    touch founded
+    bootstrap=--wsrep-new-cluster
+  elif [ -e "$data/grastate.dat" ]; then
+    # Recover the node's replication position, as Debian's service does, so that the node can skip a full state transfer.
+    position=$("$@" --wsrep-recover 2>&1 | sed -n 's/.*WSREP: Recovered position: *//p')
+  fi
+  # Standard output is the log file.
+  logged=$(wc -l < /proc/$$/fd/1)
+  "$@" $bootstrap ${position:+--wsrep-start-position="$position"}
+  status=$?
+  # A joining node aborts by design if its state transfer fails, and Debian's service then restarts it. Any other exit is a crash.
+  tail -n "+$((logged + 1))" /proc/$$/fd/1 |
+    grep -Eq 'need to abort|Will never receive state|restart required|State transfer request failed unrecoverably|SST failed' || exit $status
+done

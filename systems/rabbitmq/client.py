@@ -1,16 +1,8 @@
-"""Labrys client for RabbitMQ quorum queues, with publisher confirms (docs/clients.md).
-
-With the extra argument `ready`, it only checks that it can connect, and exits.
-"""
+"""Labrys client for RabbitMQ quorum queues, with publisher confirms (docs/clients.md)."""
 import json, signal, sys
-import pika
+import labrys, pika
 
 parameters = pika.ConnectionParameters(sys.argv[1], int(sys.argv[2]), socket_timeout=1, stack_timeout=2, heartbeat=0)
-if len(sys.argv) > 3:
-    pika.BlockingConnection(parameters).close()
-    sys.exit()
-import labrys
-
 channel, declared = None, set()
 
 def time_out(*_):

@@ -128,7 +128,12 @@ pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
     if let Some((_, version)) = versioned {
         let (program, directory) = program_of(&system, version)?;
         if let Some(versions) = system.description.versions.as_ref().filter(|_| !program.exists()) {
-            run(&version_variables(version, &directory).fill_line(&versions.install)).map_err(failed)?;
+            let files = directory.with_file_name(format!("{}-installer", system.name));
+            let unpacked =
+                system.unpacked(&files).map_err(|error| failed(format!("{}: {error}", files.display())))?;
+            let mut variables = version_variables(version, &directory);
+            variables.set("system", unpacked.directory.to_string_lossy());
+            run(&variables.fill_line(&versions.install)).map_err(failed)?;
         }
         if !program.exists() {
             return Err(failed(format!("the installer of {name} did not create {}", program.display())));

@@ -24,7 +24,7 @@ pub struct GateFile {
     pub budget: Option<Duration>,
     /// Number of runs per campaign, over all shards.
     pub test_count: Option<u64>,
-    /// How often a new violation on real nodes is repeated.
+    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
     pub(super) repetitions: u64,
     /// Number of simulated runs spent on shrinking a new violation; 0 disables shrinking.
     pub(super) shrink_runs: u64,

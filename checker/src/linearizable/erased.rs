@@ -16,7 +16,7 @@ use rustc_hash::FxBuildHasher;
 use crate::class::{Class, Role};
 use crate::interval::Interval;
 use crate::model::{Meaning, Model, ModelError};
-use crate::polynomial::ByRole;
+use crate::polynomial::RoleInterval;
 
 /// The object-safe methods of [`Model`] that take no call.
 pub(crate) trait AnyModel: Send + Sync {
@@ -271,7 +271,7 @@ impl<'m> Operations<'m> {
     }
 
     /// Returns the operations with their roles, as input for the polynomial algorithms.
-    pub fn by_role(&self) -> Vec<ByRole<'_>> {
+    pub fn by_role(&self) -> Vec<RoleInterval<'_>> {
         let by_role = (0..).zip(&self.intervals);
         by_role.map(|(position, interval)| interval.with(self.calls.role(position))).collect()
     }

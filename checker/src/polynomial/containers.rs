@@ -35,7 +35,7 @@ use rustc_hash::FxHashMap;
 use labrys_history::Value;
 
 use super::ranks::{Ranked, Span, sorted_by_rank};
-use super::{Answer, ByRank, ByRole, Wanted, unknown};
+use super::{Answer, RankAlgorithm, RoleInterval, Wanted, unknown};
 use crate::class::Role;
 
 /// The insertion and removal of one value.
@@ -88,7 +88,7 @@ pub(super) struct Containers<'c> {
     pub deadlines: fn(&Container) -> Option<Vec<u32>>,
 }
 
-impl ByRank for Containers<'_> {
+impl RankAlgorithm for Containers<'_> {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
         match self.values.gather(ranked) {
             Ok(container) => unknown::decide(container, self.deadlines, self.order),
@@ -117,7 +117,7 @@ struct Mentions<'c> {
 
 impl<'c> Values<'c> {
     /// Groups `operations` by value. Returns `None` if the precondition fails. O(n).
-    pub fn new(operations: &[ByRole<'c>]) -> Option<Values<'c>> {
+    pub fn new(operations: &[RoleInterval<'c>]) -> Option<Values<'c>> {
         let mut mentions: Vec<Mentions<'c>> = Vec::new();
         let mut by_value: FxHashMap<&'c Value, usize> = FxHashMap::default();
         let (mut empties, mut crashed_removals) = (Vec::new(), Vec::new());

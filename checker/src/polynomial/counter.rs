@@ -11,7 +11,7 @@
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;
-use super::{Answer, ByRank, ByRole, Wanted};
+use super::{Answer, RankAlgorithm, RoleInterval, Wanted};
 use crate::class::Role;
 
 pub(super) struct Counter {
@@ -23,7 +23,7 @@ pub(super) struct Counter {
 
 impl Counter {
     /// Returns `None` if the history does not meet the preconditions.
-    pub fn new(operations: &[ByRole<'_>]) -> Option<Counter> {
+    pub fn new(operations: &[RoleInterval<'_>]) -> Option<Counter> {
         let addend = operations.iter().find_map(|operation| match operation.call {
             Some(Role::Add(addend) | Role::AddAndTotal(addend, _)) => Some(addend),
             _ => None,
@@ -60,7 +60,7 @@ impl Counter {
     }
 }
 
-impl ByRank for Counter {
+impl RankAlgorithm for Counter {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
         let is_in_flight =
             |&(add, _): &(u32, u32)| ranked.span(add).is_some() && ranked.completed(add).is_none();

@@ -38,7 +38,7 @@ use rustc_hash::FxHashMap;
 
 use super::ranks::Ranked;
 use super::register::{Call, INITIAL, NONE, Register};
-use super::{Answer, ByRank, Wanted};
+use super::{Answer, RankAlgorithm, Wanted};
 use crate::class::Role;
 
 /// The ID of any value that the history cannot produce.
@@ -214,7 +214,7 @@ impl Growing {
     }
 }
 
-impl ByRank for Growing {
+impl RankAlgorithm for Growing {
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer> {
         let is_seen = self.seen(ranked);
         let mut calls = self.calls.clone();

@@ -16,7 +16,7 @@ use rustc_hash::FxHashMap;
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;
-use super::{Answer, ByRank, ByRole, Wanted};
+use super::{Answer, RankAlgorithm, RoleInterval, Wanted};
 use crate::class::Role;
 
 /// Offsets are clamped to this value.
@@ -57,7 +57,7 @@ impl Offsets {
 
 impl Log {
     /// Returns `None` if a polled record was sent more than once.
-    pub fn new(operations: &[ByRole<'_>]) -> Option<Log> {
+    pub fn new(operations: &[RoleInterval<'_>]) -> Option<Log> {
         let max_records = operations.len() as u64;
         let mut senders: FxHashMap<&Value, (u32, bool)> = FxHashMap::default();
         let mut log = Log { sends: Vec::new(), polls: Vec::new(), impossible: Vec::new() };
@@ -125,7 +125,7 @@ impl Log {
     }
 }
 
-impl ByRank for Log {
+impl RankAlgorithm for Log {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
         if self.impossible.iter().any(|&operation| ranked.completed(operation).is_some()) {
             return Some(Answer::NonLinearizable);

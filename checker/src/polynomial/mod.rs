@@ -56,18 +56,18 @@ pub(crate) struct Checked {
     pub peak_bytes: usize,
 }
 
-/// An interval with the role of its call, or `None` if the call has no role. Intervals are closed: one operation
+/// An operation's interval and its [`Role`], such as a read or an append; `None` if it has no role. Intervals are closed: one operation
 /// precedes another only if it completed *strictly* before the other was invoked.
 ///
-/// An incomplete operation takes effect at some time after its invocation, *with the result in its role*, or never.
+/// An incomplete operation either never takes effect, or takes effect after its invocation and returns the result recorded in its `Role`.
 /// This includes reads and removals: in a prefix of a history, an operation in flight has the result that it returned
 /// later.
-pub(crate) type ByRole<'c> = Interval<Option<Role<'c>>>;
+pub(crate) type RoleInterval<'c> = Interval<Option<Role<'c>>>;
 
 /// Decides `intervals` and locates any violation. Returns `None` if no algorithm applies.
 pub(crate) fn check_operations(
     class: &Class,
-    intervals: &[ByRole<'_>],
+    intervals: &[RoleInterval<'_>],
     meter: &Meter<'_>,
 ) -> Result<Option<Checked>, Exhausted> {
     let Some(algorithm) = algorithm(class) else { return Ok(None) };
@@ -89,7 +89,7 @@ pub(crate) fn decide<M: Model>(
     let Some(class) = model.class().filter(|class| algorithm(class).is_some()) else { return Ok(None) };
     let mut account = Account::open(meter);
     account.set(intervals.len() * BYTES_PER_OPERATION)?;
-    let intervals: Vec<ByRole<'_>> =
+    let intervals: Vec<RoleInterval<'_>> =
         intervals.iter().map(|interval| interval.with(model.role(&interval.call))).collect();
     Ok(Partition::of(&class, &intervals).and_then(|partition| partition.decide()))
 }
@@ -97,11 +97,11 @@ pub(crate) fn decide<M: Model>(
 /// A partition that is preprocessed for its algorithm. The result can be reused to decide any prefix of the partition.
 struct Partition<'c> {
     ranked: Ranked,
-    by_rank: Box<dyn ByRank + 'c>,
+    by_rank: Box<dyn RankAlgorithm + 'c>,
 }
 
 /// An algorithm that was prepared for the whole history and works on ranks instead of times.
-trait ByRank {
+trait RankAlgorithm {
     /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], a linearizable answer may leave its order
     /// empty.
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer>;
@@ -109,12 +109,12 @@ trait ByRank {
 
 impl<'c> Partition<'c> {
     /// Returns `None` if the history does not meet the algorithm's preconditions.
-    fn of(class: &'c Class, intervals: &[ByRole<'c>]) -> Option<Partition<'c>> {
+    fn of(class: &'c Class, intervals: &[RoleInterval<'c>]) -> Option<Partition<'c>> {
         let roles = intervals.iter().map(|interval| interval.call);
         let times = intervals
             .iter()
             .map(|interval| (interval.invoked_at, interval.completed.map(|completed| completed.at)));
-        let by_rank: Box<dyn ByRank + 'c> = match class {
+        let by_rank: Box<dyn RankAlgorithm + 'c> = match class {
             Class::Register { initial }
                 if roles.clone().any(|role| matches!(role, Some(Role::Append(_)))) =>
             {
@@ -131,7 +131,11 @@ impl<'c> Partition<'c> {
     }
 
     /// Returns a linearization or the point of failure.
-    fn explained(&self, intervals: &[ByRole<'_>], meter: &Meter<'_>) -> Option<Result<Vec<u32>, Failure>> {
+    fn explained(
+        &self,
+        intervals: &[RoleInterval<'_>],
+        meter: &Meter<'_>,
+    ) -> Option<Result<Vec<u32>, Failure>> {
         match self.decide()? {
             Answer::Linearizable(order) => Some(Ok(order)),
             Answer::NonLinearizable => explain::failure(intervals, self, meter).map(Err),
@@ -156,7 +160,7 @@ enum Wanted {
 }
 
 /// Approximate memory per operation: the interval, one or two sorted lists, and a hash entry.
-const BYTES_PER_OPERATION: usize = size_of::<ByRole<'static>>() + 64;
+const BYTES_PER_OPERATION: usize = size_of::<RoleInterval<'static>>() + 64;
 
 /// Returns the name of the class's algorithm, if it has one.
 fn algorithm(class: &Class) -> Option<&'static str> {
@@ -174,7 +178,7 @@ fn algorithm(class: &Class) -> Option<&'static str> {
 }
 
 /// Prepares the algorithm for a class other than registers.
-fn by_rank<'c>(class: &Class, operations: &[ByRole<'c>]) -> Option<Box<dyn ByRank + 'c>> {
+fn by_rank<'c>(class: &Class, operations: &[RoleInterval<'c>]) -> Option<Box<dyn RankAlgorithm + 'c>> {
     let values = || Values::new(operations);
     Some(match class {
         Class::Queue => {

@@ -11,7 +11,7 @@
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
 
-use super::{Answer, ByRole, Partition, Wanted};
+use super::{Answer, Partition, RoleInterval, Wanted};
 use crate::budget::{Exhausted, Meter};
 use crate::class::{Class, Role};
 use crate::failure::Failure;
@@ -23,7 +23,7 @@ const STEPS: usize = 10_000_000;
 /// Returns a linearization if some guess has one.
 pub(super) fn linearization(
     class: &Class,
-    intervals: &[ByRole<'_>],
+    intervals: &[RoleInterval<'_>],
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     if !matches!(class, Class::Queue | Class::Bag) {
@@ -55,7 +55,7 @@ pub(super) fn linearization(
 
 struct Guesses<'g, 'c> {
     class: &'g Class,
-    intervals: &'g [ByRole<'c>],
+    intervals: &'g [RoleInterval<'c>],
     names: &'g [Value],
     meter: &'g Meter<'g>,
     steps_left: usize,
@@ -98,8 +98,8 @@ impl<'g> Guesses<'g, '_> {
             .map_or((u64::MAX, 0), |completed| (completed.at, completed.index))
     }
 
-    fn renamed(&self, guess: &[u32]) -> Vec<ByRole<'g>> {
-        let renamed = |(interval, &name): (&ByRole<'_>, &u32)| {
+    fn renamed(&self, guess: &[u32]) -> Vec<RoleInterval<'g>> {
+        let renamed = |(interval, &name): (&RoleInterval<'_>, &u32)| {
             let name = &self.names[name as usize];
             let call = interval.call.and_then(|role| match role {
                 Role::Insert(_) => Some(Role::Insert(name)),
@@ -168,8 +168,9 @@ impl<'g> Guesses<'g, '_> {
 
     fn overlap(&self, one: u32, other: u32) -> bool {
         let [one, other] = [one, other].map(|position| &self.intervals[position as usize]);
-        let ends_before =
-            |a: &ByRole<'_>, b: &ByRole<'_>| a.completed.is_some_and(|completed| completed.at < b.invoked_at);
+        let ends_before = |a: &RoleInterval<'_>, b: &RoleInterval<'_>| {
+            a.completed.is_some_and(|completed| completed.at < b.invoked_at)
+        };
         !ends_before(one, other) && !ends_before(other, one)
     }
 }

@@ -42,7 +42,7 @@ use labrys_history::Value;
 
 use super::ranks::{Ranked, Span, sorted_by_rank};
 use super::values::Values;
-use super::{Answer, ByRank, Wanted, unequal};
+use super::{Answer, RankAlgorithm, Wanted, unequal};
 use crate::class::Role;
 
 /// No operation, or no value.
@@ -86,7 +86,7 @@ impl Register {
     }
 }
 
-impl ByRank for Register {
+impl RankAlgorithm for Register {
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer> {
         let Some(clusters) = Clusters::of(self, ranked) else { return Some(Answer::NonLinearizable) };
         let Some(mut zones) = clusters.zones() else { return Some(Answer::NonLinearizable) };

@@ -39,7 +39,7 @@ use rustc_hash::FxHashMap;
 use labrys_history::Value;
 
 use super::ranks::{Ranked, Span, sorted_by_rank};
-use super::{Answer, ByRank, ByRole, Wanted};
+use super::{Answer, RankAlgorithm, RoleInterval, Wanted};
 use crate::class::Role;
 
 pub(super) struct Set {
@@ -59,7 +59,7 @@ struct OnValue {
 
 impl Set {
     /// Returns `None` if the history does not meet the preconditions.
-    pub fn new<'c>(operations: &[ByRole<'c>]) -> Option<Set> {
+    pub fn new<'c>(operations: &[RoleInterval<'c>]) -> Option<Set> {
         let mut set = Set { values: Vec::new(), readers: Vec::new() };
         let mut numbers: FxHashMap<&'c Value, u32> = FxHashMap::default();
         for (position, operation) in (0_u32..).zip(operations) {
@@ -142,7 +142,7 @@ impl Set {
     }
 }
 
-impl ByRank for Set {
+impl RankAlgorithm for Set {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
         Some(self.order(ranked).map_or(Answer::NonLinearizable, Answer::Linearizable))
     }

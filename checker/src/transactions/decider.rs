@@ -335,8 +335,10 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
         accesses.set_lists((0..transactions.keys.len() as u32).map(|key| lists.writers(key)));
     }
     if order == Order::Realtime {
-        let is_related = |one: &u32| !accesses.reads(*one).is_empty() || !accesses.writes(*one).is_empty();
-        accesses.in_real_time = transactions.in_real_time((0..accesses.operation_count()).filter(is_related));
+        let has_dependencies =
+            |one: &u32| !accesses.reads(*one).is_empty() || !accesses.writes(*one).is_empty();
+        accesses.in_real_time =
+            transactions.in_real_time((0..accesses.operation_count()).filter(has_dependencies));
     }
     accesses
 }

@@ -17,17 +17,17 @@ const CASES_SHOWN: usize = 10;
 pub(super) struct Findings {
     /// Sorted by severity.
     cases: Vec<(Anomaly, Cases)>,
-    /// The decider's evidence against the requested level, if no anomaly violates it.
+    /// Evidence from the exact check (`decider`) that the requested level is violated, although no named anomaly shows it.
     pub violation: Option<Evidence>,
     /// Levels whose check did not finish.
     undecided: Levels,
     /// The reason why the first unfinished check stopped.
     given_up: Option<String>,
     /// Whether any transaction read or overwrote another's write.
-    pub is_related: bool,
+    pub has_dependencies: bool,
     /// Number of written values whose place in the version order is unknown.
     pub unordered: usize,
-    /// The first value that no transaction wrote and that was assumed to be initial, e.g. `key 3 held 7`.
+    /// The first value that was read although no transaction wrote it, e.g. `key 3 held 7`. It is assumed to predate the history.
     pub held_before: Option<String>,
 }
 
@@ -102,7 +102,7 @@ impl Findings {
             (Validity::Invalid, self.reason(level, violated))
         } else if let Some(given_up) = self.given_up.as_ref().filter(|_| self.undecided.contains(level)) {
             (Validity::Unknown, format!("no violation of {level} was found, but {given_up}"))
-        } else if !self.is_related {
+        } else if !self.has_dependencies {
             let reason = "nothing was checked: no transaction read or overwrote another's write";
             (Validity::Unknown, reason.to_owned())
         } else {
@@ -140,13 +140,13 @@ impl Findings {
         let weakest = of_these.weakest().names().join(" and ");
         let mut left = level.included().without(violated).without(self.undecided).strongest().names();
         // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's lattice does not record this; see
-        // the decider for the source.
+        // Cerone and Gotsman, cited in `decider.rs`.
         if violated.contains(Level::expect_named("consistent-view")) {
             left.retain(|name| *name != "parallel-snapshot-isolation");
         }
         let left = match left.as_slice() {
             [] => String::new(),
-            names => format!(" They may still satisfy {}.", names.join(" or ")),
+            names => format!(" The history may still satisfy {}.", names.join(" or ")),
         };
         let what =
             self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));

@@ -268,7 +268,7 @@ impl Isolation {
     ) -> Result<(), Exhausted> {
         meter.check_time()?;
         // Test this before adding process and real-time edges, which relate all transactions.
-        findings.is_related |= edges.relate_transactions(self.data == DataModel::ListAppend);
+        findings.has_dependencies |= edges.relate_transactions(self.data == DataModel::ListAppend);
         let orders = self.orders();
         // These edges are added after the data dependencies, so that the search for cycles tries data dependencies first: they make
         // better explanations.

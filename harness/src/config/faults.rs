@@ -33,7 +33,7 @@ pub(crate) fn tolerated_families() -> impl Iterator<Item = &'static str> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockControl {
-    /// The system's own clock; or the real clocks of machines (`real-clock` in hosts.toml)
+    /// Use the clock control of the system under test or, with `real-clock` in hosts.toml, set the machines' clocks
     Own,
     /// The wall clock of the process, by the library libfaketime; works for dynamically linked programs that are not written in Go
     Libfaketime,
@@ -53,7 +53,7 @@ pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
 /// Kinds that can prevent a process from opening files.
 const KINDS_THAT_BLOCK_OPEN: [&str; 3] = ["resource", "resource-descriptors", "resource-memory"];
 
-/// Maximum drift under libfaketime, which multiplies the elapsed time by the rate in 64 bits.
+/// Maximum drift under libfaketime. A larger one could overflow its 64-bit product of the elapsed time and the rate.
 const MAX_LIBFAKETIME_DRIFT_PERCENT: i32 = 1_000;
 
 /// Rejects an interval that is too short for the planner.
@@ -78,7 +78,7 @@ pub enum InboundCut {
 }
 
 impl InboundCut {
-    /// A leader counts as stable once it has stayed the leader for this many times the failover time.
+    /// How long a node must stay the leader to count as stable, as a multiple of the failover time.
     pub const STABLE_FAILOVER_TIMES: u32 = 10;
 
     /// The fault kind that [`InboundCut::Removed`] needs.
@@ -263,7 +263,7 @@ impl TestConfig {
         check(self.inbound_cut != InboundCut::Removed || !self.has_machines(), "--inbound-cut", || {
             format!("`removed` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed)
         })?;
-        self.check_simulated_faults()?;
+        self.check_explicit_faults_are_supported()?;
         self.check_faults_on_machines()?;
         self.check_end_of_faults()?;
         self.check_targets()?;
@@ -272,7 +272,7 @@ impl TestConfig {
 
     /// In a simulated run, checks that the simulator supports the explicit faults. On every testbed, also checks that no fault delays a
     /// sync for longer than [`MAX_SYNC_DELAY_MS`].
-    fn check_simulated_faults(&self) -> Result<(), ConfigError> {
+    fn check_explicit_faults_are_supported(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
             check(!self.is_simulated() || !family.needs_real_nodes(), "--faults", || {
                 format!("the simulator does not support `{family}`")

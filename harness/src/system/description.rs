@@ -149,7 +149,8 @@ fn register_only() -> Vec<String> {
     vec!["register".to_owned()]
 }
 
-/// How to install a version of the program. The variables are `{version}` and `{directory}`, an empty target directory.
+/// How to install a version of the program. The variables are `{version}` and `{directory}`, an empty target directory. `install` can also
+/// use `{system}`, the directory of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Versions {

@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
-use labrys_nemesis::Family;
+use labrys_nemesis::{Family, NodeCommandName};
 use labrys_testbed::Upload;
 
 use crate::config::{ClockControl, ConfigError, InboundCut, NETNS, NO_WORKLOAD, SSH, TestConfig, is_path};
@@ -166,7 +166,13 @@ impl System {
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         let unsupported = config.fault_kinds()?.into_iter().find(|kind| {
             let has_own = kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
-            !has_own && !self.has_commands_for(kind.family())
+            let standard = NodeCommandName::STANDARD
+                .into_iter()
+                .find(|name| kind.name() == format!("application-{name}"));
+            let named = self.description.commands.as_ref().and_then(|commands| commands.get("by-name"));
+            let is_missing =
+                standard.is_some_and(|name| named.and_then(|named| named.get(name.key())).is_none());
+            !has_own && (is_missing || !self.has_commands_for(kind.family()))
         });
         if let Some(kind) = unsupported {
             let problem = format!("`{}` has no `commands` for `{kind}` in its description", self.name);

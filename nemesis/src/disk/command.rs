@@ -111,7 +111,7 @@ pub(crate) struct DiskCommand {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskOutcome {
     /// The fault is active: it affects operations until it is removed from the command.
-    Holds,
+    Active,
     /// The power is off and the daemon has been sent SIGKILL. The response to the next command reports the lost data.
     PowerOff,
     PowerLost(Lost),

@@ -30,7 +30,8 @@ pub(super) struct Fuse {
 }
 
 impl Fuse {
-    /// Mounts the disk over `directory`. Affected processes are appended to `errors`, and I/O points to `points`.
+    /// Mounts the disk over `directory`. The file `errors` logs the processes that faults hit, and the file `points` logs the I/O
+    /// points that were reached.
     pub fn mount(directory: &Path, is_journaled: bool, errors: File, points: File) -> io::Result<Fuse> {
         let mut options = OpenOptions::new();
         let flags = nix::fcntl::OFlag::O_PATH | nix::fcntl::OFlag::O_DIRECTORY;
@@ -124,11 +125,11 @@ impl Disk {
             DiskAction::AtPoint { point, action, process, seed } => {
                 let armed = Armed { point: point.clone(), action: *action, process: *process, seed: *seed };
                 self.points.armed.insert(fault_id, armed);
-                Ok(DiskOutcome::Holds)
+                Ok(DiskOutcome::Active)
             }
             DiskAction::Fault { fault, .. } => {
                 self.faults.active.insert(fault_id, *fault);
-                Ok(DiskOutcome::Holds)
+                Ok(DiskOutcome::Active)
             }
         };
         done.unwrap_or_else(|error| DiskOutcome::Failed(error.to_string()))

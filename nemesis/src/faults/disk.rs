@@ -200,7 +200,7 @@ impl Injector for Disk {
     fn verify(&self, node: &Node<'_>) -> StepResult {
         let outcomes = remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
         match outcomes.get(&node.fault_id()).cloned() {
-            Some(DiskOutcome::Holds) => {}
+            Some(DiskOutcome::Active) => {}
             Some(DiskOutcome::Corrupted { file, offset, bytes }) => {
                 node.record(Effect::DiskCorrupted { file, offset, bytes });
             }

@@ -149,6 +149,6 @@ impl Injector for PowerCut {
 fn outcome(node: &Node<'_>, answer: Option<DiskResponse>) -> Result<DiskOutcome, StepError> {
     match answer.ok_or(disk::GONE)?.outcomes.remove(&node.fault_id()) {
         Some(DiskOutcome::Failed(why)) => Err(why.into()),
-        outcome => Ok(outcome.unwrap_or(DiskOutcome::Holds)),
+        outcome => Ok(outcome.unwrap_or(DiskOutcome::Active)),
     }
 }

@@ -26,6 +26,8 @@ pub struct View {
     pub leader_of_sequence: Option<usize>,
     /// The names of the user-defined commands.
     pub commands: Vec<String>,
+    /// The [standard commands](NodeCommandName::STANDARD) that the system supports.
+    pub standard_commands: Vec<NodeCommandName>,
     /// Failpoints that the system supports.
     pub failpoints: Vec<Failpoint>,
     /// Nodes whose data an earlier fault corrupted or replaced.
@@ -159,6 +161,12 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
                 }
                 NodeCommandName::AnyFailpoint => {
                     view.failpoints.choose(rng).cloned().map(NodeCommandName::Failpoint)
+                }
+                // The plan draws from all standard commands, because it does not know the system.
+                _ if NodeCommandName::STANDARD.contains(command)
+                    && !view.standard_commands.contains(command) =>
+                {
+                    view.standard_commands.choose(rng).cloned()
                 }
                 _ => None,
             };

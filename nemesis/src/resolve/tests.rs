@@ -52,6 +52,14 @@ fn any_failpoint_resolves_to_one_of_the_systems_if_it_has_any() {
     assert_eq!(command(&view(3, &[]), 1), NodeCommandName::AnyFailpoint);
 }
 
+#[test]
+fn a_standard_command_that_the_system_lacks_resolves_to_one_that_it_has() {
+    let view = View { standard_commands: vec![NodeCommandName::Snapshot], ..view(3, &[]) };
+    let defrag = Fault::Application { target: Target::All, command: NodeCommandName::Defrag };
+    let resolved = resolve(&defrag, &view, &mut Seed(1).rng());
+    assert!(matches!(resolved, Fault::Application { command: NodeCommandName::Snapshot, .. }), "{resolved}");
+}
+
 /// Returns the nodes from which `node` receives, including itself.
 fn received_by(node: &str, view: &View, cut: &BTreeSet<Link>) -> BTreeSet<String> {
     let receives = |from: &&String| !cut.contains(&Link { from: (*from).clone(), to: node.to_owned() });

@@ -208,7 +208,7 @@ fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
 }
 
 fn ran_out_of_memory(report: &FaultReport) -> bool {
-    effects(report).contains(&&Effect::MemoryEnded { process: DAEMON })
+    effects(report).contains(&&Effect::ExitedUnderMemoryLimit { process: DAEMON })
 }
 
 const FAR_FUTURE_UNIX_MS: u64 = 1 << 50;

@@ -255,7 +255,10 @@ fn exceed_memory_limit(bench: &Bench, has_groups: bool) {
         std::fs::remove_file(&go).unwrap();
         let report = nemesis.undo(0).unwrap();
         let effects = effects(&report);
-        assert!(report.evidence.took_effect && effects.contains(&&Effect::MemoryEnded { process: first }));
+        assert!(
+            report.evidence.took_effect
+                && effects.contains(&&Effect::ExitedUnderMemoryLimit { process: first })
+        );
         assert!(effects.contains(&&Effect::Restarted { process: bench.daemon() }), "{effects:?}");
         let refusals = effects
             .iter()

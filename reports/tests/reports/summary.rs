@@ -77,7 +77,7 @@ fn a_run_without_faults_says_in_how_many_seconds_operations_succeeded() {
     run.history = History::from_validated(events.cloned().collect());
     let text = text(&run.inputs(), None, Colour::Never);
     assert!(
-        text.contains("  no faults\n  2 of the workload's 2 seconds had a successful operation\n\n"),
+        text.contains("  no faults\n  operations succeeded in 2 of the workload's 2 seconds\n\n"),
         "{text}"
     );
 }

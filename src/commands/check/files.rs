@@ -32,7 +32,7 @@ const JEPSEN_FILES: [&str; 11] = [
 pub struct Found {
     pub path: PathBuf,
     /// Whether the file is in a run directory, and therefore holds a complete history.
-    pub is_of_run: bool,
+    pub is_in_run_directory: bool,
 }
 
 /// Returns the named files and the histories in the named directories.
@@ -44,7 +44,7 @@ pub fn find(paths: &[PathBuf]) -> anyhow::Result<Vec<Found>> {
             search(path, &mut BTreeSet::new(), &mut found)?;
             ensure!(found.len() > before, "{}: there is no history in this directory", path.display());
         } else {
-            found.push(Found { path: path.clone(), is_of_run: run_of(path).is_some() });
+            found.push(Found { path: path.clone(), is_in_run_directory: run_of(path).is_some() });
         }
     }
     Ok(found)
@@ -56,7 +56,7 @@ fn search(directory: &Path, visited: &mut BTreeSet<PathBuf>, found: &mut Vec<Fou
         return Ok(());
     }
     if RunDirectory::open(directory).is_ok_and(|run| run.spec().exists() || run.history().exists()) {
-        found.push(Found { path: directory.join("history.jsonl"), is_of_run: true });
+        found.push(Found { path: directory.join("history.jsonl"), is_in_run_directory: true });
         return Ok(());
     }
     let mut entries = entries(directory).with_context(context)?;
@@ -68,10 +68,10 @@ fn search(directory: &Path, visited: &mut BTreeSet<PathBuf>, found: &mut Vec<Fou
         } else if !path.is_file() {
             bail!("{} is not a regular file. Name the histories instead of their directory", path.display());
         } else if visited.insert(path.canonicalize().with_context(context)?) {
-            let is_of_run = is_jepsen
+            let is_in_run_directory = is_jepsen
                 && path.ends_with("history.edn")
                 && JEPSEN_FILES.iter().any(|name| directory.join(name).exists());
-            found.push(Found { path, is_of_run });
+            found.push(Found { path, is_in_run_directory });
         }
     }
     Ok(())
@@ -88,9 +88,9 @@ fn entries(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 
 fn is_not_history(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default();
-    [".git", ".gitignore", ".gitkeep", ".DS_Store", ".io-points.jsonl"].iter().any(|known| name == *known)
-        // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip the file only if that list is empty, so that
-        // those runs are not silently ignored.
+    [".git", ".gitignore", ".gitkeep", ".DS_Store", ".io-points.jsonl", ".reached.jsonl"].iter().any(|known| name == *known)
+        // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip it if it is empty. Otherwise let it fail
+        // as an unreadable history, so that the user learns of those runs.
         || name == "runs.json" && path.metadata().is_ok_and(|file| file.len() <= "[]\n".len() as u64)
         || !path.is_dir()
             && path.extension().is_some_and(|extension| {
@@ -144,7 +144,7 @@ impl Extent {
         })
     }
 
-    /// Returns whether the two files could be parts of one history. They cannot be if their formats differ, or if they share a client and
+    /// Returns whether the two files could be parts of one history. Returns false if their formats differ, or if they share a client and
     /// appear to cover the same period.
     pub fn can_join(&self, other: &Extent) -> bool {
         let are_disjoint = |a: (u64, u64), b: (u64, u64)| a.1 <= b.0 || b.1 <= a.0;

@@ -139,7 +139,9 @@ fn severity(code: u8) -> u8 {
 /// Returns the groups of files, by position, that could be the parts of one history.
 fn possible_parts(found: &[files::Found], extents: &[Option<Extent>]) -> Vec<Vec<usize>> {
     let mut groups: Vec<Vec<(usize, &Extent)>> = Vec::new();
-    for (position, extent) in extents.iter().enumerate().filter(|(position, _)| !found[*position].is_of_run) {
+    for (position, extent) in
+        extents.iter().enumerate().filter(|(position, _)| !found[*position].is_in_run_directory)
+    {
         let Some(extent) = extent else { continue };
         match groups.iter_mut().find(|group| group.iter().all(|(_, other)| extent.can_join(other))) {
             Some(group) => group.push((position, extent)),

@@ -30,7 +30,8 @@ Examples:
   labrys check transactions.edn --consistency snapshot-isolation
   labrys check log.csv --field t0=start --ignore-field trace --outcome conflict=fail
 
-Exit codes, the worst of all files: 0 valid, 2 unknown, 1 invalid, 254 a file or an option cannot be used, 255 a report cannot be written.";
+With several files, the worst result sets the exit code.
+Exit codes, from best to worst: 0 valid, 2 unknown, 1 invalid, 254 a file or an option cannot be used, 255 a report cannot be written.";
 
 /// Lists the formats, standard names, models and levels.
 fn reference() -> String {
@@ -118,7 +119,7 @@ pub struct Arguments {
     /// Memory for reading and checking one history, in MiB [default: half of the machine's memory]
     #[arg(long, value_name = "MIB", hide_short_help = true)]
     memory_limit: Option<u64>,
-    /// Guarantee of your system for single keys, from which rw-register infers each key's version order: nothing, writes-follow-reads,
+    /// What your system guarantees for each key; rw-register uses it to order the key's versions. One of: nothing, writes-follow-reads,
     /// sequential-keys or linearizable-keys [default: writes-follow-reads]
     #[arg(long, value_name = "PROPERTY", hide_short_help = true)]
     assume: Option<String>,
@@ -150,7 +151,7 @@ pub struct Arguments {
     #[arg(long, value_name = "absent|any", hide_possible_values = true, hide_short_help = true,
         value_parser = PossibleValuesParser::new(["absent", "any"]).map(|name| if name == "any" { NilRead::Any } else { NilRead::Absent }))]
     nil_read: Option<NilRead>,
-    /// Whether "1" differs from 1, and "" from nil (exact), or equals it (loose). If the file has both spellings, and the two verdicts
+    /// With exact, "1" differs from 1, and "" from nil. With loose, each pair is equal. If the file has both spellings, and the two verdicts
     /// disagree, the result is unknown [default: check both ways]
     #[arg(long, value_name = "exact|loose", hide_possible_values = true, hide_short_help = true,
         value_parser = PossibleValuesParser::new(["exact", "loose"]).map(|name| if name == "loose" { Compare::Loose } else { Compare::Exact }))]
@@ -164,7 +165,7 @@ pub struct Arguments {
     /// Longest time from the end of a fault to the next successful operation
     #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
     max_recovery: Option<u64>,
-    /// Minimum percentage of operations that must succeed. A failed cas, acquire or release does not count
+    /// Minimum percentage of operations that must succeed. Conditional operations that were refused, such as a cas, are left out of the total
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
     min_success_percent: Option<u8>,
 }

@@ -6,8 +6,8 @@
 //! | `fetch` | an offset | `[[offset value] …]`: any number of consecutive records from there on |
 //!
 //! Offsets may have gaps, and a fetch may be stale. At the end, one more record is produced to each log, and the log is fetched from
-//! its start up to that record. If the log has lost its last records, this fetch skips their offsets, or the new record reuses one of
-//! them.
+//! its start up to that record. This exposes records that were lost from the end of the log: either the fetch skips their offsets, or
+//! the new record reuses one of them.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -254,6 +254,8 @@ impl<'a> Cluster<'a> {
         }
         node.kill()?;
         empty(node.host, &commands.data_directory)?;
+        // Otherwise a power cut could bring the removed member's data back.
+        node.host.run("sync", &["--", &commands.data_directory.to_string_lossy()])?;
         let args = CommandLine(commands.joiner_args.clone()).filled(&[("id", &id.to_string())]).0;
         let previous = node.daemon()?.clone();
         let program = commands.joiner_program.clone().unwrap_or(previous.program);

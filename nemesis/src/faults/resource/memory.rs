@@ -6,8 +6,8 @@
 //! Allocations then fail, which makes most programs abort. The evidence records which mechanism was used.
 //!
 //! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit from a crash or an external
-//! kill, the injector logs the process before limiting it, and logs when the limit ends ([`super::limit_log`]). If the cgroup counts
-//! OOM kills, an exit is attributed to the fault only if there has been an OOM kill.
+//! kill, the injector writes a log entry that names the process before it sets the limit, and another when it lifts the limit
+//! ([`super::limit_log`]). If the cgroup counts OOM kills, an exit is attributed to the fault only if there has been one.
 //!
 //! When faults overlap, the lowest limit applies until the last of them ends.
 
@@ -60,7 +60,7 @@ impl Injector for Memory {
         let process = limit.process;
         record_refusals(node, limit);
         if node.has_exited(process)? && limit_log::was_killed(node.host, limit) {
-            node.record_once(Effect::MemoryEnded { process });
+            node.record_once(Effect::ExitedUnderMemoryLimit { process });
         }
         if is_held_by_another(node, limit) {
             node.record(Effect::StillHeld);

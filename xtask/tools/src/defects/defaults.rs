@@ -156,8 +156,9 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
     };
     let mut results: Vec<DefectResult> = files.iter().map(result).collect();
     let searched = (0..files.len()).filter(|position| results[*position].not_simulated.is_none());
-    let tasks: Vec<(usize, u64)> =
-        searched.flat_map(|position| arguments.numbers().map(move |number| (position, number))).collect();
+    let tasks: Vec<(usize, u64)> = searched
+        .flat_map(|position| arguments.defect_seeds().map(move |number| (position, number)))
+        .collect();
     let runs = arguments.runs.unwrap_or(if is_simulated { RUNS_SIMULATED } else { RUNS });
     let bar = ProgressBar::new(tasks.len() as u64);
     let searches = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(position, number)| {

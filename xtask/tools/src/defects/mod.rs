@@ -46,8 +46,8 @@ pub struct Arguments {
     /// With --defaults: include the held-out defects, to which the defaults must not be tuned
     #[arg(long, requires = "defaults")]
     held_out: bool,
-    /// With --defaults: maximum number of runs per defect and seed; at most 100 with black-box checks [default: 10 on real nodes,
-    /// 1000 in the simulator]
+    /// With --defaults: maximum number of runs per defect and seed. The search that uses only client-visible checks stops after 100
+    /// [default: 10 on real nodes, 1000 in the simulator]
     #[arg(long, value_name = "N", requires = "defaults", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     runs: Option<u64>,
     /// Number of seeds for each defect
@@ -71,7 +71,7 @@ pub struct Arguments {
     /// With --testbed sim: do not shrink failing runs
     #[arg(long)]
     no_shrink: bool,
-    /// With --testbed sim: directory for one shrunk run of each defect, NAME.toml, for `labrys sim`
+    /// With --testbed sim: save a shrunk run of each defect as DIR/NAME.toml, which `labrys sim` can replay
     #[arg(long, value_name = "DIR", conflicts_with = "no_shrink")]
     schedules: Option<PathBuf>,
     /// Directory for the run directories
@@ -95,7 +95,7 @@ impl Arguments {
     }
 
     /// The seeds of the searches for each defect.
-    fn numbers(&self) -> impl Iterator<Item = u64> {
+    fn defect_seeds(&self) -> impl Iterator<Item = u64> {
         (0..self.seeds).map(|offset| self.first_seed + offset)
     }
 
@@ -129,7 +129,7 @@ fn run_campaigns(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow
         );
     }
     let files: Vec<&'static DefectFile> = files.iter().copied().filter(|file| file.has_real()).collect();
-    let of_defects = files.iter().flat_map(|file| arguments.numbers().map(|seed| (Some(*file), seed)));
+    let of_defects = files.iter().flat_map(|file| arguments.defect_seeds().map(|seed| (Some(*file), seed)));
     let tasks: Vec<_> = of_defects.chain(arguments.correct_seeds().map(|seed| (None, seed))).collect();
     let runs = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(file, seed)| {
         let result = run_campaign(file, seed, &arguments.out);
@@ -140,7 +140,7 @@ fn run_campaigns(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow
     let without_verdict = runs.iter().filter(|(result, _)| result.error.is_some());
     let failed: Vec<String> = without_verdict.map(|(_, line)| line.clone()).collect();
     let mut runs = runs.into_iter().map(|(result, _)| result);
-    let exposed = |file| (file, runs.by_ref().take(arguments.numbers().count()).collect());
+    let exposed = |file| (file, runs.by_ref().take(arguments.defect_seeds().count()).collect());
     let defects: Vec<Exposed> = files.into_iter().map(exposed).collect();
     let correct: Vec<RunResult> = runs.collect();
     let (found, runs, false_alarms) = counts(&defects, &correct);

@@ -60,11 +60,11 @@ fn tasks(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Task> {
     let mut tasks = Vec::new();
     let simulated: Vec<_> = files.iter().filter(|file| file.not_simulated().is_none()).collect();
     for (position, file) in simulated.iter().enumerate() {
-        tasks.extend(arguments.numbers().map(|number| Task { file, number, is_defective: true }));
+        tasks.extend(arguments.defect_seeds().map(|number| Task { file, number, is_defective: true }));
         // The correct store runs once per distinct campaign.
         let is_first = !simulated[..position].iter().any(|other| other.is_simulated_like(file));
         if !arguments.no_correct_store && is_first {
-            tasks.extend(arguments.numbers().map(|number| Task { file, number, is_defective: false }));
+            tasks.extend(arguments.defect_seeds().map(|number| Task { file, number, is_defective: false }));
         }
     }
     tasks
