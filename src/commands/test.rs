@@ -100,8 +100,8 @@ fn merged_options(arguments: &Arguments) -> Result<TestOptions, ConfigError> {
         (given.testbed, given.hosts) = (Some(ATTACHED.to_owned()), Some(hosts.clone()));
     }
     if let Some(name) = &arguments.bug {
-        // The bug's options select the version of the system, unless the command line names one.
-        let unversioned = given.system.take_if(|system| !system.contains('@')).unwrap_or_default();
+        // The bug's options select the version of the system, unless the command line names a version or a path.
+        let unversioned = given.system.take_if(|system| !system.contains(['@', '/'])).unwrap_or_default();
         let system = given.system.clone().unwrap_or(unversioned);
         given = given.or(labrys_systems::bugs::find(&system, name)?.options(arguments.control));
     }

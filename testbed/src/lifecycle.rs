@@ -68,6 +68,12 @@ pub struct DaemonExit {
 }
 
 impl DaemonExit {
+    /// Returns the part of the node's `log` that this process wrote.
+    pub fn own_part<'a>(&self, log: &'a [u8]) -> &'a [u8] {
+        let clamp = |offset: u64| usize::try_from(offset).map_or(log.len(), |offset| offset.min(log.len()));
+        log.get(clamp(self.log_range.start)..clamp(self.log_range.end)).unwrap_or_default()
+    }
+
     /// Formats the status, e.g. `exit code 101` or `signal 6`.
     pub fn status(&self) -> String {
         match (self.exit_code, self.killed_by) {

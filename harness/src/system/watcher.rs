@@ -338,7 +338,7 @@ pub(super) fn exits_with_log(
         status: exit.status(),
         expected: exit.expected,
         environment: processes.environment_cause(exit).map(str::to_owned),
-        log: if exit.expected { Vec::new() } else { last_lines(&log) },
+        log: if exit.expected { Vec::new() } else { last_lines(exit.own_part(&log)) },
         log_file: (!exit.expected).then(|| format!("nodes/{name}/{log_file}")),
     };
     Ok(exits.iter().map(|exit| (exit.process, observation(exit))).collect())

@@ -212,6 +212,11 @@ impl Filesystem for Mounted {
         reply_with!(reply, done, () => reply.ok());
     }
 
+    /// The durability model gives each file one name. RocksDB and others copy the file on this error, but not on the default, `EPERM`.
+    fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr, reply: ReplyEntry) {
+        reply.error(fuser::Errno::EOPNOTSUPP);
+    }
+
     fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         let opened = lock(&self.0).volume.open_file(ino.0);
         reply_with!(reply, opened, () => reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO));
