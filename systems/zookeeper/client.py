@@ -150,7 +150,7 @@ def execute(op):
     global deadline
     deadline, path = time.monotonic() + op.timeout * 0.9, f"/{op.key}"
     # Fail early while disconnected. Otherwise Kazoo would queue the request until it has reconnected.
-    if not is_connected.wait(min(0.3, remaining())):
+    if not is_connected.wait(remaining() / 2):
         raise labrys.Fail("not connected")
     if op.f == "txn":
         return transact(op.value)
