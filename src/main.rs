@@ -51,7 +51,7 @@ enum Command {
     Test(Box<commands::test::Arguments>),
     /// List, install and describe systems under test
     System(commands::system::Arguments),
-    /// Run the reference store in a deterministic simulator
+    /// Run the built-in Raft store in a deterministic simulator
     Sim(Box<commands::sim::Arguments>),
     /// Reduce a failing run to a smaller one with the same violation
     Shrink(Box<commands::shrink::Arguments>),

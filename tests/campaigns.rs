@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::process::Command;
 
-use common::{Finished, INVALID, binary, finish, labrys, left_since, run, traces, verdict, whole_machine};
+use common::{Finished, INVALID, binary, finish, labrys, leaked_since, lock_machine, run, traces, verdict};
 use serde_json::Value;
 
 /// A test with default options: partitions, pauses and kills on five nodes.
@@ -21,7 +21,7 @@ fn check_of<'a>(verdict: &'a Value, name: &str) -> &'a Value {
 
 #[test]
 fn a_correct_store_is_valid_under_faults_and_the_run_directory_is_complete() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     let arguments = format!("{DEFAULT_TEST} --time-limit 15s --nemesis-interval 2s --seed 11");
@@ -49,7 +49,7 @@ fn a_correct_store_is_valid_under_faults_and_the_run_directory_is_complete() {
     let ends = check_of(&verdict, "no-crashes")["statistics"]["events"].as_u64().unwrap();
     assert!(ends > 5, "five nodes exit at the end, and some are killed earlier: {ends}");
     expect_effects(&run);
-    assert_eq!(left_since(&before), Vec::<String>::new());
+    assert_eq!(leaked_since(&before), Vec::<String>::new());
 }
 
 /// Asserts that each kind of fault took effect.
@@ -64,7 +64,7 @@ fn expect_effects(run: &Path) {
 
 #[test]
 fn the_liveness_check_catches_a_defect_for_each_role() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     for (options, defect, failure) in [
@@ -81,12 +81,12 @@ fn the_liveness_check_catches_a_defect_for_each_role() {
         let reason = check_of(&verdict, "recovery")["reason"].to_string();
         assert!(reason.contains(failure), "{defect}: {reason}");
     }
-    assert_eq!(left_since(&before), Vec::<String>::new());
+    assert_eq!(leaked_since(&before), Vec::<String>::new());
 }
 
 #[test]
 fn a_run_directory_can_be_repeated_and_rechecked() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| run(directory.path(), arguments).expect_code(0);
     let options = "--nodes 3 --time-limit 3s --nemesis none --concurrency 1n";
@@ -105,7 +105,7 @@ fn a_run_directory_can_be_repeated_and_rechecked() {
 
 #[test]
 fn a_campaign_file_can_be_a_pipe() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let (reader, mut writer) = std::io::pipe().unwrap();
     writer.write_all(b"name = \"piped\"\nnodes = 1\ntime-limit = \"1s\"\nnemesis = [\"none\"]\n").unwrap();
@@ -120,7 +120,7 @@ fn a_campaign_file_can_be_a_pipe() {
 
 #[test]
 fn fail_fast_stops_at_the_first_violation_and_records_it() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     // The run stops long before its time limit: with this defect any node serves reads, so a stale read occurs within seconds. With a
     // single key, the first violation is unambiguous.
@@ -138,7 +138,10 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let ends = partitions.iter().flat_map(|partition| partition["evidence"].as_array().unwrap());
     let ends: Vec<u64> = ends.filter_map(|evidence| evidence["prefix_end"].as_u64()).collect();
     let named = stopped[0]["value"]["event"].as_u64().unwrap_or_else(|| panic!("{}", stopped[0]));
-    assert!(ends.contains(&named), "the check of the whole history finds the same: {named} in {ends:?}");
+    assert!(
+        ends.contains(&named),
+        "fail-fast stopped at event {named}, but the full check found violations at {ends:?}"
+    );
 
     // Shrinking starts from the run's actual duration, not from its 600 s time limit.
     let shrink = "shrink labrys-runs/latest --runs 2 --repeat 3 --json";
@@ -155,7 +158,7 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
 
 #[test]
 fn concurrent_repetitions_count_the_failures_and_show_the_first() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let options =
         "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 --repeat 2 --jobs 2";
@@ -169,7 +172,7 @@ fn concurrent_repetitions_count_the_failures_and_show_the_first() {
 
 #[test]
 fn an_ordinary_user_without_sudo_can_run_a_campaign() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     // An ordinary user may not be able to read the programs where they were built.
     let home = directory.path().join("home");

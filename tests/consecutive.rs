@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use common::{eventually, labrys, left_since, names_in, nothing, traces, whole_machine};
+use common::{eventually, labrys, leaked_since, lock_machine, names_in, nothing, traces};
 
 // The number of runs and the length of each. These are small defaults, which `LABRYS_CONSECUTIVE_RUNS` and
 // `LABRYS_CONSECUTIVE_SECONDS` override. With this test's short nemesis interval, 24 runs of one minute inject as many faults as a
@@ -28,7 +28,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 #[test]
 fn a_series_leaks_nothing() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let number = |name, otherwise| {
         std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok()).unwrap_or(otherwise)
     };
@@ -76,7 +76,7 @@ fn a_series_leaks_nothing() {
         assert!(early > 0, "run {} was not observed in {} samples", number + 1, samples.len());
         assert!(late <= early + SLACK_DESCRIPTORS, "run {}: {early} descriptors became {late}", number + 1);
     }
-    eventually(10, "nothing is left of any run", || nothing(left_since(&before)));
+    eventually(10, "nothing is left of any run", || nothing(leaked_since(&before)));
 }
 
 /// A process's resource use at one moment.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use common::{
-    ENVIRONMENT, Finished, INVALID, binary, eventually, finish, has_operations, labrys, names_in, verdict,
-    whole_machine,
+    ENVIRONMENT, Finished, INVALID, binary, eventually, finish, has_operations, labrys, lock_machine,
+    names_in, verdict,
 };
 
 /// Writes a shell script that replaces the store. `$STORE` is the real binary.
@@ -35,7 +35,7 @@ exec "$STORE" "$@""#;
 
 #[test]
 fn a_full_disk_of_one_node_is_an_environment_failure_and_the_verdict_is_kept() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let store = store_that(directory.path(), SMALL_DISK);
     let mut test = labrys(directory.path(), "test --swarm false --nodes 3 --time-limit 10s --nemesis none");
@@ -46,7 +46,7 @@ fn a_full_disk_of_one_node_is_an_environment_failure_and_the_verdict_is_kept() {
 
 #[test]
 fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let mut test = labrys(directory.path(), "test --swarm false --nodes 3 --time-limit 6s --nemesis none");
     let child = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -65,7 +65,7 @@ fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
 
 #[test]
 fn a_store_that_fails_while_it_shuts_down_is_found() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     // On SIGTERM, the script exits with 9, the store's exit code for a panic.
     let body = r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store"#;

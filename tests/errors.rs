@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use common::{ENVIRONMENT, UNKNOWN, USAGE, binary, finish, labrys, names_in, run, whole_machine};
+use common::{ENVIRONMENT, UNKNOWN, USAGE, binary, finish, labrys, lock_machine, names_in, run};
 
 #[test]
 fn invalid_values_are_usage_errors_with_a_suggestion() {
@@ -46,7 +46,7 @@ fn write_failing(path: &Path, error: &str) {
 
 #[test]
 fn a_node_that_never_starts_is_an_environment_failure_with_its_last_log_lines() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let broken = directory.path().join("broken-store");
     write_failing(&broken, "cannot open the configuration");
@@ -80,7 +80,7 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
 #[test]
 fn random_network_faults_depend_on_their_prerequisites() {
     const LEFT_OUT: &str = "network faults are not available on this machine";
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let diagnosis = run(directory.path(), "doctor --json").expect_code(0).json();
     let probes = diagnosis["probes"].as_array().unwrap();
@@ -105,7 +105,7 @@ fn run_unshared(directory: &Path, script: &str) -> common::Finished {
 
 #[test]
 fn a_full_disk_is_an_environment_failure() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("small")).unwrap();
     let script = format!(
@@ -164,7 +164,7 @@ fn a_history_that_is_torn_or_contradicts_itself_is_named_with_the_line() {
 
 #[test]
 fn a_run_whose_faults_could_not_be_injected_is_unknown_and_says_so() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "test --swarm false --nodes 1 --time-limit 1s --nemesis partition --seed 3")
         .expect_code(UNKNOWN)
@@ -173,7 +173,7 @@ fn a_run_whose_faults_could_not_be_injected_is_unknown_and_says_so() {
 
 #[test]
 fn two_runs_of_the_same_seed_get_two_directories() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let arguments = "test --swarm false --nodes 1 --time-limit 1s --nemesis none --seed 7 --json";
     let [first, second] = [(); 2].map(|()| run(directory.path(), arguments).expect_code(0).run_directory());

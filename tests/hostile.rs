@@ -159,7 +159,7 @@ while read -r _; do echo "{\"type\": \"fail\", \"error\": \"denied: $*\"}"; done
 
 #[test]
 fn secrets_reach_the_nodes_and_no_file() {
-    let _machine = common::whole_machine();
+    let _machine = common::lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     fs::write(directory.join("system.toml"), LEAKY_SYSTEM).unwrap();

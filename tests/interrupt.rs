@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use common::{
-    Finished, INVALID, UNKNOWN, eventually, has_operations, labrys, names_in, nothing, run, verdict,
-    whole_machine,
+    Finished, INVALID, UNKNOWN, eventually, has_operations, labrys, lock_machine, names_in, nothing, run,
+    verdict,
 };
 
 const ENDLESS: &str = "--swarm false --nodes 1 --nemesis none --time-limit 1h";
@@ -40,7 +40,7 @@ fn processes_in(directory: &Path) -> Vec<String> {
 
 #[test]
 fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     for (signal, series) in [("TERM", ""), ("INT", "--test-count 3"), ("HUP", "--repeat 3")] {
         let directory = tempfile::tempdir().unwrap();
         let child = spawn(directory.path(), &format!("test {ENDLESS} {series}"));
@@ -58,7 +58,7 @@ fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
 
 #[test]
 fn an_interrupted_run_with_a_violation_is_invalid() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     // The node fails when it shuts down, so the violation does not depend on when the signal arrives.
     let store = directory.path().join("store");
@@ -100,7 +100,7 @@ fn an_interrupted_series_of_simulated_runs_is_unknown() {
 
 #[test]
 fn a_signal_to_a_gate_ends_its_children() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     for signal in ["TERM", "KILL"] {
         let directory = tempfile::tempdir().unwrap();
         let gate = "budget = '1h'\n[campaigns.long]\nswarm = false\nnodes = 1\nnemesis = ['none']\ntime-limit = '10m'";

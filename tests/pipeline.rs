@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use common::{
-    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run, whole_machine,
+    ENVIRONMENT, INVALID, USAGE, finish, labrys, lock_machine, names_in, path_with_labrys, root, run,
 };
 use labrys_prerequisites::requires;
 use serde_json::Value;
@@ -91,7 +91,7 @@ fn github_gets_annotations_and_a_summary_and_nothing_else_changes() {
 
 #[test]
 fn junit_has_every_real_run_and_environment_failures() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let options =
         "--swarm false --nodes 1 --time-limit 1s --nemesis none --seed 7 --test-count 2 --junit junit.xml";

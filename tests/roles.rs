@@ -74,7 +74,7 @@ fn the_sharded_store_keeps_its_total_when_a_gateway_and_two_leaders_are_killed()
 #[test]
 #[ignore = "slow: six default runs on eleven nodes"]
 fn the_sharded_store_is_valid_under_its_default_faults() {
-    let _machine = common::whole_machine();
+    let _machine = common::lock_machine();
     let directory = tempfile::tempdir().unwrap();
     for seed in 1..=6 {
         run(directory.path(), &format!("test --system labrys-sharded --seed {seed}")).expect_code(0);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use common::{Finished, INVALID, UNKNOWN, USAGE, names_in, root, run, whole_machine};
+use common::{Finished, INVALID, UNKNOWN, USAGE, lock_machine, names_in, root, run};
 use labrys_prerequisites::requires;
 use serde_json::Value;
 
@@ -130,7 +130,7 @@ fn options_of_the_other_kind_of_scenario_are_refused() {
 }
 
 fn fails_and_its_control_passes(name: &str, violation: &str) {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     scenario(directory.path(), &format!("run {name}")).expect_code(INVALID).expect_words(&[violation]);
     scenario(directory.path(), &format!("run {name} --control")).expect_code(0);
@@ -151,7 +151,7 @@ fn a_scenario_brings_its_own_workload_and_finds_a_lost_record() {
 #[test]
 #[ignore = "takes many minutes: cargo xtask test --all"]
 fn every_textbook_scenario_fails_and_its_control_passes() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let finished = run(directory.path(), "system bugs --system textbook --test-count 1").expect_code(0);
     assert!(!finished.printed().contains("no-crashes"), "a node crashed:\n{}", finished.printed());

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use common::{
-    ENVIRONMENT, UNKNOWN, eventually, labrys, left_since, names_in, nothing, run, traces, whole_machine,
+    ENVIRONMENT, UNKNOWN, eventually, labrys, leaked_since, lock_machine, names_in, nothing, run, traces,
 };
 use labrys_seed::Seed;
 
@@ -34,7 +34,7 @@ const VICTIMS: [Victim; 4] = [Victim::Supervisor, Victim::Init, Victim::Harness,
 
 #[test]
 fn sigkill_at_random_moments_leaves_nothing_behind() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let seed =
         std::env::var("LABRYS_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(20_261_121);
     let mut checked = 0;
@@ -70,7 +70,7 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     let code = child.wait().unwrap().code();
     let expected = (victim != Victim::Supervisor).then_some(ENVIRONMENT);
     assert_eq!(code, expected, "{case}: the exit code must not look like a verdict");
-    eventually(10, &format!("nothing is left, {case}"), || nothing(left_since(&before)));
+    eventually(10, &format!("nothing is left, {case}"), || nothing(leaked_since(&before)));
     check_what_was_recorded(directory.path(), case)
 }
 

@@ -11,7 +11,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use common::{ENVIRONMENT, Finished, binary, eventually, finish, names_in, nothing, root, whole_machine};
+use common::{ENVIRONMENT, Finished, binary, eventually, finish, lock_machine, names_in, nothing, root};
 use labrys_prerequisites::requires;
 use serde_json::Value;
 
@@ -212,7 +212,7 @@ impl Drop for Run {
 #[requires("root", "sshd")]
 #[test]
 fn a_run_survives_lost_connections_and_collects_logs() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     let doctor = machines.run("doctor --hosts hosts.toml").expect_code(0);
     assert_eq!(doctor.stdout.matches(": ssh: connected to 10.9.0.").count(), COUNT, "{doctor:?}");
@@ -256,7 +256,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
 #[test]
 #[ignore = "slow: up to a minute on several ssh machines"]
 fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     machines.write("faults.toml", FAULTS_OF_PROCESSES);
     let options = "--faults faults.toml --time-limit 13s --rate 200 --seed 3 --json";
@@ -274,7 +274,7 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
 #[requires("root", "sshd", "python3")]
 #[test]
 fn nodes_on_machines_get_the_files_of_their_description() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     // The example system's server is a file next to its description, so Labrys must upload that file to the machine.
     let options = "--system example --nodes 1 --nemesis none --time-limit 2s --json";
@@ -290,7 +290,7 @@ fn nodes_on_machines_get_the_files_of_their_description() {
 #[requires("root", "sshd")]
 #[test]
 fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     // Starts the cluster without Labrys. `/run/store.pid` holds a node's PID, and `/run/start.sh` restarts it.
     let peers: Vec<String> = (1..=COUNT).map(|number| format!("{number}=10.9.0.{number}:7000")).collect();
@@ -322,7 +322,7 @@ fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
 #[test]
 #[ignore = "slow: up to a minute on several ssh machines"]
 fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     let on_all =
         |script: &str| (1..=COUNT).map(|number| machines.on(number, script)).collect::<Vec<Finished>>();
@@ -400,7 +400,7 @@ const LONG_PAUSE: &str =
 #[test]
 #[ignore = "slow: up to a minute on several ssh machines"]
 fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     machines.write("pause.toml", LONG_PAUSE);
     let mut test = machines.labrys(&format!("{TEST} --rate 50 --time-limit 14s --faults pause.toml --json"));
@@ -428,7 +428,7 @@ fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
 #[requires("root", "sshd")]
 #[test]
 fn an_unusable_machine_is_reported_with_the_fix() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let machines = Machines::start();
     let known = machines.read("known_hosts");
     let known = known.lines().filter(|line| !line.starts_with("10.9.0.3 ")).map(|line| format!("{line}\n"));

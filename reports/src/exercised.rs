@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use labrys_checker::invariants::seconds_with_success;
 use labrys_history::Process;
 
-use crate::describe::{count, display_name, plural};
+use crate::describe::{count, display_name};
 use crate::facts::Facts;
 
 /// Returns the coverage lines for a run of the harness: the first says for how many seconds the system was available. If there were
@@ -13,11 +13,8 @@ use crate::facts::Facts;
 /// occurred. O(n log n) for n operations.
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some((working_s, all_s)) = seconds_with_success(facts.inputs.history) else { return Vec::new() };
-    let mut lines = vec![format!(
-        "operations succeeded in {} of the workload's {}",
-        count(working_s),
-        plural(all_s, "second")
-    )];
+    let mut lines =
+        vec![format!("seconds with a successful operation: {} of {}", count(working_s), count(all_s))];
     if facts.faults.is_empty() {
         return lines;
     }

@@ -223,7 +223,7 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     table.write(out, "    ");
     let _ = writeln!(
         out,
-        "  Then {}. No operation in flight makes #{} possible:",
+        "  Then {}, and #{} cannot come next, even after other operations in flight:",
         state(&proof.state),
         proof.operation
     );

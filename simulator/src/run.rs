@@ -353,7 +353,7 @@ fn record_end(world: &mut World, ended: &Ended) {
         .map(|violation| finding(violation.property.name(), Validity::Invalid, &violation.to_string()))
         .collect();
     if events.is_empty() && world.config.checks == Checks::All {
-        events.push(finding("oracles", Validity::Valid, "no invariant was violated"));
+        events.push(finding("oracles", Validity::Valid, "the nodes' internal state met Raft's invariants"));
     }
     events.extend(match ended {
         Ended::Completed => Some(finding(

@@ -37,8 +37,8 @@ impl World {
         if self.now_ms() >= deadline_ms {
             return self.complete(client, watch_ended("nothing came in time"));
         }
-        let (node, clients) = (watch.node % self.nodes.len(), self.nodes.len());
-        let is_cut = self.network.loses(clients, node) || self.network.loses(node, clients);
+        let (node, client_endpoint) = (watch.node % self.nodes.len(), self.nodes.len());
+        let is_cut = self.network.loses(client_endpoint, node) || self.network.loses(node, client_endpoint);
         let machine = &self.nodes[node];
         let Some(process) = machine.process.as_ref().filter(|_| machine.is_running() && !is_cut) else {
             let watch = Watch { node: node + 1, incarnation: None, ..watch };

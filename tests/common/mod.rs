@@ -36,7 +36,7 @@ pub fn binary(name: &str) -> PathBuf {
 }
 
 /// Serializes the tests that run real clusters, because a machine with two cores is too slow to run two clusters at once.
-pub fn whole_machine() -> MutexGuard<'static, ()> {
+pub fn lock_machine() -> MutexGuard<'static, ()> {
     static MACHINE: Mutex<()> = Mutex::new(());
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -201,7 +201,7 @@ pub fn traces() -> BTreeSet<String> {
 }
 
 /// Returns the [`traces`] that have appeared since `before`.
-pub fn left_since(before: &BTreeSet<String>) -> Vec<String> {
+pub fn leaked_since(before: &BTreeSet<String>) -> Vec<String> {
     traces().difference(before).cloned().collect()
 }
 

@@ -36,7 +36,7 @@ fn cut(fixture: &Fixture, link: &Link) -> Result {
     let cut = Fault::Partition(Cut {
         description: "of a client".to_owned(),
         links: vec![link.clone()],
-        content_only: false,
+        payload_only: false,
     });
     client.apply(0, cut)?;
     same("reply on the established connection", gets_reply(&mut as_client, SHORT_TIMEOUT), false)?;

@@ -24,8 +24,8 @@ pub(crate) const REFUSED: StateId = u32::MAX;
 pub(crate) const UNREACHABLE: StateId = u32::MAX - 1;
 /// A table entry that has not been computed.
 const NOT_CACHED: StateId = u32::MAX - 2;
-/// Units of model work that count as one search step when scheduling budget checks. At the default interval, the budget is checked
-/// whenever the model has processed 2 MiB of states.
+/// The search checks its budget every so many steps. This much model work counts as one step, so that large states bring the check
+/// forward: at the default interval, it comes after every 2 MiB of states.
 pub(crate) const WORK_PER_STEP: u64 = 1 << 4;
 /// Maximum number of cached transitions, 4 bytes each.
 const TABLE_LIMIT: usize = 1 << 20;
@@ -120,9 +120,9 @@ impl<'m> Compiled<'m> {
         self.heap_bytes += self.model.heap_bytes(&state);
         append(&mut self.states, state);
         self.ids.insert_unique(hash, (hash, id), |&(hash, _)| hash);
-        let rows = self.table.len() + self.calls.calls.len();
-        if rows <= TABLE_LIMIT && rows == self.states.len() * self.calls.calls.len() {
-            self.table.resize(rows, NOT_CACHED);
+        let entries = self.table.len() + self.calls.calls.len();
+        if entries <= TABLE_LIMIT && entries == self.states.len() * self.calls.calls.len() {
+            self.table.resize(entries, NOT_CACHED);
         }
         id
     }
@@ -143,8 +143,8 @@ impl<'m> Compiled<'m> {
 }
 
 /// If the states total more than this many bytes, they are dropped on a background thread. Freeing millions of small allocations takes
-/// seconds, which would overrun the time limit. A check whose memory limit is below this threshold drops its states
-/// synchronously, so it never holds memory that is no longer accounted for.
+/// seconds, which would overrun the time limit. Smaller searches are freed at once, so that under a low memory limit no
+/// memory lingers on another thread.
 const BACKGROUND_DROP_BYTES: usize = 128 << 20;
 
 impl Drop for Compiled<'_> {

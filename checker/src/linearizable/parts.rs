@@ -211,7 +211,7 @@ fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
     };
     let rest = match not_checked {
         0 => String::new(),
-        rest => format!(" {rest} more {} not checked.", keys(rest)),
+        rest => format!(" {rest} other {} not checked.", keys(rest)),
     };
     let is_unnamed = first.key.is_null() || validity == Validity::Invalid;
     let key = if is_unnamed { String::new() } else { format!("Key {}: ", first.key) };

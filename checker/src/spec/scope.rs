@@ -76,7 +76,7 @@ fn initial_state(history: &History, question: &Question, verdict: &Verdict) -> O
         Some("nil" | CheckSpec::UNKNOWN) if is_bank => {
             "the first read shows the right total (--initial)".to_owned()
         }
-        Some("nil") => "the initial state is empty (--initial)".to_owned(),
+        Some("nil") => "the initial state is empty (change with --initial)".to_owned(),
         Some(CheckSpec::UNKNOWN) => {
             let held = inferred(verdict);
             let examples = if held.is_empty() { String::new() } else { format!(": {}", listed(held)) };
@@ -131,7 +131,9 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
             .filter(|count| *count > 0)
     };
     gaps.extend(count("partitions-not-checked").map(|keys| {
-        format!("{keys} more of the keys, because checking stops at the first violation (labrys check --all)")
+        format!(
+            "{keys} of the keys, because checking stops at the first violation (to go on: labrys check --all)"
+        )
     }));
     gaps.extend(
         count("never-read")

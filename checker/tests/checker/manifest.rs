@@ -156,7 +156,7 @@ fn external_corpus_counterexamples_are_confirmed_by_brute_force() {
     }
     assert!(["cas-register", "kv", "mutex"].iter().all(|&model| models.contains(model)), "{models:?}");
     assert!(sizes.len() > 40, "{sizes:?}");
-    // Counterexamples for registers must be small enough to read.
+    // The median counterexample must be small enough to read.
     sizes.sort_unstable();
     assert!(sizes[sizes.len() / 2] <= 6, "{sizes:?}");
 }

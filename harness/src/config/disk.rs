@@ -11,7 +11,7 @@ const PLAIN_POWER_CUT: &str = "power-cut-plain";
 
 impl TestConfig {
     /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file system supports no kind in that family.
-    /// Under libfaketime, `resource` is narrowed to CPU limits.
+    /// Under libfaketime, `resource` means only CPU limits: the library opens a file at each clock read, which other limits can block.
     pub(super) fn kind_for_all(&self, family: &'static str) -> Option<&'static str> {
         match (self.disk, family) {
             (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),

@@ -193,7 +193,7 @@ options! {
     ///
     /// `all` is every family of faults (partition, kill, …) that the system and the testbed support, except restart. `kill=3s` overrides
     /// --nemesis-interval for kills. The end of `labrys test --help` lists the kinds
-    [value_name = "KIND[=INTERVAL]", value_delimiter = ',']
+    [value_name = "KIND[:TARGET]", value_delimiter = ',']
     nemesis: Vec<String> = |_| ["partition", "pause", "kill"].map(String::from).to_vec();
     /// Mean duration of a fault, and mean pause before the next one of its kind; at least 20ms. With 0s, each is random between 0.1 and 10
     /// times --failover-time

@@ -148,7 +148,7 @@ impl Disk {
         (uid, gid): (Option<u32>, Option<u32>),
         (accessed, modified): (Option<TimeOrNow>, Option<TimeOrNow>),
     ) -> io::Result<()> {
-        let path = self.volume.underneath(ino)?;
+        let path = self.volume.underlying_path(ino)?;
         if let Some(mode) = mode {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode & 0o7777))?;
         }

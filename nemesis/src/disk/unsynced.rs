@@ -133,7 +133,7 @@ impl Change {
 
 impl Unsynced {
     /// Returns the log of a file that existed at mount time: it is durable, but none of it is settled.
-    pub fn found() -> Unsynced {
+    pub fn for_existing_file() -> Unsynced {
         Unsynced { last_sync_from: Some(0), ..Unsynced::default() }
     }
 

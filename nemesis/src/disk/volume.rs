@@ -83,7 +83,7 @@ impl Volume {
             if kind.is_dir() || kind.is_file() {
                 let ino = self.add(directory, &entry.file_name(), kind.is_file());
                 if let Some(file) = self.file_state(ino) {
-                    file.unsynced = Unsynced::found();
+                    file.unsynced = Unsynced::for_existing_file();
                 }
                 if kind.is_dir() {
                     self.load(ino, &entry.path())?;
@@ -113,7 +113,7 @@ impl Volume {
         Some(self.path(*directory)?.join(name))
     }
 
-    pub fn underneath(&self, ino: Ino) -> io::Result<PathBuf> {
+    pub fn underlying_path(&self, ino: Ino) -> io::Result<PathBuf> {
         Ok(self.path(ino).ok_or(Errno::ENOENT)?)
     }
 
@@ -123,7 +123,7 @@ impl Volume {
 
     fn path_of(&self, directory: Ino, name: &OsStr) -> io::Result<PathBuf> {
         self.names.entries(directory).ok_or(Errno::ENOENT)?;
-        Ok(self.underneath(directory)?.join(name))
+        Ok(self.underlying_path(directory)?.join(name))
     }
 
     /// Lists a directory in name order, as `(name, inode, is_file)`.
@@ -159,7 +159,7 @@ impl Volume {
             self.nodes.get(&ino).and_then(|node| node.file.as_ref()).and_then(|file| file.handle.as_ref());
         match held {
             Some(handle) => handle.metadata(),
-            None => fs::symlink_metadata(self.underneath(ino)?),
+            None => fs::symlink_metadata(self.underlying_path(ino)?),
         }
     }
 

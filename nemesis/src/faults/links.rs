@@ -1,6 +1,7 @@
 //! The injector of partitions and network faults: iptables rules on the receiving node.
 //!
-//! Each directed link is thus controlled by one node, and the rules' counters are the evidence. [`super::chain`] explains how these
+//! One node thus controls each directed link, and the rules' packet counters show whether the fault took effect.
+//! [`super::chain`] explains how these
 //! rules coexist with rules that are not ours. Applying a partition costs two host commands per node (read and change); verifying it
 //! costs one.
 
@@ -123,8 +124,8 @@ fn change(host: &dyn Host, tools: &str, script: Option<String>) -> StepResult {
     Ok(())
 }
 
-/// Records the packet counters of the fault's rules, by sender. If the packet process has died (`is_queue_bound` is false), the rules
-/// that send packets to its queues are skipped: they keep counting, although the packets pass unchanged.
+/// Records the packet counters of the fault's rules, by sender. If the process that delays or corrupts packets has died
+/// (`is_queue_bound` is false), ignores the NFQUEUE rules: they keep counting, although the packets pass unchanged.
 fn record_counters(node: &Node<'_>, filter: &Filter, is_queue_bound: bool) {
     let mut counted: BTreeMap<(String, &str), (u64, u64)> = BTreeMap::new();
     for rule in filter.own_rules() {
@@ -155,12 +156,12 @@ fn name_of(engine: &Engine, address: Option<IpAddr>) -> String {
 }
 
 /// Probes whether partitions work on `host`: adds the rules that a run would use to drop packets from `sender`, removes them, and
-/// verifies both. With `content_only`, probes the rules that drop only packets with a payload, which need an additional kernel module.
+/// verifies both. With `payload_only`, probes the rules that drop only packets with a payload, which need an additional kernel module.
 ///
 /// # Errors
 /// A description of the failed step, with the program's output.
-pub fn try_partition(host: &dyn Host, sender: IpAddr, content_only: bool) -> Result<(), String> {
-    let cut = partition::dropped(host, sender, content_only);
+pub fn try_partition(host: &dyn Host, sender: IpAddr, payload_only: bool) -> Result<(), String> {
+    let cut = partition::dropped(host, sender, payload_only);
     try_cut(host, sender, &cut).map_err(|problem| problem.to_string())
 }
 

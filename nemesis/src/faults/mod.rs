@@ -382,7 +382,7 @@ impl fmt::Display for Fault<Nodes> {
 impl From<Fault<Nodes>> for Fault {
     fn from(applied: Fault<Nodes>) -> Fault {
         applied.map_target(Target::Named).unwrap_or_else(|cut| {
-            let shape = if cut.content_only { PartitionShape::DataLinks } else { PartitionShape::Links };
+            let shape = if cut.payload_only { PartitionShape::DataLinks } else { PartitionShape::Links };
             Fault::partition(shape(cut.links))
         })
     }

@@ -92,7 +92,7 @@ pub struct Cut {
     pub links: Vec<Link>,
     /// Whether only packets with a payload are dropped; see [`PartitionShape::InboundData`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub content_only: bool,
+    pub payload_only: bool,
 }
 
 impl PartitionShape {
@@ -253,7 +253,7 @@ pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<RuleSpec>, StepErr
     for link in cut.links.iter().filter(|link| link.to == node.name) {
         let unknown = || format!("unknown sender {}", link.from);
         let sender = node.engine.hosts.get(&link.from).ok_or_else(unknown)?;
-        rules.extend(dropped(node.host, sender.address(), cut.content_only));
+        rules.extend(dropped(node.host, sender.address(), cut.payload_only));
     }
     Ok(rules)
 }
@@ -274,9 +274,9 @@ const PAYLOAD_RANGES: [(&str, u16, u16); 4] =
 const MAX_LENGTH: u16 = u16::MAX;
 
 /// Returns the rules with which `receiver` drops packets from `sender`.
-pub(super) fn dropped(receiver: &dyn Host, sender: IpAddr, content_only: bool) -> Vec<RuleSpec> {
+pub(super) fn dropped(receiver: &dyn Host, sender: IpAddr, payload_only: bool) -> Vec<RuleSpec> {
     let to = if receiver.name() == CLIENTS { format!(" -d {}", receiver.address()) } else { String::new() };
-    if !content_only {
+    if !payload_only {
         return vec![RuleSpec { matches: to, ..RuleSpec::drop(sender) }];
     }
     let header_bytes = if sender.is_ipv4() { IPV4_HEADER_BYTES } else { IPV6_HEADER_BYTES };

@@ -178,17 +178,17 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
 }
 
 fn links(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {
-    let content_only = matches!(shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_));
+    let payload_only = matches!(shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_));
     if let PartitionShape::Links(links) | PartitionShape::DataLinks(links) = shape {
         let exists = |name: &String| view.nodes.contains(name) || name == CLIENTS;
         let known = |link: &&Link| exists(&link.from) && exists(&link.to);
         let links: Vec<Link> = links.iter().filter(known).cloned().collect();
         let words = links.iter().map(|link| format!("{} -x-> {}", link.from, link.to));
         let description = words.collect::<Vec<_>>().join(", ");
-        return Cut { description, links, content_only };
+        return Cut { description, links, payload_only };
     }
     let sides = sides(shape, view, rng);
-    Cut { description: sides.description(&view.nodes), links: sides.links(&view.nodes), content_only }
+    Cut { description: sides.description(&view.nodes), links: sides.links(&view.nodes), payload_only }
 }
 
 fn chosen_nodes(target: &Target, view: &View, rng: &mut Rng) -> Vec<String> {

@@ -69,7 +69,7 @@ fn filter_of(host: &LocalHost, save: &str) -> Vec<String> {
 fn cut(from: &LocalHost, to: &LocalHost) -> Fault<Nodes> {
     let link = Link { from: from.name.clone(), to: to.name.clone() };
     let description = format!("{} -x-> {}", from.name, to.name);
-    Fault::Partition(Cut { description, links: vec![link], content_only: false })
+    Fault::Partition(Cut { description, links: vec![link], payload_only: false })
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
             let Fault::Partition(Cut { description, links, .. }) = cut(&hosts.first, &hosts.second) else {
                 unreachable!("a cut is a partition")
             };
-            nemesis.apply(0, Fault::Partition(Cut { description, links, content_only: true })).unwrap();
+            nemesis.apply(0, Fault::Partition(Cut { description, links, payload_only: true })).unwrap();
             lose_each_tenth(&hosts.first);
             first.set_read_timeout(Some(TIMEOUT)).unwrap();
             second.set_write_timeout(Some(TIMEOUT)).unwrap();

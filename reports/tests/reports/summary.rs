@@ -76,10 +76,7 @@ fn a_run_without_faults_says_in_how_many_seconds_operations_succeeded() {
     let events = run.history.events().iter().filter(|event| event.process != Process::nemesis());
     run.history = History::from_validated(events.cloned().collect());
     let text = text(&run.inputs(), None, Colour::Never);
-    assert!(
-        text.contains("  no faults\n  operations succeeded in 2 of the workload's 2 seconds\n\n"),
-        "{text}"
-    );
+    assert!(text.contains("  no faults\n  seconds with a successful operation: 2 of 2\n\n"), "{text}");
 }
 
 #[test]

@@ -102,7 +102,10 @@ fn satisfied_guarantees(history: &History, spec: &CheckSpec) -> Option<String> {
         return None;
     }
     let check = check_at(Guarantee::CausalConvergence.name(), Sessions::NAME, history, spec, Instant::now())?;
-    Some(format!("the operations are not linearizable, but satisfy {}", names(&check, "holds")?))
+    Some(format!(
+        "the operations are not linearizable, but satisfy the weaker --consistency {}",
+        names(&check, "holds")?
+    ))
 }
 
 /// Returns the verdict of `checker` at another level; `None` if the level does not apply or the time is up.

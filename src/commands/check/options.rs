@@ -24,7 +24,7 @@ use crate::pipeline::PipelineFiles;
 const EXAMPLES: &str = "\
 Examples:
   labrys check history.edn                                    detect the model from the operations
-  labrys check labrys-runs/latest                             check a run again, with the options that it used
+  labrys check labrys-runs/latest                             recheck a run with its own options
   labrys check store/ --model cas-register --initial 0        check every history below a directory
   labrys check history.jsonl --model versioned.py             use your own model
   labrys check transactions.edn --consistency snapshot-isolation
@@ -100,7 +100,8 @@ pub struct Arguments {
     #[arg(skip)]
     loaded: OnceLock<Model>,
     /// State before the first operation: an EDN value such as nil, 0 or "text"; a map from keys to values such as {:x 0}; @FILE to read it
-    /// from a file; or `unknown` to allow any state [default: nil. If the results suggest another initial state, the verdict is unknown]
+    /// from a file; or `unknown` to allow any state [default: nil]. Without this option, a violation that another initial state could
+    /// explain gives no verdict (exit code 2)
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = initial)]
     initial: Option<String>,
     /// Isolation level of transactions, e.g. snapshot-isolation, or guarantee for single reads and writes, e.g. causal

@@ -11,7 +11,7 @@ use labrys_workloads::{Op, Outcome};
 use crate::support::{by_key, count, run_on_map};
 
 #[test]
-fn a_third_of_the_operations_read_and_set_elements_are_unique() {
+fn the_set_workload_is_one_third_reads_and_adds_unique_elements() {
     let (set, counter) = (run_on_map("set").0, run_on_map("counter").0);
     assert!((3_000..3_700).contains(&count(&set, "read")), "{}", count(&set, "read"));
     assert_eq!(count(&counter, "read") + count(&counter, "increment"), 10_000);
@@ -22,7 +22,7 @@ fn a_third_of_the_operations_read_and_set_elements_are_unique() {
 }
 
 #[test]
-fn a_read_of_a_key_that_does_not_exist_returns_its_argument() {
+fn a_read_of_a_missing_key_returns_the_default_in_its_invocation() {
     let map = InMemory::new(Breakage::None);
     let perform = |f: &str, value: Value, key| match map.perform(&Op::new(f, value).on_key(Value::Int(key))) {
         Outcome::Ok(value) => value.to_string(),

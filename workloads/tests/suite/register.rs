@@ -15,7 +15,7 @@ fn options() -> WorkloadOptions {
 }
 
 #[test]
-fn half_of_the_threads_read_and_of_the_rest_two_thirds_compare_and_set() {
+fn two_of_five_threads_read_and_two_thirds_of_updates_are_cas() {
     let simulated = run("register", &options());
     // Ten threads for 1,000 ms, at 1 ms per operation.
     assert_eq!(simulated.invocations().count(), 10_000);

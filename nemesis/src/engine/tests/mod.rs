@@ -114,7 +114,7 @@ pub(crate) fn cut(links: &[(u8, u8)]) -> Fault<Nodes> {
     Fault::Partition(Cut {
         description: "some links".to_owned(),
         links: links.collect(),
-        content_only: false,
+        payload_only: false,
     })
 }
 

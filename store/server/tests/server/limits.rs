@@ -37,7 +37,7 @@ async fn channel(cluster: &Cluster) -> Channel {
 
 /// Sends waves of concurrent puts until some succeed and some are refused, then checks that exactly the successful ones took effect.
 #[test]
-fn overload_is_refused_definitely() {
+fn a_write_refused_as_overloaded_never_takes_effect() {
     block_on(async {
         let cluster = Cluster::start_adjusted(1, |options| options.raft.max_pending = 2);
         cluster.leader().await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::{ENVIRONMENT, USAGE, eventually, finish, left_since, names_in, traces, whole_machine};
+use crate::common::{ENVIRONMENT, USAGE, eventually, finish, leaked_since, lock_machine, names_in, traces};
 use crate::tools;
 
 /// The arguments that select the smallest benchmark in the table.
@@ -104,7 +104,7 @@ fn expect_end_of_sleep(directory: &Path) {
 
 #[test]
 fn the_store_is_measured_under_load_and_without_its_leader() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     let page = directory.path().join("performance.md");
@@ -132,13 +132,13 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
     assert!(page.starts_with("before\n") && page.ends_with("after\n") && !page.contains("old"), "{page}");
     assert!(page.contains("| put | 3 | 64 | 256 B | labrys-store |"), "{page}");
     assert!(!directory.path().join("labrys-runs/bench-store").exists(), "the nodes' data is removed");
-    assert_eq!(left_since(&before), Vec::<String>::new());
+    assert_eq!(leaked_since(&before), Vec::<String>::new());
 }
 
 #[test]
 #[ignore = "slow: starts three clusters of up to 17 nodes"]
 fn the_sharded_store_is_measured_on_one_two_and_four_shards() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let report =
         finish(&mut tools(directory.path(), "bench sharded --duration 2s --json")).expect_code(0).json();

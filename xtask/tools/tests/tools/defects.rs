@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::common::{ENVIRONMENT, Finished, USAGE, finish, names_in, root, whole_machine};
+use crate::common::{ENVIRONMENT, Finished, USAGE, finish, lock_machine, names_in, root};
 use crate::tools;
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ fn every_file_is_listed() {
 
 #[test]
 fn a_table_of_runs_that_failed_is_not_written() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let page = "before\n<!-- made by `cargo xtask defects`: begin -->\nold\n<!-- made by `cargo xtask defects`: end -->\n";
     let file = directory.path().join("defects.md");
@@ -79,7 +79,7 @@ fn partial_tables_and_empty_selections_are_rejected() {
 #[test]
 #[ignore = "takes many minutes: cargo xtask test --all"]
 fn every_defect_is_found_within_its_budget_with_evidence_that_is_drawn() {
-    let _machine = whole_machine();
+    let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let mut missed = with_campaign();
     missed.retain(|name| !(1..=SEEDS).any(|seed| is_found(name, seed, directory.path())));
