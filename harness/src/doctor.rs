@@ -121,11 +121,11 @@ fn local_host(directory: &Path) -> Result<LocalHost, String> {
 }
 
 /// Applies a partition as the nemesis does, and undoes it.
-fn partition(content_only: bool, fix: &str) -> ProbeResult {
+fn partition(payload_only: bool, fix: &str) -> ProbeResult {
     let failed = |detail: String| missing(detail, fix);
     let sender = UNUSED_ADDRESS.parse().map_err(|error: AddrParseError| failed(error.to_string()))?;
     local_host(Path::new(SCRATCH))
-        .and_then(|host| try_partition(&host, sender, content_only))
+        .and_then(|host| try_partition(&host, sender, payload_only))
         .map_err(failed)?;
     Ok(String::new())
 }
