@@ -402,8 +402,9 @@ mod tests {
         assert!(!by_library.iter().any(|kind| kind.starts_with("application")), "{by_library:?}");
         let refused = of("system = 'redis'\nnemesis = ['membership']").err().map(|error| error.to_string());
         assert!(refused.unwrap_or_default().starts_with("--nemesis: `redis` has no `commands`"));
-        let refused = of("system = 'redis'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
-        assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `redis` has no commands"));
+        let refused =
+            of("system = 'zookeeper'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `zookeeper` has no commands"));
     }
 
     #[test]

@@ -81,7 +81,7 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
     let verdict = verdict_on(text);
     assert_eq!(
         verdict.checks[0].reason,
-        "Read of an unwritten value on key \"a\": #2 (process 0) read 2, but only 1 was possible. No operation wrote 2. 1 more \
+        "Read of an unwritten value on key \"a\": #2 (process 0) read 2, but only 1 was possible. No operation wrote 2. 1 other \
          key is not checked."
     );
     assert_eq!(verdict.checks[0].partitions.len(), 1);

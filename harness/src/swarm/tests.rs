@@ -10,6 +10,7 @@ start = ['x']
 workloads = ['register', 'lease', 'watch']
 faults = ['power-cut', 'clock', 'disk', 'application', 'membership', 'resource']
 when.failpoints = {}
+when.clock-file = {}
 tolerates-inbound-cuts = true
 
 [options.reads]
