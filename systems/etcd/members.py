@@ -1,12 +1,12 @@
 """Usage: members.py ADDRESS MEMBERS DATA COMMAND [ARGUMENT…]. Adapts etcd's membership API to Labrys's membership faults.
 
 Labrys starts a node under a new ID and then adds it. etcd chooses the ID itself, and a node must be added before it starts. So here a voter's
-ID is the number of its node, a newcomer's is always NEW (etcd allows one learner at a time), and `join` waits until its node has been added.
+ID is derived from its node and etcd's ID, a newcomer's is always NEW (etcd allows one learner at a time), and `join` waits until its node has been added.
 """
 import json, os, signal, subprocess, sys, time
 from http.client import HTTPConnection, HTTPException
 
-NEW = 1000
+NEW = 10**6
 address, initial, data, command, *arguments = sys.argv[1:]
 names = {url: name for name, url in (member.split("=") for member in initial.split(","))}
 
@@ -27,7 +27,8 @@ def call(path, host=address, **request):
 def members(host=address):
     """Returns etcd's members by their IDs in Labrys."""
     listed = call("cluster/member/list", host)["members"]
-    return {NEW if member.get("isLearner") else int(names[member["peerURLs"][0]][1:]): member for member in listed}
+    voter_id = lambda member: int(member["ID"]) % 9973 * 100 + int(names[member["peerURLs"][0]][1:])
+    return {NEW if member.get("isLearner") else voter_id(member): member for member in listed}
 
 def has_log():
     return os.path.isdir(f"{data}/member/wal")
@@ -74,7 +75,7 @@ try:
     if command == "list":
         print(json.dumps(list_members()))
     elif command == "identify":
-        print(json.dumps({"id": NEW if not has_log() or call("maintenance/status").get("isLearner") else int(names[peer_url(address)][1:])}))
+        print(json.dumps({"id": NEW if not has_log() or call("maintenance/status").get("isLearner") else list_members()["node"]}))
     elif command == "add":
         call("cluster/member/add", peerURLs=[peer_url(arguments[0])], isLearner=True)
     elif "=" in command:
