@@ -249,11 +249,12 @@ fn faults_wait_for_named_states_and_a_campaign_counts_them() {
         "(until grep -qs . $2/values-*; do sleep 0.1; done; sleep 0.5; echo first write; touch $2/a.mark) &";
     write_program(directory.path(), "v1", announce, "values-$(date +%s%N)");
     let test = |trigger: &str, options: &str| {
+        // The node stays down until the workload ends, so that no new write can hide the loss from the final reads.
         let fault = format!(
-            "faults = [{{ at-ms = 0, duration-ms = 100, {trigger}, kind = 'kill', target = 'all' }}]"
+            "faults = [{{ at-ms = 0, duration-ms = 3000, {trigger}, kind = 'kill', target = 'all' }}]"
         );
         fs::write(directory.path().join("f.toml"), fault).unwrap();
-        let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --time-limit 2s --faults f.toml";
+        let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --time-limit 3s --faults f.toml";
         run(directory.path(), &format!("{test} {options}"))
     };
     test("after = 'writing'", "").expect_code(INVALID);
