@@ -56,7 +56,8 @@ def join(line):
                 status = subprocess.call([*line, f"--initial-cluster={cluster}", "--initial-cluster-state=existing"])
                 if status < 0:
                     signal.raise_signal(-status)
-                if has_log():
+                # etcd exits with 1 if it cannot reach its peers. A panic has another status, and is a crash.
+                if has_log() or status not in (0, 1):
                     sys.exit(status)
         time.sleep(0.1)
     os.execv(line[0], line)

@@ -2,7 +2,8 @@
 number=$1 data=$2
 set -- mariadbd --defaults-file="$PWD/galera.cnf"
 # The server gets SIGTERM too, so keep waiting for it.
-trap : TERM
+stopping=
+trap stopping=true TERM
 while :; do
   position= bootstrap=
   if [ "$number" = 1 ] && ! [ -e founded ]; then
@@ -16,7 +17,13 @@ while :; do
   logged=$(wc -l < /proc/$$/fd/1)
   "$@" $bootstrap ${position:+--wsrep-start-position="$position"}
   status=$?
-  # A joining node aborts by design if its state transfer fails, and Debian's service then restarts it. Any other exit is a crash.
-  tail -n "+$((logged + 1))" /proc/$$/fd/1 |
-    grep -Eq 'need to abort|Will never receive state|restart required|State transfer request failed unrecoverably|SST failed' || exit $status
+  # A joining node aborts by design if its state transfer fails, and Debian's service then restarts it. Any other exit is a crash: one
+  # that is not an abort (status 134) or an error (1), one after the node had joined, or one with a failed assertion.
+  [ -z "$stopping" ] && { [ $status = 134 ] || [ $status = 1 ]; } || exit $status
+  tail -n "+$((logged + 1))" /proc/$$/fd/1 | awk '
+    /need to abort|Will never receive state|restart required|State transfer request failed unrecoverably|SST failed/ { failed = 1 }
+    /Server status change .* -> (joined|synced)/ { failed = 0 }
+    /Assertion/ { asserted = 1 }
+    END { exit !(failed && !asserted) }' || exit $status
+  echo "start.sh: restarting after a failed state transfer"
 done

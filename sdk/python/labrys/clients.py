@@ -65,7 +65,7 @@ def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> No
 
     An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it counts as a failure.
     A programming error in the client's own files, such as a `KeyError`, also makes the verdict unknown, because it may hide a violation. So
-    does a `ValueError`, which a corrupt reply causes.
+    does a `ValueError`, which a corrupt reply causes, unless the text that failed to parse is empty.
     """
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # Whatever `execute` prints goes to clients.log.
