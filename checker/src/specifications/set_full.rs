@@ -133,9 +133,13 @@ fn check(
         matches!(add.completion(), Completion::Ok { .. })
             && converged_at.is_some_and(|at| add.completed_at() > Some(at))
     };
-    if states.iter().any(|element| element.present.is_none() && element.added.is_some_and(is_late)) {
+    let is_unconfirmed = |element: &Element<'_, '_>| {
+        let began = |read: Option<&Operation<'_>>| read.map(Operation::invoked_at);
+        element.present.is_none() || began(element.present) < began(element.absent)
+    };
+    if states.iter().any(|element| is_unconfirmed(element) && element.added.is_some_and(is_late)) {
         findings.mark_unknown(
-            "convergence was not observed: an element was added after the final reads began, and never read"
+            "convergence was not observed: an element was added after the final reads began, and the last read lacks it"
                 .to_owned(),
         );
     }

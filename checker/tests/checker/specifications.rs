@@ -478,9 +478,13 @@ fn an_element_added_between_the_final_reads_and_never_read_leaves_convergence_un
 {:process 0 :type :ok :f :add :value 2 }
 {:process 3 :type :invoke :f :read :value nil :final? true}
 {:process 3 :type :ok :f :read :value [1] :final? true}";
-    let history = labrys_history::read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
-    let config = CheckConfig::linearizable("set-full", None).unwrap();
-    assert_eq!(check(&history, &config).unwrap().checks[0].validity, Validity::Unknown);
+    // The element may also be seen once, and then be missing from the last final read.
+    let seen = "{:process 1 :type :invoke :f :read :value nil}\n{:process 1 :type :ok :f :read :value [1 2]}\n{:process 3 :type :invoke";
+    for text in [text.to_owned(), text.replace("{:process 3 :type :invoke", seen)] {
+        let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
+        let config = CheckConfig::linearizable("set-full", None).unwrap();
+        assert_eq!(check(&history, &config).unwrap().checks[0].validity, Validity::Unknown, "{text}");
+    }
 }
 
 #[test]
