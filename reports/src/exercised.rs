@@ -26,15 +26,15 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let retried_writes =
         facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == "retried-writes");
     let retried_writes = retried_writes.and_then(|event| u64::try_from(event.value.as_int()?).ok());
-    // The hint sets the fault's interval (`=10s`), because the run may already have had this fault, but too briefly.
-    let drop_replies_hint = "try --nemesis partition-client-replies:leader=10s";
+    // The hints set the fault's interval (`=10s`), because the run may already have had this fault, but too briefly.
+    let hint = |condition: &str, fault: &str| match facts.inputs.run.faults.iter().any(|used| used == fault) {
+        true => format!("even with --nemesis {fault}"),
+        false => format!("{condition}try --nemesis {fault}"),
+    };
+    let failover_hint = &*hint("if the system has failover, ", "kill:leader=10s");
+    let drop_replies_hint = &*hint("", "partition-client-replies:leader=10s");
     let parts = [
-        (
-            reports_leader,
-            changes_ns.len() as u64,
-            "leader changes",
-            "if the system has failover, try --nemesis kill:leader=10s",
-        ),
+        (reports_leader, changes_ns.len() as u64, "leader changes", failover_hint),
         (
             !changes_ns.is_empty() && has_reads,
             reads_at(&changes_ns, facts),

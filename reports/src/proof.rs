@@ -248,7 +248,12 @@ pub(crate) fn statements<'a>(
         let last =
             last.filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
         let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
-        let wanted = named.chain(events.iter().map(|index| (*index, None, part(index)))).collect();
+        // A `#` need not refer to an operation, e.g. in a quoted log line. So draw only operations on the same key as the first event.
+        let key_of = |index: &u64| find(operations, *index).map(|position| operations[position].key());
+        let key = events.first().and_then(key_of);
+        let context = mentioned(what).filter(|index| key.is_some() && key_of(index) == key);
+        let cited = events.iter().map(|index| (*index, None, part(index)));
+        let wanted = named.chain(cited).chain(context.map(|index| (index, None, Part::Context))).collect();
         let mut proof = Proof::of(wanted, operations, at_ns);
         proof.from_ns = events.iter().filter_map(time_of).fold(proof.from_ns, u64::min);
         Some(Statement { check, evidence, what, events, is_violation: is_violation(check, evidence), proof })

@@ -107,7 +107,7 @@ pub(super) fn of_read(operations: &[Operation], initial: &Value, proof: &NonLine
         let wrote_it_earlier =
             |write: &Written<'_>| write.value == returned && write.is_done_before(read.invoked_at());
         let missed = latest.filter(|_| returned == initial || written.iter().any(wrote_it_earlier));
-        text.push_str(&instead_of(&possible, missed));
+        text.push_str(&instead_of(&possible, missed, in_counterexample(&written, proof, read, returned)));
         let anomaly = if missed.is_some() { STALE_READ } else { unwritten(&written, read, returned) };
         (anomaly, format!("{name} read {returned} instead of {}", listed(&possible)))
     } else if let Some((operation, value)) = newer(operations, &written, initial, read, returned) {
@@ -123,6 +123,21 @@ pub(super) fn of_read(operations: &[Operation], initial: &Value, proof: &NonLine
     Some(Reason { anomaly, headline, text })
 }
 
+/// Returns the last write of the minimal counterexample that `read` missed. Reports draw that counterexample, so the explanation should
+/// name one of its writes.
+fn in_counterexample<'w, 'h>(
+    written: &'w [Written<'h>],
+    proof: &NonLinearizable,
+    read: &Operation,
+    returned: &Value,
+) -> Option<&'w Written<'h>> {
+    let shown: FxHashSet<u64> =
+        proof.minimal.as_ref()?.operations.iter().map(|shown| shown.operation).collect();
+    let before = written.iter().filter(|write| write.is_done_before(read.invoked_at()));
+    let before = before.filter(|write| shown.contains(&write.operation.invoke_index()));
+    before.max_by_key(|write| write.operation.invoked_at()).filter(|write| write.value != returned)
+}
+
 /// Names the anomaly of a read whose value no earlier or concurrent write can explain.
 fn unwritten(written: &[Written<'_>], read: &Operation, returned: &Value) -> &'static str {
     let writes = || written.iter().filter(|write| write.value == returned);
@@ -135,15 +150,15 @@ fn unwritten(written: &[Written<'_>], read: &Operation, returned: &Value) -> &'s
     }
 }
 
-/// Returns the rest of the first sentence: the write that a stale read `missed`, and the possible values.
-fn instead_of(possible: &[&Value], missed: Option<&Written<'_>>) -> String {
+/// Returns the rest of the first sentence: the writes that a stale read missed, and the possible values. `missed` is the last of those
+/// writes, and `drawn` is the one in the minimal counterexample.
+fn instead_of(possible: &[&Value], missed: Option<&Written<'_>>, drawn: Option<&Written<'_>>) -> String {
     let values = listed(possible);
     let Some(missed) = missed else { return format!(", but only {values} was possible.") };
-    format!(
-        " after {} (#{}) had completed. Only {values} was possible.",
-        missed.call(),
-        missed.operation.invoke_index()
-    )
+    let name = |write: &Written<'_>| format!("{} (#{})", write.call(), write.operation.invoke_index());
+    let mut writes: Vec<String> = drawn.into_iter().chain([missed]).map(name).collect();
+    writes.dedup();
+    format!(" after {} had completed. Only {values} was possible.", writes.join(" and "))
 }
 
 /// Formats `1, 2 or 3`, abbreviating long lists.

@@ -10,6 +10,9 @@
 //! negative balances. Without an initial value, the first read determines the total.
 //!
 //! In a run of Labrys, the final reads must also show every acknowledged transfer. Otherwise a system that stores nothing would pass.
+//!
+//! If at most three transfers have an amount that explains a lost transfer or the first wrong total, the message names these *matching
+//! transfers*. They are a hint for the reader, and never affect the verdict.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +24,9 @@ use crate::initial::Initial;
 use crate::models::{account, balances, unknown_function, without_balance, wrong_initial, wrong_result};
 
 const NAME: &str = "bank";
+
+/// With more matching transfers than this, a message names none.
+const MAX_MATCHING: usize = 3;
 
 /// The invariants on the balances.
 struct Rules {
@@ -56,10 +62,12 @@ pub(super) fn check(
     let expected = "a sum such as 100, or the balances {0 50, 1 50}";
     let mut rules = Rules::of(initial).ok_or_else(|| wrong_initial(NAME, expected, initial))?;
     let initially_nil = without_balance(initial);
-    let transfers = operations.iter().filter(|operation| operation.f() == "transfer");
-    let named = transfers.flat_map(|transfer| ["from", "to"].map(|end| transfer.value().get(end)));
+    let named =
+        transfers(operations).flat_map(|transfer| ["from", "to"].map(|end| transfer.value().get(end)));
     let transferring: BTreeSet<Text> = named.flatten().map(account).collect();
     let mut first_read: Option<BTreeSet<Text>> = None;
+    // The invocation time of the last read with the correct total. `None` after the first wrong total.
+    let mut last_correct_at = Some(0);
     for operation in operations {
         match operation.f() {
             "transfer" => continue,
@@ -95,8 +103,14 @@ pub(super) fn check(
         }
         let total = sum(&balances);
         let expected_total = *rules.total.get_or_insert(total);
-        if total != expected_total {
-            let message = format!("the sum of all balances was {total} instead of {expected_total}");
+        if total == expected_total {
+            last_correct_at = last_correct_at.and(Some(operation.invoked_at()));
+        } else {
+            let matching = last_correct_at
+                .take()
+                .map(|since| half_applied(operations, since, operation, total - expected_total));
+            let hint = name_matching(&matching.unwrap_or_default());
+            let message = format!("the sum of all balances was {total} instead of {expected_total}{hint}");
             findings.add("wrong-total", &[operation], &message);
         }
         if let Some((_, negative)) =
@@ -111,6 +125,58 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+fn transfers<'a, 'h>(operations: &'a [Operation<'h>]) -> impl Iterator<Item = &'a Operation<'h>> {
+    operations.iter().filter(|operation| operation.f() == "transfer")
+}
+
+fn amount(transfer: &Operation<'_>) -> i128 {
+    transfer.value().get("amount").and_then(Value::as_int).unwrap_or(0).into()
+}
+
+/// Returns how much `transfer` adds to the account `name`.
+fn change(transfer: &Operation<'_>, name: &Text) -> i128 {
+    let is_at =
+        |end: &str| i128::from(transfer.value().get(end).is_some_and(|other| account(other) == *name));
+    (is_at("to") - is_at("from")) * amount(transfer)
+}
+
+/// Returns the transfers that ran between the time `since` and the end of `read`, and that would change the total by `difference` if they
+/// reached only one of their accounts. O(n).
+fn half_applied<'a, 'h>(
+    operations: &'a [Operation<'h>],
+    since: u64,
+    read: &Operation<'_>,
+    difference: i128,
+) -> Vec<&'a Operation<'h>> {
+    let matches = |transfer: &&Operation<'_>| {
+        let is_open = matches!(transfer.completion(), Completion::Info { .. });
+        amount(transfer).abs() == difference.abs()
+            && Some(transfer.invoked_at()) < read.completed_at()
+            && (is_open || transfer.completed_at() >= Some(since))
+    };
+    transfers(operations).filter(matches).collect()
+}
+
+/// Returns a sentence that names the `matching` transfers, or nothing if there are none or too many.
+fn name_matching(matching: &[&Operation<'_>]) -> String {
+    if !(1..=MAX_MATCHING).contains(&matching.len()) {
+        return String::new();
+    }
+    let describe = |transfer: &&Operation<'_>| {
+        let [from, to] = ["from", "to"].map(|end| account(transfer.value().get(end).unwrap_or(&Value::Nil)));
+        let outcome = match transfer.completion() {
+            Completion::Ok { .. } => "acknowledged",
+            Completion::Fail { .. } => "failed",
+            Completion::Info { .. } => "outcome unknown",
+        };
+        format!("#{} ({} from {from} to {to}, {outcome})", transfer.invoke_index(), amount(transfer))
+    };
+    format!(
+        ". The difference matches transfer {}",
+        Vec::from_iter(matching.iter().map(describe)).join(" or ")
+    )
 }
 
 fn has_transfer_before(operations: &[Operation<'_>], read: &Operation<'_>) -> bool {
@@ -131,11 +197,8 @@ fn check_final_read(
 ) {
     for (name, initial) in balances(read.value()).unwrap_or_default() {
         let (mut least, mut most) = (i128::from(initial), i128::from(initial));
-        for transfer in operations.iter().filter(|operation| operation.f() == "transfer") {
-            let is_at =
-                |end: &str| i128::from(transfer.value().get(end).is_some_and(|other| account(other) == name));
-            let change = (is_at("to") - is_at("from"))
-                * i128::from(transfer.value().get("amount").and_then(Value::as_int).unwrap_or(0));
+        for transfer in transfers(operations) {
+            let change = change(transfer, &name);
             match transfer.completion() {
                 Completion::Fail { .. } => {}
                 Completion::Ok { .. } if transfer.completed_at() < Some(read.invoked_at()) => {
@@ -145,10 +208,21 @@ fn check_final_read(
             }
         }
         let balance = found.iter().find(|(other, _)| *other == name).map_or(0, |(_, balance)| *balance);
-        if !(least..=most).contains(&balance.into()) {
+        let is_possible = |added: i128| (least..=most).contains(&(i128::from(balance) + added));
+        if !is_possible(0) {
             let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
-            let message =
-                format!("account {name} ended with {balance}, but the transfers leave it with {expected}");
+            // The account may have missed an acknowledged transfer, or received a failed one.
+            let earlier =
+                transfers(operations).filter(|transfer| transfer.completed_at() < Some(read.invoked_at()));
+            let matching = earlier.filter(|transfer| match transfer.completion() {
+                Completion::Ok { .. } => is_possible(change(transfer, &name)),
+                Completion::Fail { .. } => is_possible(-change(transfer, &name)),
+                Completion::Info { .. } => false,
+            });
+            let hint = name_matching(&Vec::from_iter(matching));
+            let message = format!(
+                "account {name} ended with {balance}, but the transfers leave it with {expected}{hint}"
+            );
             return findings.add("lost-transfer", &[read], &message);
         }
     }

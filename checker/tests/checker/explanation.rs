@@ -88,6 +88,15 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
 }
 
 #[test]
+fn the_reason_of_a_stale_read_names_a_write_of_the_minimal_counterexample() {
+    let text = "0 inv w1; 0 ok; 0 inv w2; 0 ok; 0 inv w3; 0 ok; 0 inv w4; 0 ok; 1 inv r; 1 ok 1";
+    let minimal = evidence_on(text).minimal.expect("a counterexample").operations;
+    assert_eq!(Vec::from_iter(minimal.iter().map(|shown| shown.operation)), [0, 2, 8]);
+    let reason = verdict_on(text).checks.remove(0).reason;
+    assert!(reason.contains("after write 2 (#2) and write 4 (#6) had completed. Only 4 was"), "{reason}");
+}
+
+#[test]
 fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
     let during = "0 inv w1; 1 inv w2; 2 inv w3";
     for (text, reason) in [

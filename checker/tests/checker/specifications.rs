@@ -90,6 +90,52 @@ fn bank_total_is_constant() {
 }
 
 #[test]
+fn a_wrong_total_names_the_recent_transfers_of_the_missing_amount() {
+    let reason = |transfers: &str| {
+        let before = "1 transfer {:from 0, :to 1, :amount 5} → ok\n 0 read → {0 95, 1 5}";
+        check_operations("bank", None, &parse(&format!("{before}\n {transfers}\n 0 read → {{0 90, 1 5}}")))
+            .reason
+    };
+    let wrong = "Wrong total: the sum of all balances was 95 instead of 100.";
+    let (five, two) = (
+        "1 transfer {:from 0, :to 1, :amount 5} → fail\n",
+        "1 transfer {:from 0, :to 1, :amount 2} → fail\n",
+    );
+    assert_eq!(
+        reason(&format!("{two}{five}")),
+        format!("{wrong} The difference matches transfer #6 (5 from 0 to 1, failed).")
+    );
+    assert_eq!(reason(two), wrong, "no transfer since the last correct read matches");
+    assert_eq!(reason(&five.repeat(4)), wrong, "too many transfers match");
+}
+
+#[test]
+fn a_lost_transfer_is_named_if_its_amount_matches() {
+    let event =
+        |kind: &str, f: &str, value: &str| format!("{{:process 0 :type :{kind} :f :{f} :value {value}}}\n");
+    let transfer = |amount: u64, outcome: &str| {
+        ["invoke", outcome]
+            .map(|kind| event(kind, "transfer", &format!("{{:from 0 :to 1 :amount {amount}}}")))
+            .concat()
+    };
+    let reason = |balances: &str| {
+        let recovery = "{:process :observer :type :info :f :recovery :value {:recovered true}}\n";
+        let read = event("invoke", "read", "{0 50, 1 50}") + &event("ok", "read", balances);
+        let text = [&transfer(5, "ok"), &transfer(2, "ok"), &transfer(1, "fail"), recovery, &read].concat();
+        let history = read_bytes(text.as_bytes(), "h.edn", &Default::default()).unwrap().history;
+        check(&history, &CheckConfig::linearizable("bank", None).unwrap()).unwrap().checks.remove(0).reason
+    };
+    assert_eq!(reason("{0 43, 1 57}"), "");
+    for (balances, end) in [
+        ("{0 45, 1 55}", "matches transfer #2 (2 from 0 to 1, acknowledged)."),
+        ("{0 42, 1 58}", "matches transfer #4 (1 from 0 to 1, failed)."),
+        ("{0 50, 1 50}", "leave it with 43."),
+    ] {
+        assert!(reason(balances).ends_with(end), "{}", reason(balances));
+    }
+}
+
+#[test]
 fn causal_reverse_requires_all_earlier_writes() {
     let writes = "0 write 1 → ok\n 1 write 2 → ok";
     assert_found("causal-reverse", &format!("{writes}\n 2 read → [1]\n 2 read → [1 2]"), "");

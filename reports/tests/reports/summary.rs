@@ -115,8 +115,9 @@ fn a_fault_kind_without_effect_gets_a_suggestion() {
 
 #[test]
 fn missing_leader_changes_are_reported_even_without_terms() {
-    let with_primaries = |most: usize| {
+    let with_primaries = |most: usize, fault: &str| {
         let mut run = valid_run();
+        run.description.faults = vec![fault.to_owned()];
         let mut events = run.history.events().to_vec();
         for (number, event) in events.iter_mut().filter(|event| &*event.f == "leader").enumerate() {
             event.f = if number < most { "primary" } else { "other" }.into();
@@ -124,7 +125,12 @@ fn missing_leader_changes_are_reported_even_without_terms() {
         run.history = History::from_validated(events);
         text(&run.inputs(), None, Colour::Never)
     };
-    let (one, three) = (with_primaries(1), with_primaries(3));
+    let (one, three) = (with_primaries(1, "kill"), with_primaries(3, "kill"));
+    let after_the_hint = with_primaries(1, "kill:leader=10s");
+    assert!(
+        after_the_hint.contains("leader changes (even with --nemesis kill:leader=10s)"),
+        "{after_the_hint}"
+    );
     assert!(
         one.contains("not exercised: leader changes (if the system has failover, try --nemesis kill:leader"),
         "{one}"
