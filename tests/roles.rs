@@ -90,6 +90,19 @@ fn a_wrong_target_or_number_of_nodes_is_explained() {
     run(directory.path(), &format!("{test} --nodes 3")).expect_one_clear_error(USAGE, &["have 6 nodes"]);
 }
 
+#[test]
+fn a_standard_command_that_the_system_lacks_is_refused() {
+    let test = format!("test --system {}", root().join("tests/sample/sharded").display());
+    let directory = tempfile::tempdir().unwrap();
+    let fault = "{ at-ms = 0, duration-ms = 1, kind = 'application', command = 'defrag', target = 'all' }";
+    std::fs::write(directory.path().join("faults.toml"), format!("faults = [{fault}]")).unwrap();
+    run(directory.path(), &format!("{test} --faults faults.toml"))
+        .expect_one_clear_error(USAGE, &["has no command `defrag`"]);
+    std::fs::write(directory.path().join("own.toml"), "commands.snapshot = ['true']").unwrap();
+    run(directory.path(), &format!("{test} own.toml --nemesis application-defrag"))
+        .expect_one_clear_error(USAGE, &["has no `commands` for `application-defrag`"]);
+}
+
 #[requires("python3")]
 #[test]
 fn a_failing_command_of_a_campaign_is_reported_with_its_expanded_variables() {

@@ -17,7 +17,8 @@ use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{ReadOptions, read_history};
 use labrys_nemesis::{
-    Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
+    Fault, InjectedFault, NodeCommandName, PartitionShape, Quantity, Scheduled, Target, TimedFault,
+    read_schedule,
 };
 use labrys_simulator::failure::Failure as Violation;
 use serde::{Deserialize, Serialize};
@@ -104,8 +105,7 @@ impl<'a> RealRuns<'a> {
             };
             (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
         } else if config.faults.0.is_empty() {
-            let planned = labrys_harness::faults::planned(config)?.faults;
-            best = with_faults(config, planned.into_iter().map(TimedFault::from).collect());
+            best = with_faults(config, planned(config)?);
         }
         let (mut runs, mut seen) = (0, Vec::new());
         while runs < repeats && (seen.len() as u64) < REQUIRED_FAILURES {
@@ -228,11 +228,34 @@ fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {
     Ok(if path.exists() { read_schedule(&path)? } else { Vec::new() })
 }
 
+/// Returns the plan of `config` as an explicit list. A plan may name a standard command that the system lacks, but a list may not, so such
+/// a command is replaced by one that the system has.
+fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
+    let options = TestOptions::parse(&config.to_toml(), Path::new("the campaign"))?;
+    let defined = crate::configure(&options, config.seed)?.1.standard_commands(config);
+    let runnable = |mut planned: Scheduled| {
+        if let Fault::Application { command, .. } = &mut planned.fault
+            && NodeCommandName::STANDARD.contains(command)
+            && !defined.contains(command)
+        {
+            command.clone_from(defined.first()?);
+        }
+        Some(TimedFault::from(planned))
+    };
+    Ok(labrys_harness::faults::planned(config)?.faults.into_iter().filter_map(runnable).collect())
+}
+
 /// Returns `config` with an explicit list of the faults in `schedule`. Random targets become the nodes that were hit. Targets such as
 /// `leader` stay, because another node may lead in the next run.
 fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
     let faults = schedule.into_iter().filter_map(|fault| {
-        let planned = fault.planned?;
+        let mut planned = fault.planned?;
+        // Keep the command that ran. The plan may leave the command open, or name one that the system lacks.
+        if let (Fault::Application { command, .. }, Fault::Application { command: ran, .. }) =
+            (&mut planned.fault, &fault.resolved)
+        {
+            command.clone_from(ran);
+        }
         Some(match is_relative_to_leader(&planned) {
             true => planned,
             false => Scheduled { fault: fault.resolved.into(), ..planned },
@@ -256,4 +279,26 @@ fn is_relative_to_leader(planned: &Scheduled) -> bool {
     planned.sequence_at_ms.is_some()
         || planned.fault.target().is_some_and(mentions_leader)
         || matches!(&planned.fault, Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority)
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_becomes_a_list_with_only_the_commands_that_the_system_has() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("system.toml");
+        let description = "summary = 'a'\nstart = ['db']\nport = 1\nclient = ['db-client']\ncommands.by-name.defrag = ['db-ctl']";
+        fs::write(&file, description).expect("written");
+        let toml = format!("system = '{}'\nnemesis = ['application=1s']\ntime-limit = '1m'", file.display());
+        let options = TestOptions::parse(&toml, Path::new("test.toml")).expect("options");
+        let (config, system) = crate::configure(&options, Seed(1)).expect("a configuration");
+        let faults = planned(&config).expect("a list");
+        assert_eq!(faults.len(), labrys_harness::faults::planned(&config).expect("a plan").faults.len());
+        assert!(faults.len() > 10, "{faults:?}");
+        system.check(&with_faults(&config, faults)).expect("the system has every command in the list");
+    }
 }

@@ -420,6 +420,10 @@ impl Description {
                 to upgrade there"
                 .to_owned());
         }
+        if self.exits.removed.as_ref().is_some_and(|text| text.trim().is_empty()) {
+            return Err("`exits.removed` is empty, so every exit with code 0 would count as expected. Give the text that a removed node logs"
+                .to_owned());
+        }
         self.logs.check()?;
         self.states.iter().try_for_each(|(name, state)| state.check(name))?;
         self.check_roles()
@@ -551,6 +555,7 @@ mod tests {
         assert!(
             problem(&format!("{SMALLEST}prepare = [[]]")).contains("`prepare`: a command has no program")
         );
+        assert!(problem(&format!("{SMALLEST}exits.removed = ' '")).contains("`exits.removed` is empty"));
         let unknown_level = problem(&format!("{SMALLEST}consistency = ['serializable', 'chaos']"));
         assert!(unknown_level.contains("unknown isolation level `chaos`"), "{unknown_level}");
         let unknown_command = problem(&format!("{SMALLEST}[commands.orders]\nflush = ['db-ctl', 'flush']"));

@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
-use labrys_nemesis::{Family, NodeCommandName};
+use labrys_nemesis::{Family, Fault, NodeCommandName};
 use labrys_testbed::Upload;
 
 use crate::config::{ClockControl, ConfigError, InboundCut, NETNS, NO_WORKLOAD, SSH, TestConfig, is_path};
@@ -164,20 +164,7 @@ impl System {
         config.check_target_names(&self.description.groups(&config.node_names()))?;
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
-        let unsupported = config.fault_kinds()?.into_iter().find(|kind| {
-            let has_own = kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
-            let standard = NodeCommandName::STANDARD
-                .into_iter()
-                .find(|name| kind.name() == format!("application-{name}"));
-            let named = self.description.commands.as_ref().and_then(|commands| commands.get("by-name"));
-            let is_missing =
-                standard.is_some_and(|name| named.and_then(|named| named.get(name.key())).is_none());
-            !has_own && (is_missing || !self.has_commands_for(kind.family()))
-        });
-        if let Some(kind) = unsupported {
-            let problem = format!("`{}` has no `commands` for `{kind}` in its description", self.name);
-            return Err(invalid("--nemesis", problem));
-        }
+        self.check_commands(config)?;
         if config.inbound_cut == InboundCut::Removed && !self.has_commands_for(Some(Family::Membership)) {
             let problem =
                 format!("`{}` has no commands that remove a member. Use leader or follower", self.name);
@@ -188,6 +175,44 @@ impl System {
         }
         self.check_triggers(config).map_err(|problem| invalid("--faults", problem))?;
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
+    }
+
+    /// Returns the [standard commands](NodeCommandName::STANDARD) that the description or the campaign defines.
+    pub fn standard_commands(&self, config: &TestConfig) -> Vec<NodeCommandName> {
+        let by_name = self.description.commands.as_ref().and_then(|commands| commands.get("by-name"));
+        let is_defined = |name: &NodeCommandName| {
+            by_name.and_then(|named| named.get(name.key())).is_some()
+                || config.commands.0.contains_key(name.key())
+        };
+        NodeCommandName::STANDARD.into_iter().filter(is_defined).collect()
+    }
+
+    /// Refuses a fault whose command neither the description nor the campaign defines. Otherwise the nemesis would run another standard
+    /// command in its place.
+    fn check_commands(&self, config: &TestConfig) -> Result<(), ConfigError> {
+        let invalid = |option, problem| Err(ConfigError::Invalid { option, problem });
+        let defined = self.standard_commands(config);
+        let mut missing = NodeCommandName::STANDARD.to_vec();
+        missing.retain(|name| !defined.contains(name));
+        for kind in config.fault_kinds()? {
+            let has_own = kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
+            let names_missing = missing.iter().any(|name| kind.name() == format!("application-{name}"));
+            if names_missing || !(has_own || self.has_commands_for(kind.family())) {
+                return invalid(
+                    "--nemesis",
+                    format!("`{}` has no `commands` for `{kind}` in its description", self.name),
+                );
+            }
+        }
+        for timed in &config.faults.0 {
+            if let Fault::Application { command, .. } = &timed.fault
+                && missing.contains(command)
+            {
+                let fix = "Add it to `commands.by-name` in its description";
+                return invalid("--faults", format!("`{}` has no command `{command}`. {fix}", self.name));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a fault that waits for a state which the description does not name.
