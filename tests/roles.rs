@@ -69,6 +69,10 @@ fn the_sharded_store_keeps_its_total_when_a_gateway_and_two_leaders_are_killed()
             |event: &Value| event["f"] == "digest" && event["value"]["node"] == replica.as_str();
         assert!(events.iter().any(is_compared), "{replica}");
     }
+    let page = fs::read_to_string(run.join("report/index.html")).unwrap();
+    for label in [r#""role":"gateway""#, r#""role":"follower in shard-2""#, " in oracle"] {
+        assert!(page.contains(label), "{label}");
+    }
 }
 
 #[test]

@@ -133,7 +133,9 @@ fn fails_and_its_control_passes(name: &str, violation: &str) {
     let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     scenario(directory.path(), &format!("run {name}")).expect_code(INVALID).expect_words(&[violation]);
-    scenario(directory.path(), &format!("run {name} --control")).expect_code(0);
+    scenario(directory.path(), &format!("run {name} --control"))
+        .expect_code(0)
+        .expect_words(&["This run is the control"]);
 }
 
 #[requires("python3")]

@@ -40,7 +40,6 @@ struct Page<'a> {
     faults: Vec<Value>,
     kinds: Vec<String>,
     nodes: Vec<Value>,
-    has_leaders: bool,
     /// The keys that are not linearizable, followed by the violated invariants and transactional anomalies.
     violations: Vec<Value>,
     /// (time, source, text).
@@ -125,7 +124,6 @@ pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>) -> String {
         faults: facts.faults.iter().map(|fault| fault_row(facts, fault)).collect(),
         kinds: facts.fault_kinds.iter().map(display_name).collect(),
         nodes: facts.nodes.list.iter().map(node_row).collect(),
-        has_leaders: facts.nodes.has_leaders,
         violations: violations.chain(statements).collect(),
         logs: logs
             .lines
@@ -281,7 +279,7 @@ fn node_row(node: &Node) -> Value {
         .spans
         .iter()
         .map(|span| (span.state.class(), span.from_ns, span.to_ns, shortened(&span.label, 200)));
-    json!({ "name": node.name, "spans": spans.collect::<Vec<_>>() })
+    json!({ "name": node.name, "role": node.role, "spans": spans.collect::<Vec<_>>() })
 }
 
 #[cfg(test)]

@@ -141,12 +141,24 @@ fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
     let is_utc = (-ZONE_STEP_NS / 2..i128::from(end_ns) + ZONE_STEP_NS / 2).contains(&first_ns);
     let zone_ns =
         if is_utc { 0 } else { (first_ns + ZONE_STEP_NS / 2).div_euclid(ZONE_STEP_NS) * ZONE_STEP_NS };
-    let mut time_ns = first_ns;
+    let mut time_ns = first_ns - zone_ns;
     let line = |line| {
-        time_ns = timestamp_ns(line).map_or(time_ns, |unix_ns| unix_ns - origin_ns);
-        ((time_ns - zone_ns).clamp(i64::MIN.into(), i64::MAX.into()) as i64, line)
+        let rest_of_run = time_ns..i128::from(end_ns) + ZONE_STEP_NS;
+        let in_seconds =
+            || unix_seconds_ns(line).map(|unix_ns| unix_ns - origin_ns).filter(|ns| rest_of_run.contains(ns));
+        time_ns = timestamp_ns(line)
+            .map(|unix_ns| unix_ns - origin_ns - zone_ns)
+            .or_else(in_seconds)
+            .unwrap_or(time_ns);
+        (time_ns.clamp(i64::MIN.into(), i64::MAX.into()) as i64, line)
     };
     text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()
+}
+
+/// Reads Unix seconds in parentheses, as in `71:signal-handler (1798548882) Received SIGTERM`, which Redis logs. Returns nanoseconds.
+fn unix_seconds_ns(line: &str) -> Option<i128> {
+    let (digits, _) = line.split_once('(')?.1.split_once(')')?;
+    Some(i128::from(digits.parse::<u32>().ok()?) * 1_000_000_000)
 }
 
 fn timestamp_ns(line: &str) -> Option<i128> {
@@ -263,6 +275,13 @@ mod tests {
         let times: Vec<i64> = timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000_000).collect();
         assert_eq!(times, [-1, -1, 2, 2]);
         assert_eq!(timed("no time\n12:30", ORIGIN_NS, 1), []);
+    }
+
+    #[test]
+    fn unix_seconds_count_as_a_timestamp_only_if_they_are_close_to_the_run() {
+        let log = "1:M 21 Nov 2026 05:33:57.250 * Ready\nerror (28)\n1:signal-handler (1795232046) Received SIGTERM\nid (1895232046)";
+        let times: Vec<i64> = timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000).collect();
+        assert_eq!(times, [1_250, 1_250, 10_000, 10_000]);
     }
 
     #[test]

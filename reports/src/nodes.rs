@@ -46,6 +46,9 @@ pub(crate) struct Span {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub name: String,
+    /// What the node is while it is up and does not lead: `follower`, `follower in shard-1`, or the name of a group without leaders, such as
+    /// `gateway`. Empty if that is unknown.
+    pub role: String,
     /// Sorted by state, then by time.
     pub spans: Vec<Span>,
 }
@@ -62,8 +65,6 @@ pub(crate) struct Nodes {
     pub list: Vec<Node>,
     /// For each operation, the position of its node in `list`.
     pub of_operation: Vec<Option<u8>>,
-    /// Whether leaders were observed. If so, a node that does not lead is a follower.
-    pub has_leaders: bool,
     /// The group of each node, in a system with roles.
     pub groups: BTreeMap<String, String>,
 }
@@ -84,7 +85,11 @@ impl Nodes {
         let served: Vec<Option<&Value>> =
             sources.operations.iter().map(|operation| node_field(sources.history, operation)).collect();
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
-        let list = names(sources, &distinct).into_iter().map(|name| Node { name, spans: Vec::new() });
+        let list = names(sources, &distinct).into_iter().map(|name| Node {
+            name,
+            role: String::new(),
+            spans: Vec::new(),
+        });
         let groups = labrys_checker::observer::groups(sources.history).unwrap_or_default();
         let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
         let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
@@ -116,7 +121,7 @@ impl Nodes {
         spans.sort_by_key(|span| span.from_ns.max(from_ns));
         let is_role =
             |span: &&Span| span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down);
-        let role = (self.has_leaders && !spans.iter().any(is_role)).then(|| "follower".to_owned());
+        let role = (!node.role.is_empty() && !spans.iter().any(is_role)).then(|| node.role.clone());
         let label =
             |span: &&Span| format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label);
         let has_restarted = spans.last().is_some_and(|span| span.state == State::Down && span.to_ns < to_ns);
@@ -214,8 +219,10 @@ impl Nodes {
     }
 
     fn add_leaders(&mut self, sources: &Sources<'_>) {
+        let mut led = BTreeSet::new();
         for (leader, to_ns) in leaderships(sources) {
-            self.has_leaders = true;
+            let group = self.groups.get(&leader.node).map(display_name);
+            led.insert(group.clone());
             let Some(position) = self.position(&leader.node) else { continue };
             // In a system with terms, a leader loses its leadership when it goes down. In a system without terms, a primary may still be
             // the primary after a restart, so going down ends its leadership only if it stays down until that would have ended anyway.
@@ -223,8 +230,17 @@ impl Nodes {
             let down = down.filter(|span| leader.term.is_some() || span.to_ns >= to_ns);
             let down = down.map(|span| span.from_ns).filter(|at| *at > leader.time_ns);
             let to_ns = down.fold(to_ns, u64::min);
-            let label = leader.term.map_or("leader".to_owned(), |term| format!("leader of term {term}"));
+            let mut label = leader.term.map_or("leader".to_owned(), |term| format!("leader of term {term}"));
+            label.extend(group.map(|group| format!(" in {group}")));
             self.add(&leader.node, State::Leader, (leader.time_ns, to_ns), label);
+        }
+        for node in &mut self.list {
+            let group = self.groups.get(&node.name).map(display_name);
+            node.role = match (led.contains(&group), group) {
+                (true, Some(group)) => format!("follower in {group}"),
+                (true, None) => "follower".to_owned(),
+                (false, group) => group.unwrap_or_default(),
+            };
         }
     }
 }

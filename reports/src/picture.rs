@@ -14,7 +14,7 @@ use crate::describe::{self, Times, clean, display_key, display_name, shortened, 
 use crate::facts::{Facts, outcome};
 use crate::faults::Fault;
 use crate::plots::{hex, px, shade, step};
-use crate::proof::{Proof, Statement};
+use crate::proof::{Part, Proof, Statement};
 use crate::summary;
 use crate::violations::{Violation, find};
 
@@ -114,12 +114,9 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
         },
     };
     let mut roles = violation.map(|violation| roles(facts, violation)).unwrap_or_default();
-    roles.extend(
-        statement
-            .iter()
-            .flat_map(|statement| &statement.proof.operations)
-            .map(|shown| (shown.position, Role::Offending)),
-    );
+    roles.extend(statement.iter().flat_map(|statement| &statement.proof.operations).map(|shown| {
+        (shown.position, if shown.part == Part::Context { Role::Context } else { Role::Offending })
+    }));
     let invoked_before =
         |time_ns| facts.operations.partition_point(|operation| operation.invoke_time_ns() < time_ns);
     let is_crowded = statement.is_some()
@@ -127,7 +124,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let mut lanes: BTreeMap<u32, Vec<(usize, Role)>> = BTreeMap::new();
     for (position, operation) in facts.operations.iter().enumerate() {
         let role = roles.get(&position).copied().unwrap_or(Role::Context);
-        if is_shown(operation, role, violation, scale) && !(is_crowded && role == Role::Context) {
+        if is_shown(operation, role, violation, scale) && (!is_crowded || roles.contains_key(&position)) {
             lanes.entry(facts.lanes.of_operation[position]).or_default().push((position, role));
         }
     }

@@ -248,7 +248,8 @@ pub(crate) fn statements<'a>(
         let last =
             last.filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
         let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
-        // A `#` need not refer to an operation, e.g. in a quoted log line. So draw only operations on the same key as the first event.
+        // A `#` need not refer to an operation, e.g. in a quoted log line. So it counts only if the first event is an operation
+        // too, and has the same key.
         let key_of = |index: &u64| find(operations, *index).map(|position| operations[position].key());
         let key = events.first().and_then(key_of);
         let context = mentioned(what).filter(|index| key.is_some() && key_of(index) == key);

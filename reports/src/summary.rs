@@ -480,7 +480,7 @@ fn violated_invariants(out: &mut String, facts: &Facts<'_>, paint: Paint) {
 pub(crate) fn statement(what: &str, events: &[u64]) -> String {
     let named: Vec<String> = events.iter().take(10).map(|index| format!("#{index}")).collect();
     let events = if named.is_empty() { String::new() } else { format!("  (events {})", named.join(", ")) };
-    format!("{}{events}", one_line(what))
+    format!("{}{events}", shortened(what, 2 * TEXT_LIMIT))
 }
 
 fn exercised(out: &mut String, facts: &Facts<'_>) {

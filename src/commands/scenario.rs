@@ -124,12 +124,16 @@ fn run_textbook(Bug { name, summary, control_is, report, .. }: &Bug, arguments: 
         let hint = "fails by default, and its picture is report/timeline.svg in the run directory";
         return Err(Failure::usage(anyhow!("--defect and --svg are for Raft scenarios. `{name}` {hint}")));
     }
-    eprintln!("{name}: {summary}\nWith --control: {control_is}\nSee docs/textbook.md, and {report}");
+    let (lead, test_name, option) = match arguments.control {
+        true => ("This run is the control", format!("{name}-control"), " --control"),
+        false => ("With --control", name.clone(), ""),
+    };
+    eprintln!("{name}: {summary}\n{lead}: {control_is}\nSee docs/textbook.md, and {report}");
     eprintln!(
-        "This runs the built-in copy. To run your edits in a clone: labrys test --system systems/textbook --bug {name}\n"
+        "This runs the built-in copy. To run your edits in a clone: labrys test --system systems/textbook --bug {name}{option}\n"
     );
     let mut test = Command::new(std::env::current_exe()?);
-    test.args(["test", "--system", TEXTBOOK, "--bug", name, "--name", name]);
+    test.args(["test", "--system", TEXTBOOK, "--bug", name, "--name", &test_name]);
     test.args(arguments.control.then_some("--control")).args(arguments.json.then_some("--json"));
     if let Some(out) = &arguments.out {
         test.arg("--out").arg(out);

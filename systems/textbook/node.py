@@ -3,7 +3,7 @@
 Nodes are numbered from 1. They call each other's methods over UDP, so a message may be lost, delayed or reordered. Nothing is
 retransmitted, and duplicates are dropped. A method runs without interruption until its next `await`.
 """
-import asyncio, importlib, inspect, json, os, sys, traceback
+import asyncio, datetime, importlib, inspect, json, os, sys, traceback
 
 from clock import Clock
 
@@ -69,6 +69,10 @@ class Node(asyncio.DatagramProtocol):
     async def request(self, f, key, value):
         """Performs a client's operation and returns its result, or raises Rejected or Timeout."""
         raise NotImplementedError
+
+    def log(self, text):
+        """Writes a line that the report shows on its timeline."""
+        print(datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ"), text, flush=True)
 
     async def call(self, node, method, *arguments, timeout=0.4):
         """Runs `method` on `node` and returns its result, or raises Rejected or Timeout. Tuples arrive as lists."""

@@ -29,5 +29,7 @@ class UndoLog(TryConfirmCancel):
     def cancel(self, txn, key, account, amount):
         changes = {("state", txn, account): "cancelled"}
         if self.state(txn, account) == "tried":
-            changes.update({("balance", key, account): self.disk["undo", txn, account], ("lock", key, account): None})
+            old = self.disk["undo", txn, account]
+            self.log(f"undo of {amount:+} on key {key}: account {account} goes from {self.balance(key, account)} back to {old}")
+            changes.update({("balance", key, account): old, ("lock", key, account): None})
         self.disk.update(changes)

@@ -165,7 +165,12 @@ fn instead_of(possible: &[&Value], missed: Option<&Written<'_>>, drawn: Option<&
 fn listed(values: &[&Value]) -> String {
     let mut items: Vec<String> = values.iter().take(VALUES_LIMIT).map(ToString::to_string).collect();
     if values.len() > VALUES_LIMIT {
-        items.push(format!("{} more", values.len() - VALUES_LIMIT));
+        let others = values.len() - VALUES_LIMIT;
+        items.push(if others == 1 {
+            "one other value".to_owned()
+        } else {
+            format!("one of {others} other values")
+        });
     }
     match items.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),

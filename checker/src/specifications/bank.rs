@@ -66,8 +66,7 @@ pub(super) fn check(
         transfers(operations).flat_map(|transfer| ["from", "to"].map(|end| transfer.value().get(end)));
     let transferring: BTreeSet<Text> = named.flatten().map(account).collect();
     let mut first_read: Option<BTreeSet<Text>> = None;
-    // The invocation time of the last read with the correct total. `None` after the first wrong total.
-    let mut last_correct_at = Some(0);
+    let (mut totals, mut negatives) = (Vec::new(), Vec::new());
     for operation in operations {
         match operation.f() {
             "transfer" => continue,
@@ -102,29 +101,45 @@ pub(super) fn check(
             findings.add("unexpected-account", &[operation], &message);
         }
         let total = sum(&balances);
-        let expected_total = *rules.total.get_or_insert(total);
-        if total == expected_total {
-            last_correct_at = last_correct_at.and(Some(operation.invoked_at()));
-        } else {
-            let matching = last_correct_at
-                .take()
-                .map(|since| half_applied(operations, since, operation, total - expected_total));
-            let hint = name_matching(&matching.unwrap_or_default());
-            let message = format!("the sum of all balances was {total} instead of {expected_total}{hint}");
-            findings.add("wrong-total", &[operation], &message);
-        }
-        if let Some((_, negative)) =
-            balances.iter().find(|(_, balance)| *balance < 0).filter(|_| !rules.allows_negative)
-        {
-            let allowed = "If that is allowed, use --initial '{:negative-balances true}'";
-            findings.add(
-                "negative",
-                &[operation],
-                &format!("an account had the balance {negative}. {allowed}"),
-            );
-        }
+        rules.total.get_or_insert(total);
+        totals.push((operation, total));
+        let negative = balances.iter().find(|(_, balance)| *balance < 0).filter(|_| !rules.allows_negative);
+        negatives.extend(negative.map(|(_, balance)| (operation, *balance)));
+    }
+    if let Some(expected) = rules.total {
+        check_totals(operations, totals, expected, findings);
+    }
+    // Negative balances come last, so that a read that also has a wrong total is reported for that.
+    for (read, balance) in negatives {
+        let allowed = "If that is allowed, use --initial '{:negative-balances true}'";
+        findings.add("negative", &[read], &format!("an account had the balance {balance}. {allowed}"));
     }
     Ok(())
+}
+
+/// Compares the total of each read with `expected`. For the first wrong read to complete, also says what happened since the last correct
+/// one.
+fn check_totals(
+    operations: &[Operation<'_>],
+    mut totals: Vec<(&Operation<'_>, i128)>,
+    expected: i128,
+    findings: &mut Findings,
+) {
+    totals.sort_by_key(|(read, _)| read.completed_at());
+    let first_wrong = totals.iter().position(|(_, total)| *total != expected);
+    for (position, (read, total)) in totals.iter().enumerate().filter(|(_, (_, total))| *total != expected) {
+        let mut message = format!("the sum of all balances was {total} instead of {expected}");
+        if Some(position) == first_wrong {
+            let mut correct = totals[..position].iter().map(|(correct, _)| correct);
+            let last_correct = correct.rfind(|correct| correct.completed_at() < Some(read.invoked_at()));
+            message.extend(
+                last_correct.map(|correct| format!(". It was still correct in #{}", correct.invoke_index())),
+            );
+            let since = last_correct.map_or(0, |correct| correct.invoked_at());
+            message += &name_matching(&half_applied(operations, since, read, total - expected));
+        }
+        findings.add("wrong-total", &[read], &message);
+    }
 }
 
 fn transfers<'a, 'h>(operations: &'a [Operation<'h>]) -> impl Iterator<Item = &'a Operation<'h>> {

@@ -15,7 +15,7 @@ pub(super) struct Findings {
     pub key: Option<String>,
     /// In a run of Labrys, the index of the event after which the system has recovered and the final reads begin.
     pub recovered_at: Option<u64>,
-    /// Violations by kind, in order of discovery.
+    /// Violations by kind.
     kinds: Vec<Kind>,
     statistics: BTreeMap<String, serde_json::Value>,
     /// The number of results that could have revealed a violation.
@@ -28,7 +28,8 @@ pub(super) struct Findings {
 struct Kind {
     name: &'static str,
     count: u64,
-    examples: Vec<Evidence>,
+    /// The earliest violations, each with the time at which its last operation completed. Sorted by that time.
+    examples: Vec<(u64, Evidence)>,
 }
 
 impl Findings {
@@ -46,11 +47,17 @@ impl Findings {
         });
         let kind = &mut self.kinds[position];
         kind.count += 1;
-        if kind.examples.len() < MAX_EXAMPLES {
+        let ends =
+            operations.iter().map(|operation| operation.completed_at().unwrap_or(operation.invoked_at()));
+        let at = ends.max().unwrap_or(u64::MAX);
+        let rank = kind.examples.partition_point(|(other, _)| *other <= at);
+        if rank < MAX_EXAMPLES {
             let events = operations.iter().map(|operation| operation.invoke_index()).collect();
             let location = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
             // `verdict` puts the anomaly's name in front.
-            kind.examples.push(Evidence::Broken { what: format!("{location}: {message}"), events });
+            kind.examples
+                .insert(rank, (at, Evidence::Broken { what: format!("{location}: {message}"), events }));
+            kind.examples.truncate(MAX_EXAMPLES);
         }
     }
 
@@ -82,20 +89,23 @@ impl Findings {
         self.statistics.insert(name.to_owned(), all);
     }
 
+    /// Returns the verdict. Its reason is the violation whose operations completed first, because later ones often follow from it.
     pub fn verdict(mut self, name: &str) -> CheckVerdict {
+        self.kinds.sort_by_key(|kind| kind.examples.first().map(|(at, _)| *at));
         let count = |kind: &Kind| format!("{} × {}", kind.count, anomaly(name, kind.name).to_lowercase());
         let totals = match self.kinds.iter().map(|kind| kind.count).sum() {
             1 => String::new(),
             _ => format!(" In total: {}.", Vec::from_iter(self.kinds.iter().map(count)).join(", ")),
         };
         for kind in &mut self.kinds {
-            for example in &mut kind.examples {
+            for (_, example) in &mut kind.examples {
                 if let Evidence::Broken { what, .. } = example {
                     *what = format!("{}{what}", anomaly(name, kind.name));
                 }
             }
         }
-        let first = self.kinds.iter().flat_map(|kind| &kind.examples).next().and_then(Evidence::statement);
+        let first = self.kinds.iter().flat_map(|kind| &kind.examples).next();
+        let first = first.and_then(|(_, example)| example.statement());
         let (validity, reason) = match first {
             Some((what, _)) => (Validity::Invalid, format!("{what}.{totals}")),
             None if self.observations == 0 => (
@@ -111,7 +121,8 @@ impl Findings {
         for kind in &self.kinds {
             statistics.insert(kind.name.to_owned(), kind.count.into());
         }
-        let evidence = self.kinds.into_iter().flat_map(|kind| kind.examples).collect();
+        let evidence =
+            self.kinds.into_iter().flat_map(|kind| kind.examples).map(|(_, example)| example).collect();
         CheckVerdict { evidence, statistics, ..CheckVerdict::new(name, validity, reason, Vec::new()) }
     }
 }

@@ -110,7 +110,7 @@ fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
         ),
         (
             format!("{during}; 3 inv w4; 4 inv w5; 5 inv r; 5 ok 9; 0 ok; 1 ok; 2 ok; 3 ok; 4 ok"),
-            "Read of an unwritten value: #5 (process 5) read 9, but only 0, 1, 2, 3 or 2 more was possible. No operation wrote 9.",
+            "Read of an unwritten value: #5 (process 5) read 9, but only 0, 1, 2, 3 or one of 2 other values was possible. No operation wrote 9.",
         ),
     ] {
         let verdict = verdict_on(&text);

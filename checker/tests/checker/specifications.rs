@@ -96,7 +96,7 @@ fn a_wrong_total_names_the_recent_transfers_of_the_missing_amount() {
         check_operations("bank", None, &parse(&format!("{before}\n {transfers}\n 0 read → {{0 90, 1 5}}")))
             .reason
     };
-    let wrong = "Wrong total: the sum of all balances was 95 instead of 100.";
+    let wrong = "Wrong total: the sum of all balances was 95 instead of 100. It was still correct in #2.";
     let (five, two) = (
         "1 transfer {:from 0, :to 1, :amount 5} → fail\n",
         "1 transfer {:from 0, :to 1, :amount 2} → fail\n",
@@ -107,6 +107,28 @@ fn a_wrong_total_names_the_recent_transfers_of_the_missing_amount() {
     );
     assert_eq!(reason(two), wrong, "no transfer since the last correct read matches");
     assert_eq!(reason(&five.repeat(4)), wrong, "too many transfers match");
+}
+
+#[test]
+fn the_reason_is_the_violation_that_completed_first() {
+    let mut ops = parse(&format!(
+        "0 read → {{0 50, 1 50}}\n{} 0 read → {{0 50, 1 49}}",
+        "1 read → {0 101, 1 -1}\n 1 read → {0 0}\n".repeat(12)
+    ));
+    // All reads between the first and the last are slow.
+    for (process, slow) in (1..).zip(&mut ops[1..25]) {
+        (slow.process, slow.completed) = (process, 100 + process);
+    }
+    let verdict = check_operations("bank", None, &ops);
+    assert!(
+        verdict.reason.starts_with(
+            "Wrong total: the sum of all balances was 99 instead of 100. It was still correct in #0."
+        ),
+        "{verdict:#?}"
+    );
+    assert_eq!(verdict.evidence.len(), 20);
+    let both = check_operations("bank", None, &parse("0 read → {0 50, 1 50}\n 0 read → {0 105, 1 -10}"));
+    assert!(both.reason.starts_with("Wrong total"), "{}", both.reason);
 }
 
 #[test]

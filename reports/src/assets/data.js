@@ -51,7 +51,6 @@
       kinds: raw.kinds,
       faults: raw.faults,
       nodes: raw.nodes,
-      hasLeaders: raw.has_leaders,
       violations: raw.violations,
       logs: raw.logs,
       duration: Math.max(raw.end, clientEnd, 1),
@@ -205,7 +204,7 @@
   function describeNode(data, node, from, to) {
     const spans = node.spans.filter(([, begin, end]) => begin <= to && end >= from);
     const labels = spans.map(([, , , label]) => label);
-    if (data.hasLeaders && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift("follower");
+    if (node.role && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift(node.role);
     return labels.length > 0 ? `${node.name}: ${labels.join(", ")}` : node.name;
   }
 

@@ -275,7 +275,14 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 div { (evidence) }
                 figure {
                     (diagram::html(facts, &statement.proof, None))
-                    @if !statement.proof.operations.is_empty() { figcaption { (NOT_TO_SCALE) } }
+                    @if !statement.proof.operations.is_empty() {
+                        figcaption {
+                            @if statement.proof.operations.iter().any(|shown| shown.part == Part::Context) {
+                                "Dotted bars are not part of the violation; the explanation mentions them. "
+                            }
+                            (NOT_TO_SCALE)
+                        }
+                    }
                 }
             }
             @if is_detailed { (context::html(facts, logs, &statement.proof, &statement.events)) }
@@ -300,7 +307,7 @@ fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Ma
         None => format!("{}: {what}", display_name(&statement.check.checker)),
     };
     let links = html! {
-        @if events.len() > statement.proof.operations.len() {
+        @if events.len() > statement.proof.operations.iter().filter(|shown| shown.part != Part::Context).count() {
             p.soft { (plural(events.len() as u64, "event")) ": " @for index in events.iter().take(200) { (event_link(facts, *index)) " " } }
         }
     };
