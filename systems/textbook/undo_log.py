@@ -30,6 +30,6 @@ class UndoLog(TryConfirmCancel):
         changes = {("state", txn, account): "cancelled"}
         if self.state(txn, account) == "tried":
             old = self.disk["undo", txn, account]
-            self.log(f"undo of {amount:+} on key {key}: account {account} goes from {self.balance(key, account)} back to {old}")
+            self.log(f"key {key}: undoing {amount:+} changes account {account} by {old - self.balance(key, account):+}")
             changes.update({("balance", key, account): old, ("lock", key, account): None})
         self.disk.update(changes)
