@@ -46,8 +46,8 @@ pub(crate) struct Span {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub name: String,
-    /// What the node is while it is up and does not lead: `follower`, `follower in shard-1`, or the name of a group without leaders, such as
-    /// `gateway`. Empty if that is unknown.
+    /// The node's role when it is running and not the leader: `follower`, `follower in shard-1`, or the name of a leaderless group, such as
+    /// `gateway`. Empty if unknown.
     pub role: String,
     /// Sorted by state, then by time.
     pub spans: Vec<Span>,

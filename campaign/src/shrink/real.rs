@@ -250,7 +250,7 @@ fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
 fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
     let faults = schedule.into_iter().filter_map(|fault| {
         let mut planned = fault.planned?;
-        // Keep the command that ran. The plan may leave the command open, or name one that the system lacks.
+        // Keep the command that ran. The plan may have `any-command` or `any-failpoint`, or a command that the system lacks.
         if let (Fault::Application { command, .. }, Fault::Application { command: ran, .. }) =
             (&mut planned.fault, &fault.resolved)
         {
