@@ -179,11 +179,12 @@ fn weight(operation: &Operation<'_>) -> u64 {
     if is_slow || operation.completion().kind() == EventKind::Info { 10 } else { 1 }
 }
 
-/// Adds the wait for recovery, in which no client runs, to an outage that was under way when the main phase ended.
+/// Adds the wait for recovery, in which no client runs, to an outage that was under way when the main phase ended, unless a fault had
+/// caused it. `--recovery-timeout` limits that wait, as it does for a fault that lasts until the end.
 fn extend_over_recovery(outages: &mut [Outage<'_, '_>], run: &Run<'_>) {
     let (Some(recovery), main_end_ns) = (run.recovery, end_ns(run.phases().0)) else { return };
     let is_under_way = |outage: &&mut Outage<'_, '_>| {
-        outage.duration_ns >= SECOND_NS && outage.from_ns + outage.duration_ns == main_end_ns
+        outage.recovery_ns == 0 && outage.duration_ns >= SECOND_NS && outage.from_ns + outage.duration_ns == main_end_ns
     };
     if let Some(outage) = outages.iter_mut().find(is_under_way) {
         outage.duration_ns =

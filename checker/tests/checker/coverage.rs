@@ -226,6 +226,19 @@ fn an_outage_without_a_fault_may_last_five_failover_times() {
 }
 
 #[test]
+fn the_wait_for_recovery_prolongs_only_an_outage_that_no_fault_has_caused() {
+    let down = || Run::default().load(|_, ms| ms > END - 4_000);
+    let reasons = |run: Run| {
+        let run = run.add(END, Observation::recovery(20_000, None).draft());
+        let run = run.add(END + 100, Observation::FinalReads { is_custom: false }.draft());
+        run.ok("write", (END + 10, END + 11)).ok("read", (END + 110, END + 111)).reasons()
+    };
+    let reason = reasons(down());
+    assert!(reason.starts_with("no operation succeeded for 24.0 s"), "{reason}");
+    assert_eq!(reasons(down().fault(1, (END - 4_000, END - 3_000), [true; 2])), "");
+}
+
+#[test]
 fn slow_answers_and_idle_clients_are_no_outage() {
     let slow = Run::default().ok("write", (10, 20_000)).refused("read", 21_000).refused("read", 40_000);
     assert_eq!(slow.ok("read", (41_000, 59_000)).ended().reasons(), "");

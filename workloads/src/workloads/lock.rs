@@ -17,7 +17,7 @@ use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
-use super::{Update, Workload, WorkloadOptions};
+use super::{Round, Update, Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
 use crate::register::read;
@@ -65,13 +65,14 @@ impl LockOp {
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let acquire = Update::Add(|key, _| Op::new("acquire", Value::Int(TTL_MS.0)).on_key(key));
     options
-        .per_key_workload(NAME, |_, seed, _| Holders::new(seed).boxed(), |_| read())
+        .per_key_workload(NAME, |_, seed, round| Holders::new(seed, round).boxed(), |_| read())
         .updating_old_keys(options, acquire)
 }
 
 /// Generator for the current and former holders of one lock.
 struct Holders {
     rng: Rng,
+    round: Round,
     /// Recent tokens, newest last.
     tokens: Vec<Value>,
     /// The last value written. Values are unique.
@@ -79,15 +80,17 @@ struct Holders {
 }
 
 impl Holders {
-    fn new(seed: Seed) -> Holders {
-        Holders { rng: seed.rng(), tokens: Vec::new(), written: 0 }
+    fn new(seed: Seed, round: Round) -> Holders {
+        Holders { rng: seed.rng(), round, tokens: Vec::new(), written: 0 }
     }
 
     fn next_op(&mut self) -> Op {
         let roll = self.rng.random_range(0..50);
+        // The final phase waits for a release that succeeds. If clients are slow, a lock would expire before a rare one comes.
+        let releases = if self.round == Round::Again { 12 } else { 1 };
         match self.tokens.last() {
             _ if roll < 12 => read(),
-            Some(newest) if roll == 12 => Op::new("release", newest.clone()),
+            Some(newest) if roll < 12 + releases => Op::new("release", newest.clone()),
             Some(newest) if roll < 40 => {
                 let is_late = self.rng.random_range(0..4) == 0;
                 let position = self.rng.random_range(0..self.tokens.len());
