@@ -309,6 +309,29 @@ fn a_system_that_does_not_start_is_reported_with_its_command_and_its_last_lines(
 
 #[requires("python3")]
 #[test]
+fn a_command_that_never_forms_the_cluster_ends_with_the_recovery_timeout() {
+    let directory = example();
+    let file = directory.path().join("my-db/system.toml");
+    let description = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!("form-cluster = [['sleep', '9999']]\n{description}")).unwrap();
+    run(directory.path(), "sim --system ./my-db --nodes 1 --seed 1 --recovery-timeout 5s")
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["`sleep 9999`", "raise --recovery-timeout"]);
+}
+
+#[requires("python3")]
+#[test]
+fn a_description_above_the_working_directory_replays() {
+    let directory = example();
+    let below = directory.path().join("below");
+    fs::create_dir(&below).unwrap();
+    let options = "--nodes 1 --seed 1 --swarm false --nemesis none --time-limit 1s --rate 20 --concurrency 4";
+    run(&below, &format!("sim --system ../my-db {options}")).expect_code(0);
+    run(&below, "sim labrys-runs/latest/test.toml").expect_code(0).expect_words(&["replayed: identical"]);
+}
+
+#[requires("python3")]
+#[test]
 fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let directory = example();
     // The server appends one line per write. The existing data is under key 0, which Labrys would overwrite if it chose keys as it does

@@ -41,7 +41,7 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
     if !cluster.system.description.form_cluster.is_empty() {
         let all = 0..cluster.node_names().len();
         wait(cluster, "accepting connections", within, |_| cluster.accepts_connections(all.clone())).await?;
-        cluster.form().await?;
+        cluster.form(within).await?;
     }
     wait_until_ready(cluster, within).await
 }

@@ -12,8 +12,8 @@ use super::Cluster;
 use super::health::CHECK_TIMEOUT;
 use crate::system::{NodeStatus, StatusSource};
 
-/// Timeout for the commands that prepare a node or form the cluster.
-const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Timeout for the commands that prepare a node.
+pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and runs the remaining arguments.
 const START: &str = "cd \"$1\" 2> /dev/null; PATH=\"$2$PATH\"; shift 2; exec \"$@\"";
@@ -43,13 +43,13 @@ impl Cluster {
         }
     }
 
-    /// Runs commands that set up `node`, in order.
-    pub(super) async fn run_all(&self, node: usize, lines: Vec<CommandLine>) -> Result<()> {
+    /// Runs commands that set up `node`, in order. Each may take as long as `within`.
+    pub(super) async fn run_all(&self, node: usize, lines: Vec<CommandLine>, within: Duration) -> Result<()> {
         for line in lines {
             let first_line = line.words.join(" ").lines().next().unwrap_or_default().to_owned();
             let _step = self.begin_step(format!("running `{first_line}` on {}", self.node_names()[node]));
             self.blocking(move |processes| {
-                Ok(line.run(processes.nodes[node].host.as_ref(), PREPARE_TIMEOUT)?)
+                Ok(line.run(processes.nodes[node].host.as_ref(), within)?)
             })
             .await?;
         }

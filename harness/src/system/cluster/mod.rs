@@ -239,7 +239,7 @@ impl Cluster {
             Ok(())
         })
         .await?;
-        self.run_all(node, lines).await?;
+        self.run_all(node, lines, commands::PREPARE_TIMEOUT).await?;
         self.blocking(move |processes| {
             let NodeProcess { host, data_directory, spec, .. } = &processes.nodes[node];
             // Sync, so that the installation survives a power cut as it would in production.
@@ -251,11 +251,15 @@ impl Cluster {
         .await
     }
 
-    /// Runs the `form-cluster` commands on the first node.
-    pub async fn form(&self) -> Result<()> {
+    /// Runs the `form-cluster` commands on the first node. Each may take as long as `within`.
+    pub async fn form(&self, within: Duration) -> Result<()> {
         let form = &self.system.description.form_cluster;
         let lines: Vec<CommandLine> = form.iter().map(|line| self.line(0, line)).collect();
-        self.run_all(0, lines).await
+        let (began, result) = (std::time::Instant::now(), self.run_all(0, lines, within).await);
+        result.map_err(|error| {
+            let fix = ". If `form-cluster` needs longer, raise --recovery-timeout";
+            if began.elapsed() < within { error } else { anyhow::anyhow!("{error:#}{fix}") }
+        })
     }
 
     /// Starts the daemon on `node`, without waiting until it is ready.
