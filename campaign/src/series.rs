@@ -114,7 +114,8 @@ impl Series {
         }
     }
 
-    fn stops_at(&self, result: &RunResult) -> bool {
+    /// Returns whether no further run starts after this one.
+    pub fn stops_at(&self, result: &RunResult) -> bool {
         result.is_usage_error || !self.keep_going && (result.is(Validity::Invalid) || result.error.is_some())
     }
 }

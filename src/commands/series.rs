@@ -157,7 +157,9 @@ fn execute(options: &TestOptions, series: &Series, runner: &Runner) -> Vec<RunRe
         if !run.is(Validity::Valid) || !is_simulated(options) {
             progress::suspend(|| println!("seed {}: {run}", run.seed));
         }
-        progress.add(run);
+        if !series.stops_at(run) {
+            progress.add(run);
+        }
     })
 }
 

@@ -118,7 +118,7 @@ impl<'a> RealRuns<'a> {
         let (mut best, mut before) = (config.clone(), None);
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
-            let Some(failed) = self.choose(failures(config, &directory)?) else {
+            let Some(failed) = self.choose(failures(&directory.read_config()?, &directory)?) else {
                 let what = self.violates.as_ref().map_or("fail".to_owned(), |name| format!("violate {name}"));
                 bail!("{}: nothing to shrink, because the run did not {what}", path.display());
             };

@@ -143,13 +143,17 @@ pub fn environment_exit(history: &History) -> Option<String> {
 fn quoted_log(log: &[String], log_file: Option<&str>) -> String {
     let log_file = log_file.unwrap_or("its log");
     let lines: Vec<&str> = log.iter().map(String::as_str).collect();
-    let last_line = lines.iter().rev().map(|line| line.trim()).find(|line| !line.is_empty());
-    match (reason_in_log(&lines), last_line) {
+    let last_lines = || lines.iter().rev().map(|line| line.trim()).filter(|line| !line.is_empty());
+    // An error can take several lines. Earlier ones are common under faults, and say nothing about the exit.
+    let error = last_lines().take(LINES_OF_AN_ERROR).find(|line| line.to_lowercase().contains("error"));
+    match (reason_in_log(&lines), error.or_else(|| last_lines().next())) {
         (Some(reason), _) => format!("; {log_file} says: {reason}"),
         (None, Some(line)) => format!("; {log_file} ends: {line}"),
         (None, None) => String::new(),
     }
 }
+
+const LINES_OF_AN_ERROR: usize = 3;
 
 /// Keywords that mark the cause of a crash in a log, most specific first. They only select the line to quote, and never affect a
 /// verdict.

@@ -123,6 +123,8 @@ fn a_crash_is_reported_with_its_cause_from_the_log() {
             "says: panicked at wal.rs:10:5: index out of bounds",
         ),
         (&["Traceback (most recent call last):", "KeyError: 7"], "ends: KeyError: 7"),
+        (&["ERROR cannot read", "File { id: 1 }"], "ends: ERROR cannot read"),
+        (&["error: no peer", "a", "b", "bye"], "ends: bye"),
     ] {
         let (f, value) = exit("n2", "signal 6", false, log);
         let Value::Map(fields) = value else { panic!("a map") };
