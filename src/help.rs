@@ -30,7 +30,7 @@ const HEADINGS: &[(&str, &str)] = &[
 ];
 
 /// Options that do not apply to the simulator.
-const REAL_NODES_ONLY: &str = "system testbed hosts fail-fast repeat";
+const REAL_NODES_ONLY: &str = "hosts attach fail-fast repeat";
 
 /// Lays out the help of all commands.
 pub fn apply(command: Command) -> Command {
@@ -54,7 +54,7 @@ pub fn apply(command: Command) -> Command {
             with_catalog(with_options(test, common, ""))
         })
         .mut_subcommand("sim", |sim| {
-            let common = "nodes workload nemesis time-limit seed option defect test-count keep-going out";
+            let common = "system nodes workload nemesis time-limit seed option defect test-count keep-going out";
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {
