@@ -57,20 +57,17 @@ const PARTITION: &[KindSpec] = &[
         "partition-inbound",
         "nodes receive nothing from the others, but can send to them",
         |rng, chooser| cut(PartitionShape::Inbound(chooser.any(rng)?), chooser),
-    )
-    .with_stream("partition-deaf"),
+    ),
     KindSpec::new(
         "partition-inbound-data",
         "nodes receive no data, but TCP acknowledgements pass",
         |rng, chooser| cut(PartitionShape::InboundData(chooser.any(rng)?), chooser),
-    )
-    .with_stream("partition-muffled"),
+    ),
     KindSpec::new(
         "partition-outbound",
         "nodes receive from the others, but cannot send to them",
         |rng, chooser| cut(PartitionShape::Outbound(chooser.any(rng)?), chooser),
-    )
-    .with_stream("partition-mute"),
+    ),
     KindSpec::new(
         "partition-client-requests",
         "client requests to some nodes are lost (not over ssh)",
@@ -267,8 +264,7 @@ const CLOCK: &[KindSpec] = &[
         "clock-jump-hours",
         "clocks jump ahead by one to three hours, which breaks leases and ends sessions: even a correct store may fail",
         |rng, chooser| clock_jump(HOUR_MS..=3 * HOUR_MS, rng, chooser),
-    )
-    .with_stream("clock-leap"),
+    ),
     KindSpec::new(
         "clock-skew",
         "the leader's clock runs at half its speed or less, which breaks leases",
@@ -335,8 +331,7 @@ const DISK: &[KindSpec] = &[
         "disk-bit-flip",
         "a bit of one node's disk is flipped; never on a majority in one run",
         |_, chooser| disk(chooser.or(Target::One), DiskFault::FlipBit),
-    )
-    .with_stream("disk-rot"),
+    ),
     KindSpec::new(
         "disk-corruption",
         "bits are flipped, chunks stale or swapped on one node's disk; never on a majority in one run",
@@ -344,8 +339,7 @@ const DISK: &[KindSpec] = &[
             let faults = [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks];
             disk(chooser.or(Target::One), *faults.choose(rng)?)
         },
-    )
-    .with_stream("disk-decay"),
+    ),
     KindSpec::new(
         "disk-truncate",
         "a file of one node is truncated: even a correct store may fail; never on a majority in one run",
@@ -512,14 +506,12 @@ const RESTART: &[KindSpec] = &[
         "restart-empty",
         "one node restarts without its data: even a correct store may fail; never a majority in one run",
         |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Empty }),
-    )
-    .with_stream("restart-wiped"),
+    ),
     KindSpec::new(
         "restart-stale",
         "one node restarts on old data: even a correct store may fail; never a majority in one run",
         |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Stale }),
-    )
-    .with_stream("restart-old"),
+    ),
     KindSpec::new(
         "restart-graceful",
         "processes are asked to exit (SIGTERM) and are restarted",

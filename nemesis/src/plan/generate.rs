@@ -10,8 +10,6 @@ use crate::types::{Fault, Target};
 pub(crate) struct KindSpec {
     pub name: &'static str,
     pub summary: &'static str,
-    /// Label of its random stream: usually the kind's name. The seeds in tests and campaigns were chosen with these labels.
-    pub stream: &'static str,
     pub generate: Generate,
 }
 
@@ -28,7 +26,7 @@ impl KindSpec {
         summary: &'static str,
         generate: fn(&mut Rng, &TargetChooser<'_>) -> Option<Fault>,
     ) -> KindSpec {
-        KindSpec { name, summary, stream: name, generate: Generate::One(generate) }
+        KindSpec { name, summary, generate: Generate::One(generate) }
     }
 
     pub const fn sequence(
@@ -36,11 +34,7 @@ impl KindSpec {
         summary: &'static str,
         generate: fn(&mut Rng, Window) -> Vec<SequenceStep>,
     ) -> KindSpec {
-        KindSpec { name, summary, stream: name, generate: Generate::Sequence(generate) }
-    }
-
-    pub const fn with_stream(self, stream: &'static str) -> KindSpec {
-        KindSpec { stream, ..self }
+        KindSpec { name, summary, generate: Generate::Sequence(generate) }
     }
 }
 

@@ -96,9 +96,8 @@ impl FaultKind {
     /// Returns the label of its random stream.
     pub(crate) fn stream(&self) -> String {
         let plain = match &self.target {
-            None => self.spec.stream.to_owned(),
-            Some(Target::Minority) if self.name() == "partition" => "partition-majority-minority".to_owned(),
-            Some(target) => format!("{}-{target}", self.spec.stream),
+            None => self.name().to_owned(),
+            Some(target) => format!("{}-{target}", self.name()),
         };
         self.style.prefix().to_owned() + &plain
     }
@@ -356,11 +355,11 @@ mod tests {
     fn a_kind_can_be_combined_with_a_target() {
         for (name, stream, target) in [
             ("kill:leader", "kill-leader", "leader"),
-            ("partition:minority", "partition-majority-minority", "minority"),
+            ("partition:minority", "partition-minority", "minority"),
             ("partition:majority", "partition-majority", "majority"),
             (
                 "partition-inbound:leader + one of followers",
-                "partition-deaf-leader + one of followers",
+                "partition-inbound-leader + one of followers",
                 "leader + one of followers",
             ),
             ("disk-full:n2", "disk-full-n2", "n2"),

@@ -56,13 +56,9 @@ pub(super) fn fallback_window(
 ) -> Option<Vec<Scheduled>> {
     let (from_ms, until_ms) = config.fault_period_at(0)?;
     let room_ms = (until_ms - from_ms).checked_sub(MINIMUM_INTERVAL_MS)?;
-    // The fault is drawn before its start and duration, the order for which the seeds in tests were chosen. A sequence
-    // depends on its duration, so the fault is then generated again from a copy of the random number generator.
-    let mut before = rng.clone();
-    let _ = kind.generate(rng, config.window(kind, room_ms.max(1)));
     let at_ms = from_ms + rng.random_range(0..=room_ms / 2);
     let duration_ms = config.times(kind).draw_window(kind, rng).min(until_ms - at_ms);
-    Some(in_window(kind, &mut before, config, at_ms, duration_ms))
+    Some(in_window(kind, rng, config, at_ms, duration_ms))
 }
 
 /// Generates a window's faults, with absolute times but without ids.
