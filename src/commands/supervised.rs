@@ -249,10 +249,7 @@ impl Executions {
 
 fn supervision(config: &TestConfig, system: &System, directory: &Path, trace: PathBuf) -> Result<Config> {
     let (program, here) = (std::env::current_exe()?, std::env::current_dir()?);
-    let is_inherited = |name: &String| {
-        INHERITED.iter().any(|start| name.starts_with(start))
-            || system.description.program_variable.as_ref() == Some(name)
-    };
+    let is_inherited = |name: &String| INHERITED.iter().any(|start| name.starts_with(start));
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let mut environment: BTreeMap<String, String> =

@@ -45,11 +45,6 @@ pub struct Description {
     /// Directories with programs that are not in `PATH`.
     #[serde(default)]
     pub program_directories: Vec<PathBuf>,
-    /// Environment variable with the path of the node's program.
-    pub program_variable: Option<String>,
-    /// Whether the node's program is copied to other machines. Otherwise it must be installed there.
-    #[serde(default)]
-    pub copy_program: bool,
     /// Additional environment variables of a node.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,

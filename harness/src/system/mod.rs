@@ -96,7 +96,7 @@ impl System {
     /// Returns the files to upload to remote machines, given the local path of the node program.
     pub fn upload<'a>(&'a self, program: &'a Path) -> Upload<'a> {
         Upload {
-            program: self.description.copy_program.then_some(program),
+            program: program::is_our_own(self.description.program()).then_some(program),
             directory: self.description.needs_description_directory().then_some(&*self.directory),
         }
     }

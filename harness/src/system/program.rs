@@ -10,15 +10,21 @@ use super::System;
 
 const SHOWN_PLACES: usize = 3;
 
-/// Returns the path of the node program: the selected version's, or the value of `program-variable`. Otherwise searches
+/// Returns whether a program comes with Labrys. Like Labrys itself, it is then copied to other machines.
+pub(super) fn is_our_own(program: &str) -> bool {
+    program.starts_with("labrys-")
+}
+
+/// Returns the path of the node program: the selected version's, or for our own `labrys-NAME` the value of `LABRYS_NAME_BINARY`. Otherwise searches
 /// next to this executable, in `program-directories`, and in `PATH`. The path is empty if all nodes run images.
 pub fn find_program(system: &System) -> Result<PathBuf> {
     let description = &system.description;
     if description.program().is_empty() {
         return Ok(PathBuf::new());
     }
-    let variable = description.program_variable.as_ref().and_then(std::env::var_os).map(PathBuf::from);
-    let named = system.program.clone().or(variable);
+    let variable = format!("{}_BINARY", description.program().to_uppercase().replace('-', "_"));
+    let of_variable = std::env::var_os(variable).filter(|_| is_our_own(description.program()));
+    let named = system.program.clone().or(of_variable.map(PathBuf::from));
     find(system, description.program(), named)
 }
 
