@@ -24,7 +24,7 @@ const SIMULATORS: [TestbedKind; 2] = [TestbedKind::Sim, TestbedKind::Supervised]
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys sim --system etcd --seed 7                      one deterministic run of unmodified programs
+  labrys sim --system etcd --seed 7                      one deterministic run of etcd
   labrys sim --system my-db --test-count 20              twenty seeds of your own system
   labrys sim labrys-runs/latest/test.toml                replay the last run
   labrys sim --seed 42                                   one run of the reference store

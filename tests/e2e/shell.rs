@@ -31,5 +31,16 @@ fn each_listed_command_has_a_manual_page() {
     let pages = directory.path().join("share/man1");
     let page = fs::read_to_string(pages.join("labrys-test.1")).unwrap();
     assert!(page.contains(r"\-\-nemesis"), "{page}");
+    assert!(page.contains(concat!("Labrys ", env!("CARGO_PKG_VERSION"))) && page.contains("DURATION"), "{page}");
     assert!(pages.join("labrys.1").exists() && !pages.join("labrys-nemesis-process.1").exists());
+}
+
+#[test]
+fn the_short_help_lists_the_options_that_its_examples_begin_with() {
+    let directory = tempfile::tempdir().unwrap();
+    for command in ["test", "sim"] {
+        let help = run(directory.path(), &format!("{command} -h")).expect_code(0).stdout;
+        let (options, examples) = help.split_once("Examples:").unwrap();
+        assert!(examples.contains("--system") && options.contains("--system <"), "{help}");
+    }
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use labrys_host::{DaemonSpec, Host, NodeCommand};
@@ -255,10 +255,10 @@ impl Cluster {
     pub async fn form(&self, within: Duration) -> Result<()> {
         let form = &self.system.description.form_cluster;
         let lines: Vec<CommandLine> = form.iter().map(|line| self.line(0, line)).collect();
-        let (began, result) = (std::time::Instant::now(), self.run_all(0, lines, within).await);
+        let (began, result) = (Instant::now(), self.run_all(0, lines, within).await);
         result.map_err(|error| {
             let fix = ". If `form-cluster` needs longer, raise --recovery-timeout";
-            if began.elapsed() < within { error } else { anyhow::anyhow!("{error:#}{fix}") }
+            if began.elapsed() < within { error } else { anyhow!("{error:#}{fix}") }
         })
     }
 
