@@ -54,7 +54,8 @@ pub fn apply(command: Command) -> Command {
             with_catalog(with_options(test, common, ""))
         })
         .mut_subcommand("sim", |sim| {
-            let common = "system nodes workload nemesis time-limit seed option defect test-count keep-going out";
+            let common =
+                "system nodes workload nemesis time-limit seed option defect test-count keep-going out";
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {

@@ -31,7 +31,10 @@ fn each_listed_command_has_a_manual_page() {
     let pages = directory.path().join("share/man1");
     let page = fs::read_to_string(pages.join("labrys-test.1")).unwrap();
     assert!(page.contains(r"\-\-nemesis"), "{page}");
-    assert!(page.contains(concat!("Labrys ", env!("CARGO_PKG_VERSION"))) && page.contains("DURATION"), "{page}");
+    assert!(
+        page.contains(concat!("Labrys ", env!("CARGO_PKG_VERSION"))) && page.contains("DURATION"),
+        "{page}"
+    );
     assert!(pages.join("labrys.1").exists() && !pages.join("labrys-nemesis-process.1").exists());
 }
 

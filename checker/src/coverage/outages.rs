@@ -184,7 +184,9 @@ fn weight(operation: &Operation<'_>) -> u64 {
 fn extend_over_recovery(outages: &mut [Outage<'_, '_>], run: &Run<'_>) {
     let (Some(recovery), main_end_ns) = (run.recovery, end_ns(run.phases().0)) else { return };
     let is_under_way = |outage: &&mut Outage<'_, '_>| {
-        outage.recovery_ns == 0 && outage.duration_ns >= SECOND_NS && outage.from_ns + outage.duration_ns == main_end_ns
+        outage.recovery_ns == 0
+            && outage.duration_ns >= SECOND_NS
+            && outage.from_ns + outage.duration_ns == main_end_ns
     };
     if let Some(outage) = outages.iter_mut().find(is_under_way) {
         outage.duration_ns =

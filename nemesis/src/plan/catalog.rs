@@ -256,10 +256,14 @@ const CLOCK: &[KindSpec] = &[
     KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, chooser| {
         clock_jump(50..=5_000, rng, chooser)
     }),
-    KindSpec::new("clock-jump-back", "wall clocks are set back by up to 5 s; needs libfaketime", |rng, chooser| {
-        let target = chooser.any(rng)?;
-        Some(Fault::Clock { target, change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)) })
-    }),
+    KindSpec::new(
+        "clock-jump-back",
+        "wall clocks are set back by up to 5 s; needs libfaketime",
+        |rng, chooser| {
+            let target = chooser.any(rng)?;
+            Some(Fault::Clock { target, change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)) })
+        },
+    ),
     KindSpec::new(
         "clock-jump-hours",
         "clocks jump ahead by one to three hours, which breaks leases and ends sessions: even a correct store may fail",

@@ -48,10 +48,8 @@ impl Cluster {
         for line in lines {
             let first_line = line.words.join(" ").lines().next().unwrap_or_default().to_owned();
             let _step = self.begin_step(format!("running `{first_line}` on {}", self.node_names()[node]));
-            self.blocking(move |processes| {
-                Ok(line.run(processes.nodes[node].host.as_ref(), within)?)
-            })
-            .await?;
+            self.blocking(move |processes| Ok(line.run(processes.nodes[node].host.as_ref(), within)?))
+                .await?;
         }
         Ok(())
     }
