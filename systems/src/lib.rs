@@ -80,16 +80,12 @@ pub fn names() -> Vec<&'static str> {
 }
 
 /// Loads a built-in system by name, or a description from a file or a directory with a `system.toml`. `NAME@VERSION` selects a
-/// version of a built-in system that was installed with [`install`].
+/// version of a system that was installed with [`install`].
 ///
 /// # Errors
 /// The system does not exist or its description is invalid.
 pub fn find(name: &str) -> Result<System, ConfigError> {
-    let Some((base_name, version)) =
-        name.split_once('@').filter(|(base_name, _)| names().contains(base_name))
-    else {
-        return find_unversioned(name);
-    };
+    let Some((base_name, version)) = split_version(name) else { return find_unversioned(name) };
     let system = find_unversioned(base_name)?;
     let (program, directory) = program_of(&system, version)?;
     if !program.exists() {
@@ -100,6 +96,23 @@ pub fn find(name: &str) -> Result<System, ConfigError> {
     Ok(System { name: name.to_owned(), program: Some(program), ..system })
 }
 
+/// Splits `NAME@VERSION` or `PATH@VERSION`. A path that exists as a whole has no version.
+fn split_version(name: &str) -> Option<(&str, &str)> {
+    let (base, version) = name.rsplit_once('@')?;
+    let is_path = Path::new(base).exists() && !Path::new(name).exists();
+    (is_path || names().contains(&base)).then_some((base, version))
+}
+
+/// Returns the name by which the cache knows a system. Two descriptions in directories of the same name do not share their versions.
+fn name_in_cache(system: &System) -> String {
+    if names().contains(&system.name.as_str()) {
+        return system.name.clone();
+    }
+    let directory = system.directory.canonicalize().unwrap_or_else(|_| system.directory.clone());
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    format!("{name}-{:016x}", Seed(0).fork(&directory.to_string_lossy()).0)
+}
+
 /// Returns the path of the node program in version `version`, and its installation directory.
 fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), ConfigError> {
     let Some(versions) = &system.description.versions else {
@@ -107,7 +120,7 @@ fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), Conf
         return Err(invalid("--system", problem));
     };
     labrys_sanitize::fs::check_name(version).map_err(|problem| invalid("--system", problem))?;
-    let directory = cache().join(format!("{}-{version}", system.name));
+    let directory = cache().join(format!("{}-{version}", name_in_cache(system)));
     let variables = version_variables(version, &directory);
     Ok((PathBuf::from(variables.fill(&versions.program)), directory))
 }
@@ -133,14 +146,14 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
 /// An installer failed, or another program that the system needs is missing.
 pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
     let failed = |problem: String| invalid("install", problem);
-    let versioned = name.split_once('@').filter(|(plain, _)| names().contains(plain));
+    let versioned = split_version(name);
     let system = find_unversioned(versioned.map_or(name, |(plain, _)| plain))?;
     if let Some((_, version)) = versioned {
         let (program, directory) = program_of(&system, version)?;
         if let Some(versions) = system.description.versions.as_ref()
             && !program.exists()
         {
-            let files = directory.with_file_name(format!("{}-installer", system.name));
+            let files = directory.with_file_name(format!("{}-installer", name_in_cache(&system)));
             let unpacked =
                 system.unpacked(&files).map_err(|error| failed(format!("{}: {error}", files.display())))?;
             let mut variables = version_variables(version, &directory);

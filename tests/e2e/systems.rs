@@ -332,6 +332,26 @@ fn a_description_above_the_working_directory_replays() {
 
 #[requires("python3")]
 #[test]
+fn a_description_at_a_path_installs_and_runs_its_own_versions() {
+    let directory = example();
+    let (home, file) = (directory.path(), directory.path().join("my-db/system.toml"));
+    let program = "#!/bin/sh\necho \"in version $1\"; exit 3";
+    fs::write(
+        home.join("my-db/install.sh"),
+        format!("mkdir -p $2; cat > $2/db <<END\n{program}\nEND\nchmod +x $2/db"),
+    )
+    .unwrap();
+    let versions = "versions = { install = ['sh', '{system}/install.sh', '{version}', '{directory}'], program = '{directory}/db' }";
+    fs::write(&file, format!("{versions}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
+    let run = |arguments| finish(labrys(home, arguments).env("XDG_CACHE_HOME", home.join("cache")));
+    let test = "test --system ./my-db@2.1 --nodes 1 --seed 1 --time-limit 1s";
+    run(test).expect_one_clear_error(USAGE, &["labrys system install ./my-db@2.1"]);
+    run("system install ./my-db@2.1").expect_code(0);
+    run(test).expect_code(ENVIRONMENT).expect_words(&["in version 2.1"]);
+}
+
+#[requires("python3")]
+#[test]
 fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let directory = example();
     // The server appends one line per write. The existing data is under key 0, which Labrys would overwrite if it chose keys as it does

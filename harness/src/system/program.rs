@@ -23,7 +23,7 @@ pub fn find_program(system: &System) -> Result<PathBuf> {
         return Ok(PathBuf::new());
     }
     let variable = format!("{}_BINARY", description.program().to_uppercase().replace('-', "_"));
-    let of_variable = std::env::var_os(variable).filter(|_| is_our_own(description.program()));
+    let of_variable = if is_our_own(description.program()) { std::env::var_os(variable) } else { None };
     let named = system.program.clone().or(of_variable.map(PathBuf::from));
     find(system, description.program(), named)
 }
@@ -49,14 +49,16 @@ pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
     first.into_iter().chain(others).collect()
 }
 
-/// Returns the first version number that the description's `version` command prints, or `None` if that fails.
+/// Returns the version number in the first line with digits that the description's `version` command prints, or `None` if that fails.
 pub(super) fn version(system: &System) -> Option<String> {
     let (name, arguments) = system.description.version.as_ref()?.split_first()?;
     let program = if name == "{program}" { find_program(system) } else { find(system, name, None) };
     let output = Command::new(program.ok()?).args(arguments).stdin(Stdio::null()).output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);
+    // A later line may have the version of the compiler.
+    let line = text.lines().find(|line| line.contains(|c: char| c.is_ascii_digit()))?;
     let mut numbers =
-        text.split(|c: char| !c.is_ascii_digit() && c != '.').map(|word| word.trim_matches('.'));
+        line.split(|c: char| !c.is_ascii_digit() && c != '.').map(|word| word.trim_matches('.'));
     numbers.find(|number| number.contains('.')).map(str::to_owned)
 }
 
