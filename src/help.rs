@@ -59,7 +59,11 @@ pub fn apply(command: Command) -> Command {
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {
-            with_options(shrink, "property runs budget file seed defect json", "system fail-fast out")
+            with_options(
+                shrink,
+                "property runs budget repeat file nodes seed defect json",
+                "system fail-fast out",
+            )
         })
 }
 

@@ -28,7 +28,7 @@ use crate::config::{ClockControl, ConfigError, InboundCut, TestConfig, TestbedKi
 use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
-    FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, Withheld, announce, planned, start_nemesis,
+    FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, announce, kept_faults, planned, start_nemesis,
     unplanned_faults,
 };
 use crate::interpreter::{
@@ -416,7 +416,7 @@ impl ActiveRun {
             .preserve_spacing(config.faults.0.is_empty())
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
             .within(OutageBudget::of(config))
-            .asking(is_supervised.then_some(Withheld::now));
+            .asking(is_supervised.then_some(kept_faults));
         let skipped_faults = steps.skipped_faults();
         Ok(ActiveRun {
             recorder,

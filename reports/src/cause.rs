@@ -34,6 +34,9 @@ pub struct Cause {
     pub faults: Vec<Suspect>,
     /// By time: how often it fails if all faults end then.
     pub curve: Vec<(u64, Rate)>,
+    /// Whether the curve has no clear step where the failure becomes likely. The moment is then where it becomes certain.
+    #[serde(default)]
+    pub is_gradual: bool,
     /// What the nodes did around the [moment](Cause::moment), in order.
     pub steps: Vec<Step>,
     /// The report of the run that the times refer to, relative to this report. `None` if it is this one.
@@ -50,9 +53,14 @@ pub struct Rate {
 
 impl Rate {
     /// Returns whether more than half have failed.
-    #[must_use]
-    pub fn is_likely(self) -> bool {
+    fn is_likely(self) -> bool {
         self.failed > self.runs / 2
+    }
+
+    /// Returns whether this is a rate of the times after the moment; see [`Cause::is_gradual`].
+    #[must_use]
+    pub fn is_past_the_moment(self, is_gradual: bool) -> bool {
+        if is_gradual { self.failed == self.runs } else { self.is_likely() }
     }
 
     fn percent(self) -> f64 {
@@ -75,9 +83,9 @@ pub struct Suspect {
     pub from_ns: u64,
     /// When it ended.
     pub to_ns: u64,
-    /// The continuations with all faults.
+    /// The continuations with it.
     pub with: Rate,
-    /// The continuations without this one.
+    /// The continuations without it.
     pub without: Rate,
 }
 
@@ -154,7 +162,7 @@ struct Row {
     time_ns: u64,
     who: String,
     what: String,
-    is_fault: bool,
+    is_marker: bool,
 }
 
 fn time(time_ns: u64) -> String {
@@ -162,11 +170,12 @@ fn time(time_ns: u64) -> String {
 }
 
 impl Cause {
-    /// Returns the neighbouring points of the curve between which the failure has become likely for good.
+    /// Returns the neighbouring points of the curve between which the failure has become likely, or certain, for good.
     #[must_use]
     pub fn moment(&self) -> Option<[(u64, Rate); 2]> {
-        let last_unlikely = self.curve.iter().rposition(|(_, rate)| !rate.is_likely())?;
-        Some([self.curve[last_unlikely], *self.curve.get(last_unlikely + 1)?])
+        let last_before =
+            self.curve.iter().rposition(|(_, rate)| !rate.is_past_the_moment(self.is_gradual))?;
+        Some([self.curve[last_before], *self.curve.get(last_before + 1)?])
     }
 
     /// Keeps of each kind of step the `count` that are closest to the moment.
@@ -188,11 +197,11 @@ impl Cause {
         self.steps = self.closest_steps(STEPS_ON_PAGE);
     }
 
-    /// Returns the closest steps, and the starts and ends of faults among them.
+    /// Returns the closest steps, the starts and ends of faults among them and of needed faults, and the moment.
     fn rows(&self, count: usize) -> Vec<Row> {
         let row = |step: Step| {
             let who = format!("{} {}", display_name(&step.node), step.kind.word());
-            Row { time_ns: step.time_ns, who, what: step.what, is_fault: false }
+            Row { time_ns: step.time_ns, who, what: step.what, is_marker: false }
         };
         let mut rows: Vec<Row> = self.closest_steps(count).into_iter().map(row).collect();
         let times = || {
@@ -202,17 +211,23 @@ impl Cause {
         for fault in &self.faults {
             let ends = [(fault.from_ns, "begins"), (fault.to_ns, "ends")];
             let is_shown = |time_ns: &u64| {
-                shown.contains(time_ns) || (fault.is_needed() == Some(true) && time_ns < shown.start())
+                shown.contains(time_ns) || (fault.is_needed() == Some(true) && *time_ns <= self.shown_ns)
             };
             rows.extend(ends.into_iter().filter(|(time_ns, _)| is_shown(time_ns)).map(|(time_ns, word)| {
                 Row {
                     time_ns,
                     who: "fault".to_owned(),
                     what: format!("{word}: {}", fault.what),
-                    is_fault: true,
+                    is_marker: true,
                 }
             }));
         }
+        rows.extend(self.moment().map(|[_, (time_ns, _)]| Row {
+            time_ns,
+            who: "moment".to_owned(),
+            what: "from here on, ending all faults no longer helps".to_owned(),
+            is_marker: true,
+        }));
         rows.sort_by_key(|row| row.time_ns);
         rows
     }
@@ -313,7 +328,7 @@ impl Cause {
                 figure { (PreEscaped(svg)) }
                 table.log.excerpt {
                     caption { "What the nodes logged, wrote and sent: the steps of each kind that are closest to that moment. All are in steps.json" }
-                    tbody { @for row in self.rows(STEPS_ON_PAGE) { tr.marker[row.is_fault] {
+                    tbody { @for row in self.rows(STEPS_ON_PAGE) { tr.marker[row.is_marker] {
                         td.times { (format!("{:.6} s", seconds(row.time_ns))) }
                         th scope="row" { (row.who) }
                         td { (shortened(&row.what, 400)) }

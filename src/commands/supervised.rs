@@ -21,6 +21,7 @@ use labrys_checker::Checker;
 use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::faults::note_of_kept;
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, Recorded};
@@ -145,12 +146,16 @@ pub fn record(
 }
 
 fn probes(experiment: &Experiment, seed: Seed) -> Probes {
-    let branch = |Continuation { at_ns, number, withheld }| Branch {
+    let branch = |Continuation { at_ns, number, kept }| Branch {
         at: Duration::from_nanos(at_ns),
         seed: seed.fork("continuation").fork_index(at_ns).fork_index(number),
-        note: withheld.to_note(),
+        note: note_of_kept(&kept),
     };
-    Probes { branch: experiment.continuation.map(branch), watch: experiment.watch.clone(), stop_at: None }
+    Probes {
+        branch: experiment.continuation.clone().map(branch),
+        watch: experiment.watch.clone(),
+        stop_at: None,
+    }
 }
 
 /// Replays `run` in this process, which must have one thread. If it reaches the time `at`, calls `visit` as [`labrys_supervisor::inspect`]

@@ -40,8 +40,9 @@ pub enum Request {
     Tick,
     /// Makes the present the origin of the times of [probes](crate::probe).
     Origin,
-    /// Replies with the note of the run's [branch](crate::probe::Branch), or with 0 before it or without one.
-    Note,
+    /// Replies with the number at this position in the note of the run's [branch](crate::probe::Branch). Fails with `ENOENT` if there is
+    /// none, as before the branch.
+    Note(usize),
 }
 
 /// What a rule does to segments.

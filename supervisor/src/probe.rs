@@ -25,14 +25,14 @@ pub struct Probes {
 }
 
 /// A continuation with another seed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
     /// When it begins.
     pub at: Duration,
     /// From then on, the source of all choices.
     pub seed: Seed,
-    /// From then on, the reply to [`Request::Note`](crate::control::Request::Note).
-    pub note: i64,
+    /// From then on, the replies to [`Request::Note`](crate::control::Request::Note).
+    pub note: Vec<i64>,
 }
 
 /// A call by which a program has tried to change a file or to send something. Writes to mapped memory are no calls.

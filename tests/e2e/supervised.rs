@@ -143,10 +143,9 @@ fn a_continuation_shares_the_past_and_not_the_future() {
             |line: &String| serde_json::from_str::<serde_json::Value>(line).unwrap()["time_ns"].as_u64();
         history.lines().map(str::to_owned).partition::<Vec<_>, _>(|line| time_ns(line) < Some(700_000_000))
     };
-    let continued =
-        |withheld| format!(r#"{{"continuation":{{"at_ns":700000000,"number":0,"withheld":"{withheld}"}}}}"#);
+    let continued = |kept| format!(r#"{{"continuation":{{"at_ns":700000000,"number":0,"kept":{kept}}}}}"#);
     let [original, other, calm] =
-        ["{}".to_owned(), continued("Nothing"), continued("All")].map(|it| history(&it));
+        ["{}".to_owned(), continued("[1,2]"), continued("[]")].map(|it| history(&it));
     assert!(original.0.len() > 10 && original.0 == other.0 && original.0 == calm.0, "the pasts differ");
     assert_ne!(original.1, other.1);
     let has_kill = |future: &[String]| future.iter().any(|line| line.contains(r#""f":"kill""#));

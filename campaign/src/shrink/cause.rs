@@ -1,8 +1,10 @@
 //! Finds the [`Cause`] of a failure under the supervisor, by *continuations*: runs that replay the failing one up to some time, and go on with
 //! another seed.
 //!
-//! - The **moment** is found by bisection: the earliest time from which most continuations fail although all faults end then.
-//! - A fault is **needed** if continuations from just before it fail with it, and none does without it.
+//! - The **moment** is found by bisection: the earliest time from which most continuations fail although all faults end then. If the rate
+//!   has no clear step there, as when it stays near a half for long, it is the earliest time from which they all fail.
+//! - A fault is **needed** if continuations from just before it fail with it, and none does without it. Both kinds do without the later
+//!   faults that make no difference, because one of those could cause the same failure in its place.
 //!
 //! A continuation shares the whole past of the failing run, so this also works for a failure that no other seed shows.
 
@@ -10,7 +12,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use labrys_harness::faults::Withheld;
 use labrys_reports::cause::{Cause, Rate, Suspect};
 use serde::{Deserialize, Serialize};
 
@@ -30,14 +31,14 @@ pub struct Experiment {
 }
 
 /// How a run goes on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Continuation {
     /// From when, on the clock of the history.
     pub at_ns: u64,
     /// Distinguishes the seeds of continuations.
     pub number: u64,
-    /// The faults that it does without.
-    pub withheld: Withheld,
+    /// The IDs of the faults that go on. All others end, or never begin.
+    pub kept: Vec<u64>,
 }
 
 /// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be performed, e.g. for lack of time.
@@ -45,63 +46,88 @@ pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 
 /// Fills in the curve of `cause`, and the rates of its faults, whose IDs are `ids`. O(log(duration) + faults) continuations.
 pub(super) fn investigate(cause: &mut Cause, ids: &[u64], perform: Perform<'_>) {
-    cause.curve = curve(cause.shown_ns, perform).into_iter().collect();
+    let mut rates = BTreeMap::new();
+    for is_gradual in [false, true] {
+        cause.is_gradual = is_gradual;
+        bisect(&mut rates, cause.shown_ns, |rate| rate.is_past_the_moment(is_gradual), perform);
+        cause.curve = rates.clone().into_iter().collect();
+        if cause.moment().is_none_or(|[(_, before), (_, after)]| is_clear_step(before, after)) {
+            break;
+        }
+    }
     // The latest first: if time runs out, the untested ones are the least suspect.
+    let mut kept = ids.to_vec();
     for (fault, id) in cause.faults.iter_mut().zip(ids).rev() {
-        examine(fault, *id, perform);
+        let others: Vec<u64> = kept.iter().copied().filter(|other| other != id).collect();
+        examine(fault, &kept, &others, perform);
+        if fault.without.runs > 0 && fault.without.failed == fault.without.runs {
+            kept = others;
+        }
     }
 }
 
+/// Returns whether two rates differ by more than chance would explain. Rates that time has cut short count as clear: there is no more to learn.
+fn is_clear_step(before: Rate, after: Rate) -> bool {
+    before.failed == 0 || after.failed >= before.failed + SEEDS - 1 || before.runs.min(after.runs) < SEEDS
+}
+
 /// Performs further continuations, until `rate` has as many as `runs`.
-fn extend(rate: &mut Rate, runs: u64, (at_ns, withheld): (u64, Withheld), perform: Perform<'_>) {
-    let batch: Vec<_> = (rate.runs..runs).map(|number| Continuation { at_ns, number, withheld }).collect();
+fn extend(rate: &mut Rate, runs: u64, (at_ns, kept): (u64, &[u64]), perform: Perform<'_>) {
+    let batch: Vec<_> =
+        (rate.runs..runs).map(|number| Continuation { at_ns, number, kept: kept.to_vec() }).collect();
     for has_failed in perform(&batch).into_iter().flatten() {
         rate.runs += 1;
         rate.failed += u64::from(has_failed);
     }
 }
 
-fn examine(fault: &mut Suspect, id: u64, perform: Perform<'_>) {
+/// Compares continuations that keep the faults `with`, which include `fault`, and those that keep the faults `without`.
+fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<'_>) {
     let at_ns = fault.from_ns.saturating_sub(RESOLUTION_NS);
-    extend(&mut fault.without, 2, (at_ns, Withheld::One(id)), perform);
+    extend(&mut fault.without, 2, (at_ns, without), perform);
     // A failure that does come back, but seldom, gets more runs.
     for runs in [SEEDS, 3 * SEEDS] {
         if fault.is_needed().is_some() || (fault.with.runs > 0 && fault.with.failed == 0) {
             return;
         }
-        extend(&mut fault.without, runs, (at_ns, Withheld::One(id)), perform);
+        extend(&mut fault.without, runs, (at_ns, without), perform);
         if fault.without.failed == 0 {
-            extend(&mut fault.with, runs, (at_ns, Withheld::Nothing), perform);
+            extend(&mut fault.with, runs, (at_ns, with), perform);
         }
     }
 }
 
-/// Measures the rate at the times that a bisection of `0..=end_ns` visits. Two continuations that agree decide a time at first. The two
-/// times that enclose the step get more, and if that changes a decision, the bisection goes on from there.
-fn curve(end_ns: u64, perform: Perform<'_>) -> BTreeMap<u64, Rate> {
-    let mut rates: BTreeMap<u64, Rate> = BTreeMap::new();
+/// Adds the rates at the times that a bisection of `0..=end_ns` visits, in search of the time from which `is_past` holds. Two continuations
+/// that agree decide a time at first. The two times that enclose the step get more, and if that changes a decision, the bisection goes on
+/// from there.
+fn bisect(
+    rates: &mut BTreeMap<u64, Rate>,
+    end_ns: u64,
+    is_past: impl Fn(Rate) -> bool,
+    perform: Perform<'_>,
+) {
     let measure = |rates: &mut BTreeMap<u64, Rate>, at_ns: u64, runs: u64| {
         let mut rate = rates.get(&at_ns).copied().unwrap_or_default();
         let before = rate.runs;
-        extend(&mut rate, runs, (at_ns, Withheld::All), perform);
+        extend(&mut rate, runs, (at_ns, &[]), perform);
         if (rate.failed, rate.runs) == (1, 2) {
-            extend(&mut rate, 4, (at_ns, Withheld::All), perform);
+            extend(&mut rate, 4, (at_ns, &[]), perform);
         }
         rates.extend((rate.runs > 0).then_some((at_ns, rate)));
         rate.runs > before
     };
     loop {
-        let before_ns = rates.iter().rev().find(|(_, rate)| !rate.is_likely()).map(|(at_ns, _)| *at_ns);
+        let before_ns = rates.iter().rev().find(|(_, rate)| !is_past(**rate)).map(|(at_ns, _)| *at_ns);
         let after_ns = rates.keys().copied().find(|at_ns| Some(*at_ns) > before_ns);
         // The failing run itself says that it is certain at the end, and a run without faults usually passes.
         let (from_ns, to_ns) = (before_ns.unwrap_or(0), after_ns.unwrap_or(end_ns));
         let has_measured = if to_ns - from_ns > RESOLUTION_NS && (before_ns.is_some() || rates.len() < 2) {
-            measure(&mut rates, from_ns.midpoint(to_ns), 2)
+            measure(rates, from_ns.midpoint(to_ns), 2)
         } else {
-            measure(&mut rates, from_ns, SEEDS) || measure(&mut rates, to_ns, SEEDS)
+            measure(rates, from_ns, SEEDS) || measure(rates, to_ns, SEEDS)
         };
         if !has_measured {
-            return rates;
+            return;
         }
     }
 }
@@ -117,12 +143,12 @@ mod tests {
     const SECOND_NS: u64 = 1_000 * MILLISECOND_NS;
 
     /// Investigates a run of 30 s with a fault at each of the seconds 1, 2 and 3. Returns the cause and the number of continuations.
-    fn investigated(budget: u64, fails: impl Fn(Continuation) -> bool) -> (Cause, u64) {
+    fn investigated(budget: u64, fails: impl Fn(&Continuation) -> bool) -> (Cause, u64) {
         let fault = |id| Suspect { from_ns: id * SECOND_NS, ..Suspect::default() };
         let mut cause =
             Cause { shown_ns: 30 * SECOND_NS, faults: [1, 2, 3].map(fault).into(), ..Cause::default() };
         let runs = Cell::new(0);
-        let perform = |it: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(*it));
+        let perform = |it: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(it));
         investigate(&mut cause, &[1, 2, 3], &|batch| batch.iter().map(perform).collect());
         (cause, runs.get())
     }
@@ -134,10 +160,8 @@ mod tests {
     #[test]
     fn the_moment_is_enclosed_wherever_it_is() {
         for moment_ns in (0..300).map(|tenth| tenth * SECOND_NS / 10 + 1).chain([30 * SECOND_NS]) {
-            let (cause, runs) = investigated(u64::MAX, |it| match it.withheld {
-                Withheld::All => it.at_ns >= moment_ns,
-                Withheld::One(id) => id != 2,
-                Withheld::Nothing => true,
+            let (cause, runs) = investigated(u64::MAX, |it| {
+                if it.kept.is_empty() { it.at_ns >= moment_ns } else { it.kept.contains(&2) }
             });
             let [(from_ns, before), (to_ns, after)] = cause.moment().expect("a step");
             assert!(
@@ -153,7 +177,7 @@ mod tests {
     #[test]
     fn chance_failures_before_the_moment_seldom_mislead() {
         let is_found = |trial: &u64| {
-            let is_chance = |it: Continuation| {
+            let is_chance = |it: &Continuation| {
                 Seed(*trial).fork_index(it.at_ns).fork_index(it.number).0.is_multiple_of(5)
             };
             let (cause, _) = investigated(u64::MAX, |it| it.at_ns >= 17 * SECOND_NS || is_chance(it));
@@ -166,6 +190,33 @@ mod tests {
     }
 
     #[test]
+    fn of_two_faults_that_each_suffice_the_first_is_needed() {
+        let (cause, _) = investigated(u64::MAX, |it| {
+            it.at_ns > 2 * SECOND_NS || it.kept.contains(&2) || it.kept.contains(&3)
+        });
+        assert_eq!(needed(&cause), [Some(false), Some(true), Some(false)]);
+    }
+
+    #[test]
+    fn a_rate_that_stays_at_a_half_is_no_moment() {
+        let is_found = |trial: &u64| {
+            let is_heads = |it: &Continuation| {
+                Seed(*trial).fork_index(it.at_ns).fork_index(it.number).0.is_multiple_of(2)
+            };
+            let (cause, _) = investigated(u64::MAX, |it| {
+                it.at_ns >= 17 * SECOND_NS || (it.at_ns >= SECOND_NS && is_heads(it))
+            });
+            // Both steps of the curve are right answers.
+            let encloses = |[(from_ns, _), (to_ns, _)]: [(u64, Rate); 2]| {
+                [SECOND_NS, 17 * SECOND_NS].iter().any(|step_ns| (from_ns..=to_ns).contains(step_ns))
+            };
+            cause.moment().is_some_and(encloses)
+        };
+        let found = (0..200).filter(is_found).count();
+        assert!(found >= 170, "{found}");
+    }
+
+    #[test]
     fn a_failure_that_hangs_on_timing_shows_no_fault_to_be_needed() {
         let (cause, _) = investigated(u64::MAX, |it| it.at_ns > 4 * SECOND_NS);
         assert!(cause.moment().is_some());
@@ -174,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_failure_that_seldom_comes_back_gets_more_runs() {
-        let (cause, _) = investigated(u64::MAX, |it| it.withheld == Withheld::Nothing && it.number % 4 == 0);
+        let (cause, _) = investigated(u64::MAX, |it| it.kept.len() == 3 && it.number % 4 == 0);
         assert_eq!((cause.faults[0].with, cause.faults[0].without.runs), (Rate { failed: 5, runs: 18 }, 18));
         assert_eq!(needed(&cause), [Some(true); 3]);
     }

@@ -16,7 +16,6 @@ use anyhow::{Context, anyhow, bail, ensure};
 use labrys_checker::observer::{AppliedFault, applied_faults};
 use labrys_checker::verdict::{Anomaly, Verdict};
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
-use labrys_harness::faults::Withheld;
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{History, ReadOptions, read_history};
@@ -187,7 +186,7 @@ impl<'a> RealRuns<'a> {
             if interrupt::received().is_some() || self.started.elapsed() >= self.budget {
                 return None;
             }
-            let experiment = Experiment { continuation: Some(*continuation), watch: None };
+            let experiment = Experiment { continuation: Some(continuation.clone()), watch: None };
             let failures = self.with_run(config, Some(&experiment), |run| failures(config, run));
             let failures = failures.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
             interrupt::received()
@@ -227,11 +226,12 @@ impl<'a> RealRuns<'a> {
         if runs == 0 {
             return;
         }
-        let Some(Continuation { at_ns, withheld, .. }) = batch.first() else { return };
-        let faults = match withheld {
-            Withheld::Nothing => "with all faults",
-            Withheld::One(_) => "without the next fault",
-            Withheld::All => "without faults",
+        let Some(Continuation { at_ns, kept, .. }) = batch.first() else { return };
+        let ids: Vec<String> = kept.iter().map(u64::to_string).collect();
+        let faults = if kept.is_empty() {
+            "without faults".to_owned()
+        } else {
+            format!("with only fault {}", ids.join(", "))
         };
         (self.runner.log)(&format!(
             "  from {:.3} s on, {faults}: {failed} of {runs} fail",

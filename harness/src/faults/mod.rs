@@ -8,15 +8,16 @@ mod budget;
 mod driver;
 mod generator;
 mod io_points;
+mod kept;
 mod link;
 mod planned;
 mod start;
-mod withheld;
 
 pub(crate) use budget::OutageBudget;
 pub use driver::{FaultDriver, NemesisSetup, describe};
 pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, step_of};
 pub use io_points::io_point_coverage;
+pub(crate) use kept::kept_faults;
+pub use kept::note_of_kept;
 pub use planned::{announce, planned, unplanned_faults, without_unplanned_faults};
 pub(crate) use start::start_nemesis;
-pub use withheld::Withheld;

@@ -180,7 +180,7 @@ pub struct World {
     /// The true time from which they count, once a program has set it.
     pub origin_ns: Option<i64>,
     /// See [`Request::Note`](crate::control::Request::Note).
-    pub note: i64,
+    pub note: Vec<i64>,
     pub effects: Vec<Effect>,
     seed: Seed,
     /// Threads whose end has been reported, but which are still in `threads`.
@@ -214,7 +214,7 @@ impl World {
             first,
             probes: config.probes.clone(),
             origin_ns: None,
-            note: 0,
+            note: Vec::new(),
             effects: Vec::new(),
             seed: config.seed,
             ended: BTreeMap::new(),

@@ -15,7 +15,6 @@ use labrys_workloads::generator::{
 };
 
 use super::budget::OutageBudget;
-use super::withheld::Withheld;
 use crate::system::ClusterSignals;
 
 /// The effect of a nemesis operation on its fault.
@@ -75,11 +74,14 @@ pub struct PlannedFaults {
     /// Whether the outage budget was spent at the last check.
     is_suspended: bool,
     /// Whom to ask for withheld faults, until there are some, and when to ask next.
-    asks: Option<(fn() -> Withheld, u64)>,
+    asks: Option<(AskForKept, u64)>,
     has_fired: Option<HasFired>,
     /// The faults that may stay armed. For each one that is overdue, when it should have ended and when it was last seen not to have fired.
     armed: BTreeMap<u64, Option<(u64, u64)>>,
 }
+
+/// Returns the IDs of the only faults that go on, once there is such a list. The others are *withheld*.
+type AskForKept = fn() -> Option<Vec<u64>>;
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
 
@@ -240,7 +242,7 @@ impl PlannedFaults {
     }
 
     /// Sets whom to ask for withheld faults: every 10 ms, and before each fault begins.
-    pub(crate) fn asking(self, ask: Option<fn() -> Withheld>) -> PlannedFaults {
+    pub(crate) fn asking(self, ask: Option<AskForKept>) -> PlannedFaults {
         PlannedFaults { asks: ask.map(|ask| (ask, 0)), ..self }
     }
 
@@ -250,30 +252,26 @@ impl PlannedFaults {
         if now_ns < asks_at_ns && self.due(now_ns).is_none() {
             return Some(asks_at_ns);
         }
-        let (withheld, next_ns) = (ask(), now_ns.saturating_add(POLL_INTERVAL_NS));
-        if withheld == Withheld::Nothing {
+        let Some(kept) = ask() else {
+            let next_ns = now_ns.saturating_add(POLL_INTERVAL_NS);
             self.asks = Some((ask, next_ns));
             return Some(next_ns);
-        }
+        };
+        let is_withheld = |id: u64| !kept.contains(&id);
         self.asks = None;
         let to_apply =
             |(_, op): &(u64, Op)| step_of(&op.value).filter(|(_, action)| *action == Action::Apply);
-        let skipped: BTreeSet<u64> = self
-            .steps
-            .iter()
-            .filter_map(to_apply)
-            .map(|(id, _)| id)
-            .filter(|id| withheld.covers(*id))
-            .collect();
+        let skipped: BTreeSet<u64> =
+            self.steps.iter().filter_map(to_apply).map(|(id, _)| id).filter(|id| is_withheld(*id)).collect();
         lock(&self.skipped_faults.0).extend(skipped.iter().map(|id| (*id, self.all[id].clone())));
-        self.armed.retain(|id, _| !withheld.covers(*id));
-        self.waiting.retain(|waiting| !withheld.covers(waiting.fault.id));
+        self.armed.retain(|id, _| !is_withheld(*id));
+        self.waiting.retain(|waiting| !is_withheld(waiting.fault.id));
         self.held.retain(|(.., fault)| !skipped.contains(&fault.id));
         self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| !skipped.contains(&id)));
-        for (ends_ns, ..) in self.held.iter_mut().filter(|(.., fault)| withheld.covers(fault.id)) {
+        for (ends_ns, ..) in self.held.iter_mut().filter(|(.., fault)| is_withheld(fault.id)) {
             *ends_ns = now_ns;
         }
-        self.end_now(now_ns, |id| withheld.covers(id));
+        self.end_now(now_ns, is_withheld);
         None
     }
 

@@ -374,18 +374,18 @@ fn a_point_stays_armed_until_it_fires_or_the_faults_end() {
 #[test]
 fn withheld_faults_end_or_are_skipped() {
     thread_local! {
-        static WITHHELD: std::cell::Cell<Withheld> = const { std::cell::Cell::new(Withheld::Nothing) };
+        static KEPT: std::cell::Cell<Option<&'static [u64]>> = const { std::cell::Cell::new(None) };
     }
-    let steps = |withheld| {
-        WITHHELD.set(Withheld::Nothing);
+    let steps = |kept: &'static [u64]| {
+        KEPT.set(None);
         let schedule = Schedule { faults: vec![kill(0, 100, 900, None), kill(1, 600, 100, None)] };
         let generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default));
-        let from_300_ms = |at_ms| WITHHELD.set(if at_ms >= 300 { withheld } else { Withheld::Nothing });
-        steps_of(generator.asking(Some(|| WITHHELD.get())), from_300_ms).0
+        let from_300_ms = |at_ms| KEPT.set((at_ms >= 300).then_some(kept));
+        steps_of(generator.asking(Some(|| KEPT.get().map(Vec::from))), from_300_ms).0
     };
-    assert_eq!(steps(Withheld::Nothing).len(), 4);
-    assert_eq!(steps(Withheld::One(1)), [(100, Action::Apply, 0), (1_000, Action::Undo, 0)]);
-    assert_eq!(steps(Withheld::All), [(100, Action::Apply, 0), (300, Action::Undo, 0)]);
+    assert_eq!(steps(&[0, 1]).len(), 4);
+    assert_eq!(steps(&[0]), [(100, Action::Apply, 0), (1_000, Action::Undo, 0)]);
+    assert_eq!(steps(&[]), [(100, Action::Apply, 0), (300, Action::Undo, 0)]);
 }
 
 #[test]

@@ -110,12 +110,14 @@ impl StatusSource for LeadsCommand {
         let (host, line) = (Arc::clone(&self.host), self.line.clone());
         // On a busy machine, a script's interpreter may not even start within the protocol timeout.
         let patience = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
-        let (run, began) = (
-            move || line.run(host.as_ref(), timeout.max(CHECK_TIMEOUT).max(patience)).is_ok(),
-            Instant::now(),
-        );
+        let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(patience), Instant::now());
+        let run = move || line.run(host.as_ref(), limit).is_ok();
         let leads = tokio::task::spawn_blocking(run).await.map_err(|error| error.to_string())?;
         self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
+        // A leader that is paused has not stepped down.
+        if !leads && began.elapsed() >= limit && self.last.as_ref().is_some_and(|(_, last)| last.leads()) {
+            return Err("`leads` has timed out".to_owned());
+        }
         let status = NodeStatus { member: 1, leader: leads.then_some(1), ..NodeStatus::default() };
         self.last = Some((Instant::now(), status.clone()));
         Ok(status)
@@ -132,6 +134,22 @@ pub(crate) fn join_existing(directories: &[PathBuf]) -> String {
 mod tests {
     use super::*;
     use labrys_testbed::LocalHost;
+
+    #[tokio::test]
+    async fn a_leader_that_hangs_has_not_stepped_down() {
+        let root = tempfile::tempdir().expect("a directory");
+        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
+        let line = |script: &str| {
+            let words = ["sh", "-c", script].map(str::to_owned).into();
+            CommandLine { words, directory: "/".to_owned(), programs: String::new() }
+        };
+        let leader = NodeStatus { member: 1, leader: Some(1), ..NodeStatus::default() };
+        let (last, fastest) = (Some((Instant::now() - CACHE_TTL, leader)), Some(Duration::ZERO));
+        let mut source = LeadsCommand { host: Arc::new(host), line: line("exec sleep 999"), last, fastest };
+        assert!(source.status(None, Duration::ZERO).await.is_err());
+        source.line = line("exit 1");
+        assert!(!source.status(None, Duration::from_secs(60)).await.expect("an answer").leads());
+    }
 
     #[test]
     fn a_command_runs_in_its_directory_and_errors_hide_the_wrapper() {

@@ -38,7 +38,7 @@ pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<i64, Errno> {
             started.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
         }
         Request::Origin => world.origin_ns = Some(now_ns),
-        Request::Note => return Ok(world.note),
+        Request::Note(position) => return world.note.get(position).copied().ok_or(Errno::NOENT),
         Request::Tick => world.notify_devices(Notice::Tick)?,
     }
     Ok(0)
