@@ -34,6 +34,9 @@ const FAILURES: [&str; 6] = [
 const CORRUPTION: &str =
     r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
 
+/// The errors that disk faults inject. A process may report one by a panic, whether or not it survives that.
+const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device|read-only file system";
+
 /// Maximum number of findings from one log that have the same [`gist`], and of all.
 const MAX_SIMILAR_FINDINGS: usize = 5;
 const MAX_FINDINGS: usize = 100;
@@ -80,10 +83,17 @@ impl LogPatterns {
         let mut is_news = |line: &str| {
             *counts.entry(gist(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_FINDINGS
         };
-        for (number, bytes) in (1..).zip(log.split(|byte| *byte == b'\n')) {
+        let (disk_errors, lines) = (Regex::new(DISK_ERRORS)?, log.split(|byte| *byte == b'\n'));
+        for ((number, bytes), next) in (1..).zip(lines.clone()).zip(lines.skip(1).chain([&[][..]])) {
             let line = String::from_utf8_lossy(bytes.strip_suffix(b"\r").unwrap_or(bytes));
             let is_of_crash = || circumstances.crashes.iter().any(|range| range.contains(&offset));
-            let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_of_crash();
+            // Rust prints the message of a panic on the next line.
+            let names_disk_error = || {
+                disk_errors.is_match(&line)
+                    || line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
+            };
+            let is_excused = || is_of_crash() || circumstances.has_disk_faults && names_disk_error();
+            let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_excused();
             if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS && is_news(&line) {
                 let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
                 let what = format!("{line} (line {number} of its log)");
@@ -190,6 +200,19 @@ mod tests {
         let found = LogPatterns::default().scan("n1", log, &circumstances, |_| 0).expect("valid patterns");
         let [Observation::Invariant { what, .. }] = &found[..] else { panic!("{found:?}") };
         assert_eq!(what, "panic: second (line 3 of its log)");
+    }
+
+    #[test]
+    fn disk_faults_excuse_only_a_panic_that_reports_their_error() {
+        for (log, with_disk_faults) in [
+            ("http: panic serving 10.0.0.2:4: failed to save term: input/output error", 0),
+            ("thread 'a' panicked at log.rs:1:5:\nNo space left on device (os error 28)", 0),
+            ("thread 'a' panicked at log.rs:1:5:\nindex out of bounds\nInput/output error", 1),
+            ("panic: nil map\nwrite: input/output error", 1),
+        ] {
+            let found = |has_disk_faults| failures(&LogPatterns::default(), log, false, has_disk_faults);
+            assert_eq!((found(true), found(false)), (with_disk_faults, 1), "{log}");
+        }
     }
 
     #[test]

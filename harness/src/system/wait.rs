@@ -54,7 +54,7 @@ pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()>
 /// Waits until the cluster has recovered. After a timeout, the checkers decide from the observations whether the system under test is
 /// to blame.
 pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result<()> {
-    wait(cluster, "recovered", within, |timeout| cluster.recovery(timeout)).await
+    wait(cluster, "ready again", within, |timeout| cluster.recovery(timeout)).await
 }
 
 /// Polls `check`, whose argument is the timeout of a command or an operation. That grows with the wait, because on a slow machine a check

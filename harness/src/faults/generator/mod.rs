@@ -134,7 +134,7 @@ impl SkippedFaults {
     /// Returns the observation that a fault was not injected.
     pub fn describe(fault: &Scheduled) -> Observation {
         let waited_for =
-            fault.trigger.as_ref().map_or("the nemesis".to_owned(), |trigger| trigger.to_string());
+            fault.trigger.as_ref().map_or("earlier faults to end".to_owned(), |trigger| trigger.to_string());
         Observation::FaultNotInjected { fault: fault.id, kind: fault.fault.family().to_string(), waited_for }
     }
 }

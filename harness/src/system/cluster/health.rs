@@ -62,7 +62,14 @@ impl Cluster {
         }
         match self.serves(timeout).await? {
             Ok(()) => self.has_one_leader(timeout).await,
-            not_yet => Ok(not_yet),
+            Err(missing) => {
+                let leaders = self.primaries();
+                Ok(Err(if leaders.len() > self.group_ranges().len() {
+                    format!("{} all claim to lead, and {missing}", leaders.join(", "))
+                } else {
+                    missing
+                }))
+            }
         }
     }
 
