@@ -34,7 +34,7 @@ pub struct Cause {
     pub faults: Vec<Suspect>,
     /// By time: how often it fails if all faults end then.
     pub curve: Vec<(u64, Rate)>,
-    /// Whether the curve has no clear step where the failure becomes likely. The moment is then where it becomes certain.
+    /// Whether the failure is still unlikely when it becomes possible. The moment is then where it becomes certain.
     #[serde(default)]
     pub is_gradual: bool,
     /// What the nodes did around the [moment](Cause::moment), in order.
@@ -52,15 +52,10 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Returns whether more than half have failed.
-    fn is_likely(self) -> bool {
-        self.failed > self.runs / 2
-    }
-
-    /// Returns whether this is a rate of the times after the moment; see [`Cause::is_gradual`].
+    /// Returns whether at least half have failed.
     #[must_use]
-    pub fn is_past_the_moment(self, is_gradual: bool) -> bool {
-        if is_gradual { self.failed == self.runs } else { self.is_likely() }
+    pub fn is_likely(self) -> bool {
+        self.failed >= self.runs.div_ceil(2).max(1)
     }
 
     fn percent(self) -> f64 {
@@ -170,12 +165,22 @@ fn time(time_ns: u64) -> String {
 }
 
 impl Cause {
-    /// Returns the neighbouring points of the curve between which the failure has become likely, or certain, for good.
+    /// Returns the neighbouring points of the curve between which the failure has become possible, or if it [is gradual](Cause::is_gradual),
+    /// certain.
     #[must_use]
     pub fn moment(&self) -> Option<[(u64, Rate); 2]> {
-        let last_before =
-            self.curve.iter().rposition(|(_, rate)| !rate.is_past_the_moment(self.is_gradual))?;
-        Some([self.curve[last_before], *self.curve.get(last_before + 1)?])
+        let (before, after) = self.curve.split_at(self.points_before_the_moment());
+        Some([*before.last()?, *after.first()?])
+    }
+
+    /// Returns how many points of the curve precede the moment.
+    #[must_use]
+    pub fn points_before_the_moment(&self) -> usize {
+        if self.is_gradual {
+            self.curve.iter().rposition(|(_, rate)| rate.failed < rate.runs).map_or(0, |last| last + 1)
+        } else {
+            self.curve.iter().take_while(|(_, rate)| rate.failed == 0).count()
+        }
     }
 
     /// Keeps of each kind of step the `count` that are closest to the moment.
@@ -225,7 +230,7 @@ impl Cause {
         rows.extend(self.moment().map(|[_, (time_ns, _)]| Row {
             time_ns,
             who: "moment".to_owned(),
-            what: "from here on, ending all faults no longer helps".to_owned(),
+            what: "from here on, runs fail even if all faults end".to_owned(),
             is_marker: true,
         }));
         rows.sort_by_key(|row| row.time_ns);

@@ -1,8 +1,9 @@
 //! Finds the [`Cause`] of a failure under the supervisor, by *continuations*: runs that replay the failing one up to some time, and go on with
 //! another seed.
 //!
-//! - The **moment** is found by bisection: the earliest time from which most continuations fail although all faults end then. If the rate
-//!   has no clear step there, as when it stays near a half for long, it is the earliest time from which they all fail.
+//! - The **moment** is found by bisection: the earliest time from which continuations fail although all faults end then. If fewer than half
+//!   of them do at first, it is the time from which they all fail. Both searches rest on what one run can prove: that a failure is possible,
+//!   or that it can be avoided. A search for the time at which most fail would end anywhere on a rate that stays at 70 %.
 //! - A fault is **needed** if continuations from just before it fail with it, and none does without it. Both kinds do without the later
 //!   faults that make no difference, because one of those could cause the same failure in its place.
 //!
@@ -46,14 +47,13 @@ pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 
 /// Fills in the curve of `cause`, and the rates of its faults, whose IDs are `ids`. O(log(duration) + faults) continuations.
 pub(super) fn investigate(cause: &mut Cause, ids: &[u64], perform: Perform<'_>) {
-    let mut rates = BTreeMap::new();
-    for is_gradual in [false, true] {
-        cause.is_gradual = is_gradual;
-        bisect(&mut rates, cause.shown_ns, |rate| rate.is_past_the_moment(is_gradual), perform);
-        cause.curve = rates.clone().into_iter().collect();
-        if cause.moment().is_none_or(|[(_, before), (_, after)]| is_clear_step(before, after)) {
-            break;
-        }
+    bisect(cause, perform);
+    cause.is_gradual = match cause.moment() {
+        Some([_, (_, after)]) => !after.is_likely(),
+        None => cause.curve.first().is_some_and(|(_, rate)| rate.failed > 0 && !rate.is_likely()),
+    };
+    if cause.is_gradual {
+        bisect(cause, perform);
     }
     // The latest first: if time runs out, the untested ones are the least suspect.
     let mut kept = ids.to_vec();
@@ -64,11 +64,6 @@ pub(super) fn investigate(cause: &mut Cause, ids: &[u64], perform: Perform<'_>) 
             kept = others;
         }
     }
-}
-
-/// Returns whether two rates differ by more than chance would explain. Rates that time has cut short count as clear: there is no more to learn.
-fn is_clear_step(before: Rate, after: Rate) -> bool {
-    before.failed == 0 || after.failed >= before.failed + SEEDS - 1 || before.runs.min(after.runs) < SEEDS
 }
 
 /// Performs further continuations, until `rate` has as many as `runs`.
@@ -97,39 +92,43 @@ fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<
     }
 }
 
-/// Adds the rates at the times that a bisection of `0..=end_ns` visits, in search of the time from which `is_past` holds. Two continuations
-/// that agree decide a time at first. The two times that enclose the step get more, and if that changes a decision, the bisection goes on
-/// from there.
-fn bisect(
-    rates: &mut BTreeMap<u64, Rate>,
-    end_ns: u64,
-    is_past: impl Fn(Rate) -> bool,
-    perform: Perform<'_>,
-) {
-    let measure = |rates: &mut BTreeMap<u64, Rate>, at_ns: u64, runs: u64| {
-        let mut rate = rates.get(&at_ns).copied().unwrap_or_default();
-        let before = rate.runs;
-        extend(&mut rate, runs, (at_ns, &[]), perform);
-        if (rate.failed, rate.runs) == (1, 2) {
-            extend(&mut rate, 4, (at_ns, &[]), perform);
-        }
-        rates.extend((rate.runs > 0).then_some((at_ns, rate)));
-        rate.runs > before
-    };
+/// Adds points to the curve of `cause`, until two that are close together enclose its moment, or time runs out.
+///
+/// One run settles on which side of the moment a time lies, or else that side is only *presumed*. Two runs are enough to presume it while
+/// chance has shown nowhere. The two times that enclose the moment get more, and if that changes a side, the bisection goes on from there.
+fn bisect(cause: &mut Cause, perform: Perform<'_>) {
     loop {
-        let before_ns = rates.iter().rev().find(|(_, rate)| !is_past(**rate)).map(|(at_ns, _)| *at_ns);
-        let after_ns = rates.keys().copied().find(|at_ns| Some(*at_ns) > before_ns);
         // The failing run itself says that it is certain at the end, and a run without faults usually passes.
-        let (from_ns, to_ns) = (before_ns.unwrap_or(0), after_ns.unwrap_or(end_ns));
-        let has_measured = if to_ns - from_ns > RESOLUTION_NS && (before_ns.is_some() || rates.len() < 2) {
-            measure(rates, from_ns.midpoint(to_ns), 2)
-        } else {
-            measure(rates, from_ns, SEEDS) || measure(rates, to_ns, SEEDS)
+        let (before, after) = cause.curve.split_at(cause.points_before_the_moment());
+        let from_ns = before.last().map_or(0, |point| point.0);
+        let to_ns = after.first().map_or(cause.shown_ns, |point| point.0);
+        let presumed = if cause.is_gradual { after.first() } else { before.last() };
+        let has_chance = cause.curve.iter().any(|(_, rate)| (1..rate.runs).contains(&rate.failed));
+        let next = match presumed {
+            Some((at_ns, rate)) if has_chance && rate.runs < SEEDS => vec![(*at_ns, rate.runs + 2)],
+            _ if to_ns - from_ns > RESOLUTION_NS && (!before.is_empty() || after.len() < 2) => {
+                vec![(from_ns.midpoint(to_ns), 2)]
+            }
+            _ => {
+                let runs = if has_chance { 2 * SEEDS } else { SEEDS };
+                vec![(from_ns, SEEDS), (to_ns, SEEDS), (from_ns, runs), (to_ns, runs)]
+            }
         };
-        if !has_measured {
+        if !next.into_iter().any(|(at_ns, runs)| measure(&mut cause.curve, at_ns, runs, perform)) {
             return;
         }
     }
+}
+
+/// Gives the point of `curve` at this time as many continuations as `runs`. Returns whether any was added.
+fn measure(curve: &mut Vec<(u64, Rate)>, at_ns: u64, runs: u64, perform: Perform<'_>) -> bool {
+    let mut rates: BTreeMap<u64, Rate> = curve.iter().copied().collect();
+    let rate = rates.entry(at_ns).or_default();
+    let before = rate.runs;
+    extend(rate, runs, (at_ns, &[]), perform);
+    let has_more = rate.runs > before;
+    *curve = rates.into_iter().filter(|(_, rate)| rate.runs > 0).collect();
+    has_more
 }
 
 #[cfg(test)]
@@ -198,22 +197,22 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_stays_at_a_half_is_no_moment() {
-        let is_found = |trial: &u64| {
-            let is_heads = |it: &Continuation| {
-                Seed(*trial).fork_index(it.at_ns).fork_index(it.number).0.is_multiple_of(2)
+    fn the_moment_is_a_step_of_the_curve_and_never_noise_on_a_level_rate() {
+        for percent in [30, 50, 70, 90] {
+            let is_found = |trial: &u64| {
+                let roll =
+                    |it: &Continuation| Seed(*trial).fork_index(it.at_ns).fork_index(it.number).0 % 100;
+                let (cause, _) = investigated(u64::MAX, |it| {
+                    it.at_ns >= 17 * SECOND_NS || (it.at_ns >= 5 * SECOND_NS && roll(it) < percent)
+                });
+                let encloses = |[(from_ns, _), (to_ns, _)]: [(u64, Rate); 2]| {
+                    [5, 17].iter().any(|step_s| (from_ns..=to_ns).contains(&(step_s * SECOND_NS)))
+                };
+                cause.moment().is_some_and(encloses)
             };
-            let (cause, _) = investigated(u64::MAX, |it| {
-                it.at_ns >= 17 * SECOND_NS || (it.at_ns >= SECOND_NS && is_heads(it))
-            });
-            // Both steps of the curve are right answers.
-            let encloses = |[(from_ns, _), (to_ns, _)]: [(u64, Rate); 2]| {
-                [SECOND_NS, 17 * SECOND_NS].iter().any(|step_ns| (from_ns..=to_ns).contains(step_ns))
-            };
-            cause.moment().is_some_and(encloses)
-        };
-        let found = (0..200).filter(is_found).count();
-        assert!(found >= 170, "{found}");
+            let found = (0..200).filter(is_found).count();
+            assert!(found >= 180, "{percent} %: {found}");
+        }
     }
 
     #[test]
