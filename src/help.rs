@@ -30,7 +30,7 @@ const HEADINGS: &[(&str, &str)] = &[
 ];
 
 /// Options that do not apply to the simulator.
-const REAL_NODES_ONLY: &str = "hosts attach fail-fast repeat";
+const REAL_NODES_ONLY: &str = "testbed hosts attach fail-fast repeat";
 
 /// Lays out the help of all commands.
 pub fn apply(command: Command) -> Command {

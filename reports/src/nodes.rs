@@ -134,9 +134,12 @@ impl Nodes {
         let role = (!node.role.is_empty() && !spans.iter().any(is_role)).then(|| node.role.clone());
         let label =
             |span: &&Span| format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label);
-        let has_restarted = spans.last().is_some_and(|span| span.state == State::Down && span.to_ns < to_ns);
-        let restart = has_restarted.then(|| "then restarted".to_owned());
-        role.into_iter().chain(spans.iter().map(label)).chain(restart).collect::<Vec<_>>().join(", ")
+        let end = spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
+            State::Down => Some("then restarted".to_owned()),
+            State::CutOff => Some("then reconnected".to_owned()),
+            State::Leader | State::Paused => None,
+        });
+        role.into_iter().chain(spans.iter().map(label)).chain(end).collect::<Vec<_>>().join(", ")
     }
 
     fn position(&self, name: &str) -> Option<usize> {

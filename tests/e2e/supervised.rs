@@ -34,7 +34,7 @@ fn etcd_replays_under_each_family_of_faults() {
     let faults = "faults = [
         { at-ms = 200, duration-ms = 500, kind = 'partition', shape = { apart = 'n1' } },
         { at-ms = 900, duration-ms = 300, kind = 'pause', target = 'n2' },
-        { at-ms = 1400, duration-ms = 300, kind = 'network', target = 'n3', fault = { delay-ms = 20 } },
+        { at-ms = 0, duration-ms = 1700, kind = 'network', target = 'n3', fault = { delay-ms = 20 } },
         { at-ms = 1900, duration-ms = 200, kind = 'kill', target = 'n1' },
         { at-ms = 2400, duration-ms = 300, kind = 'clock', target = 'n2', change = { jump-ms = 5000 } },
         { at-ms = 2900, duration-ms = 200, kind = 'power-cut', loss = 'torn', target = 'n3' },

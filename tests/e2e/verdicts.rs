@@ -86,7 +86,7 @@ fn options_override_the_specification_of_a_run() {
     let directory = tempfile::tempdir().unwrap();
     run(
         directory.path(),
-        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 5s",
+        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 2s --swarm false --nemesis none",
     )
     .expect_code(0);
     run(directory.path(), "check labrys-runs/latest --consistency serializable").expect_code(INVALID);
