@@ -46,7 +46,8 @@ fn every_defect_has_a_simulated_campaign_or_a_reason_for_having_none() {
 
 #[test]
 fn quick_defects_are_found_by_one_search_each() {
-    let budget = SearchBudget { simulated: Duration::from_secs(200), runs: u64::MAX };
+    // The budget of docs/defects.md.
+    let budget = SearchBudget { simulated: Duration::from_secs(600), runs: u64::MAX };
     for file in quick() {
         let result = search(file, 1, budget, true).expect("runs");
         assert!(result.found.is_some(), "{}: not in {} runs", file.name(), result.runs);
