@@ -19,8 +19,9 @@ use crate::report::ReportError;
 const STEPS_ON_TERMINAL: usize = 4;
 /// Number of steps of each kind that the page shows.
 const STEPS_ON_PAGE: usize = 16;
-/// Least number of failures with a fault, from which their absence without it is not taken for chance.
-const LEAST_FAILURES: u64 = 3;
+/// Least number of failures with a fault, from which their absence without it is not taken for chance. If the fault makes no
+/// difference, five failures all fall on its side at most once in 32 times.
+const LEAST_FAILURES: u64 = 5;
 const PLOT_HEIGHT_PX: u32 = 240;
 
 /// The cause of a failure.

@@ -230,6 +230,18 @@ mod tests {
     }
 
     #[test]
+    fn a_fault_that_makes_no_difference_is_seldom_called_needed() {
+        let is_blamed = |trial: &u64| {
+            let roll =
+                |it: &Continuation| Seed(*trial).fork_index(it.kept.len() as u64).fork_index(it.number).0;
+            let (cause, _) = investigated(u64::MAX, |it| !it.kept.is_empty() && roll(it).is_multiple_of(4));
+            needed(&cause)[2] == Some(true)
+        };
+        let blamed = (0..1_000).filter(is_blamed).count();
+        assert!(blamed <= 10, "{blamed}");
+    }
+
+    #[test]
     fn a_failure_without_faults_has_no_moment() {
         let (cause, runs) = investigated(u64::MAX, |_| true);
         assert_eq!((cause.moment(), needed(&cause)), (None, vec![Some(false); 3]));

@@ -231,7 +231,7 @@ impl<'a> RealRuns<'a> {
         let faults = if kept.is_empty() {
             "without faults".to_owned()
         } else {
-            format!("with only fault {}", ids.join(", "))
+            format!("keeping only the faults numbered {}", ids.join(", "))
         };
         (self.runner.log)(&format!(
             "  from {:.3} s on, {faults}: {failed} of {runs} fail",
