@@ -35,7 +35,7 @@ const CORRUPTION: &str =
     r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
 
 /// The errors that disk faults inject. A process may report one by a panic, whether or not it survives that.
-const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device|read-only file system";
+const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device";
 
 /// Maximum number of findings from one log that have the same [`gist`], and of all.
 const MAX_SIMILAR_FINDINGS: usize = 5;
@@ -59,6 +59,8 @@ pub(super) struct Circumstances {
     /// so the default patterns do not apply there.
     pub crashes: Vec<Range<u64>>,
     pub has_disk_faults: bool,
+    /// Whether a fault has made this node's disk return errors or damaged data.
+    pub had_disk_errors: bool,
 }
 
 impl LogPatterns {
@@ -92,7 +94,7 @@ impl LogPatterns {
                 disk_errors.is_match(&line)
                     || line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
             };
-            let is_excused = || is_of_crash() || circumstances.has_disk_faults && names_disk_error();
+            let is_excused = || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
             let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_excused();
             if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS && is_news(&line) {
                 let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
@@ -159,7 +161,12 @@ mod tests {
     fn failures(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
         let crashes = has_crashed.then_some(0..u64::MAX).into_iter().collect();
         patterns
-            .scan("n1", log.as_bytes(), &Circumstances { crashes, has_disk_faults }, |_| 0)
+            .scan(
+                "n1",
+                log.as_bytes(),
+                &Circumstances { crashes, has_disk_faults, had_disk_errors: false },
+                |_| 0,
+            )
             .expect("valid patterns")
             .len()
     }
@@ -196,22 +203,30 @@ mod tests {
     #[test]
     fn a_crash_excuses_only_the_lines_of_the_process_that_crashed() {
         let log = b"\xff\npanic: first\npanic: second\n";
-        let circumstances = Circumstances { crashes: vec![0..2, 2..15], has_disk_faults: true };
+        let circumstances =
+            Circumstances { crashes: vec![0..2, 2..15], has_disk_faults: true, had_disk_errors: false };
         let found = LogPatterns::default().scan("n1", log, &circumstances, |_| 0).expect("valid patterns");
         let [Observation::Invariant { what, .. }] = &found[..] else { panic!("{found:?}") };
         assert_eq!(what, "panic: second (line 3 of its log)");
     }
 
     #[test]
-    fn disk_faults_excuse_only_a_panic_that_reports_their_error() {
-        for (log, with_disk_faults) in [
+    fn only_errors_of_its_own_disk_excuse_a_panic_that_reports_one() {
+        for (log, after_disk_errors) in [
             ("http: panic serving 10.0.0.2:4: failed to save term: input/output error", 0),
             ("thread 'a' panicked at log.rs:1:5:\nNo space left on device (os error 28)", 0),
             ("thread 'a' panicked at log.rs:1:5:\nindex out of bounds\nInput/output error", 1),
             ("panic: nil map\nwrite: input/output error", 1),
         ] {
-            let found = |has_disk_faults| failures(&LogPatterns::default(), log, false, has_disk_faults);
-            assert_eq!((found(true), found(false)), (with_disk_faults, 1), "{log}");
+            let found = |had_disk_errors| {
+                let circumstances =
+                    Circumstances { crashes: Vec::new(), has_disk_faults: true, had_disk_errors };
+                LogPatterns::default()
+                    .scan("n1", log.as_bytes(), &circumstances, |_| 0)
+                    .expect("valid patterns")
+                    .len()
+            };
+            assert_eq!((found(true), found(false)), (after_disk_errors, 1), "{log}");
         }
     }
 

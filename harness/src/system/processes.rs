@@ -212,7 +212,7 @@ impl Processes {
 
     /// If `is_killed` is true, returns the processes that a disk fault killed. Otherwise returns those that received injected errors or
     /// corrupt data.
-    fn processes_hit_by_disk(&self, node: usize, is_killed: bool) -> Result<BTreeSet<i32>> {
+    pub(super) fn processes_hit_by_disk(&self, node: usize, is_killed: bool) -> Result<BTreeSet<i32>> {
         let errors = self.disk_errors(node)?.into_iter();
         Ok(errors.filter(|error| error.is_killed == is_killed).map(|error| error.pid).collect())
     }

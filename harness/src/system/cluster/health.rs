@@ -132,8 +132,11 @@ impl Cluster {
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {
                 let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
-                let circumstances =
-                    Circumstances { crashes: processes.logs_of_crashes(node)?, has_disk_faults };
+                let circumstances = Circumstances {
+                    crashes: processes.logs_of_crashes(node)?,
+                    has_disk_faults,
+                    had_disk_errors: !processes.processes_hit_by_disk(node, false)?.is_empty(),
+                };
                 let mut findings =
                     protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
                 let age_ms =
