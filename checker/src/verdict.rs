@@ -62,7 +62,7 @@ pub struct Verdict {
 pub struct Reading {
     /// The specification, with the open points settled.
     pub spec: CheckSpec,
-    /// The verdict of the model's checkers.
+    /// The verdict under this reading.
     pub validity: Validity,
     /// Why it is invalid or unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -115,7 +115,7 @@ fn judge(
     context: &Context<'_>,
     sampled: usize,
 ) -> Result<(Question, Verdict), CheckError> {
-    let question = Question::of(history, spec, sampled)?;
+    let question = readings::question(history, spec, sampled)?;
     if let Some(model) = question.model() {
         input::validate(history, spec, model)?;
     }
@@ -154,12 +154,16 @@ fn complete(
     context: &Context<'_>,
 ) -> Result<Verdict, CheckError> {
     let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
-    verdict.checks.extend(others.check(history)?.checks);
+    let others = others.check(history)?.checks;
+    let gap = scope::gap(history, question)
+        .map(|reason| CheckVerdict::new("complete-input", Validity::Unknown, reason, Vec::new()));
+    others.iter().chain(&gap).for_each(|check| readings::include(&mut verdict.readings, check));
+    verdict.checks.extend(others);
     verdict.validity = verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
-    if let Some(reason) = scope::gap(history, question)
+    if let Some(gap) = gap
         && verdict.validity == Validity::Valid
     {
-        verdict.checks.insert(0, CheckVerdict::new("complete-input", Validity::Unknown, reason, Vec::new()));
+        verdict.checks.insert(0, gap);
         verdict.validity = Validity::Unknown;
     }
     verdict.assumptions = scope::assumptions(history, question, &verdict);

@@ -34,6 +34,24 @@ struct Readings<'a> {
     verdicts: Vec<Verdict>,
 }
 
+const PROPOSE_LOOSE: &str = "If \"1\" means 1 and \"\" means no value, add --compare loose";
+
+/// Resolves `spec` as [`Question::of`] does. Numbers that are written as text can keep every model from fitting, so if that fails, tries
+/// the loose comparison, or proposes it.
+pub(super) fn question(history: &History, spec: &CheckSpec, sampled: usize) -> Result<Question, CheckError> {
+    let error = match Question::of(history, spec, sampled) {
+        Err(error) if spec.compare != Some(Compare::Exact) => error,
+        resolved => return resolved,
+    };
+    match Question::of(&rewrite::loosened(history), spec, sampled) {
+        Ok(question) if spec.compare == Some(Compare::Loose) => Ok(question),
+        Ok(question) if is_comparison_open(history, spec, &question) => {
+            super::usage(format!("{error}. {PROPOSE_LOOSE}"))
+        }
+        Ok(_) | Err(_) => Err(error),
+    }
+}
+
 /// Returns the verdict of the model's checkers.
 pub(super) fn check(
     history: &History,
@@ -78,9 +96,7 @@ impl Readings<'_> {
         };
         self.verdicts.push(match first {
             Err(CheckError::Model(error)) if may_be_loose(&spec) => {
-                return super::usage(format!(
-                    "{error}. If \"1\" means 1 and \"\" means no value, add --compare loose"
-                ));
+                return super::usage(format!("{error}. {PROPOSE_LOOSE}"));
             }
             verdict => verdict?,
         });
@@ -194,6 +210,7 @@ pub(super) fn with_or_without_keys(with_keys: Verdict, mut as_read: Verdict, spe
 }
 
 /// Returns an unknown verdict if files that could be the parts of one history give different results when checked as one and separately.
+/// That may also be so if the joined history leaves something else open.
 /// `separate` is the worst validity of the single files, and `files` has their paths, quoted for a shell.
 #[must_use]
 pub fn joined_or_separate(
@@ -202,7 +219,7 @@ pub fn joined_or_separate(
     spec: &CheckSpec,
     files: &str,
 ) -> Option<Verdict> {
-    if joined.validity == separate {
+    if joined.validity == separate && joined.readings.is_empty() {
         return None;
     }
     let reading = |choice: &str, validity, reason| {
@@ -268,6 +285,13 @@ fn reading(verdict: &Verdict) -> Reading {
         validity: verdict.validity,
         reason: reason_of(verdict),
         command: String::new(),
+    }
+}
+
+/// Makes `readings` announce what their commands will print, given a `check` whose result is the same for all of them.
+pub(super) fn include(readings: &mut [Reading], check: &CheckVerdict) {
+    for reading in readings.iter_mut().filter(|reading| reading.validity < check.validity) {
+        (reading.validity, reading.reason) = (check.validity, check.reason.clone());
     }
 }
 

@@ -1,5 +1,6 @@
 //! Turns the reader's advice on a refused file into commands. Each is tried before it is shown, as far as the start of the check.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use labrys_checker::catalog::declarations;
@@ -25,7 +26,8 @@ pub fn message(mut advice: Advice, found: &Found, spec: &CheckSpec) -> String {
     // A model that checks a field is better than an option that ignores it.
     let models = declarations()
         .filter(|model| reads_any(model, &advice.fields) && spec.model.as_deref() != Some(model.name));
-    let mut working: Vec<CheckSpec> = models.flat_map(|model| with_model(model, found, spec)).collect();
+    let mut working: Vec<CheckSpec> =
+        models.flat_map(|model| with_model(model, found, spec, &advice)).collect();
     if working.is_empty() {
         let mut obstacle = None;
         for options in &advice.choices {
@@ -61,18 +63,23 @@ fn reads_any(model: &Declaration, fields: &[String]) -> bool {
     })
 }
 
-/// Returns the options that work with `model`.
-fn with_model(model: &Declaration, found: &Found, spec: &CheckSpec) -> Vec<CheckSpec> {
+/// Returns the options that work with `model`. `advice` is what the reader has said without it.
+fn with_model(model: &Declaration, found: &Found, spec: &CheckSpec, advice: &Advice) -> Vec<CheckSpec> {
     let mut spec = CheckSpec { model: Some(model.name.to_owned()), ..spec.clone() };
     spec.read.model_fields = model.fields;
     let Err(error) = trial(found, &spec) else { return vec![spec] };
-    let Some(ReadError::Unmapped { advice, .. }) = error.downcast_ref() else { return Vec::new() };
-    advice
-        .choices
-        .iter()
-        .map(|options| with(&spec, options))
-        .filter(|spec| trial(found, spec).is_ok())
-        .collect()
+    let choices = match error.downcast_ref() {
+        Some(ReadError::Unmapped { advice, .. }) => advice.choices.clone(),
+        // The file can be read, but the model may know a function by another name.
+        _ => BTreeSet::from_iter(advice.choices.iter().map(|options| functions_in(options)))
+            .into_iter()
+            .collect(),
+    };
+    choices.iter().map(|options| with(&spec, options)).filter(|spec| trial(found, spec).is_ok()).collect()
+}
+
+fn functions_in(options: &[Proposal]) -> Vec<Proposal> {
+    options.iter().filter(|option| matches!(option, Proposal::Function(..))).cloned().collect()
 }
 
 /// Returns `spec` with each model that accepts the history, if `spec` names none. Detection fails if there are several.
