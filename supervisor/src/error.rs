@@ -13,8 +13,8 @@ pub enum Error {
     #[error("{thread} used {call}, which cannot be run deterministically")]
     Refused { thread: String, call: String },
     #[error(
-        "{thread} computed for {seconds} s without a system call. Only one thread runs at a time, so a thread that spins until another one \
-         acts never ends"
+        "{thread} computed for {seconds} s with few system calls or none. Only one thread runs at a time, and computing takes no virtual time, \
+         so a thread that spins until something happens does not end"
     )]
     Spinning { thread: String, seconds: u64 },
     #[error("{thread} is blocked in {call}, which the supervisor cannot wait for")]

@@ -56,7 +56,7 @@ pub struct Config {
     pub visible: Vec<PathBuf>,
     /// The file that receives the [`trace`].
     pub trace: PathBuf,
-    /// The CPU time that a thread may use without a system call that the supervisor sees.
+    /// The CPU time that a thread may use while next to no virtual time passes.
     pub spin_limit: Duration,
     /// How the run is examined.
     pub probes: probe::Probes,

@@ -120,6 +120,7 @@ fn what_cannot_be_run_ends_the_run_with_its_name() {
     );
     assert_eq!(error("block_in_the_kernel"), Error::Blocked { thread, call: "openat2".to_owned() });
     assert!(matches!(error("spin"), Error::Spinning { .. }));
+    assert!(matches!(error("spin_between_calls"), Error::Spinning { .. }));
     assert_eq!(error("wait_for_ever"), Error::Deadlock);
 }
 

@@ -71,6 +71,7 @@ pub struct Thread {
     pub may_have_signal: bool,
     /// How many times in a row it has polled in vain or yielded.
     pub idle_calls: u32,
+    spin: Option<Spin>,
     /// Its watched call that no longer waits: the position in [`World::effects`], and the result once that is known. A device may still hold
     /// the thread before it sees the result.
     pub effect: Option<(usize, Option<i64>)>,
@@ -312,6 +313,7 @@ impl World {
             call: None,
             may_have_signal,
             idle_calls: 0,
+            spin: None,
             effect: None,
         };
         self.threads.insert(tid, thread);
@@ -386,7 +388,7 @@ impl World {
     /// # Errors
     /// Fails if it spins or blocks in the kernel.
     pub fn next_event(&mut self, tid: Tid) -> Result<Event, Error> {
-        let mut watchdog = Watchdog::default();
+        let mut sleeping_ticks = 0;
         loop {
             if let Some(&code) = self.ended.get(&tid) {
                 return Ok(Event::Ended(code));
@@ -397,7 +399,7 @@ impl World {
                 Ok(Some((from, event))) if from == tid || event == Event::Executed => return Ok(event),
                 Ok(Some((from, _))) => drop(self.newborn.insert(from)),
                 Ok(None) => {}
-                Err(Errno::INTR) => self.tick(tid, &mut watchdog)?,
+                Err(Errno::INTR) => self.tick(tid, &mut sleeping_ticks)?,
                 Err(errno) => return Err(errno).doing("waiting for a thread"),
             }
         }
@@ -410,10 +412,12 @@ impl World {
         }
     }
 
-    fn tick(&mut self, tid: Tid, watchdog: &mut Watchdog) -> Result<(), Error> {
-        let Some(stat) = Stat::read(tid) else { return Ok(()) };
-        let seconds =
-            (stat.cpu_ticks - *watchdog.first_cpu_ticks.get_or_insert(stat.cpu_ticks)) / TICKS_PER_SECOND;
+    fn tick(&mut self, tid: Tid, sleeping_ticks: &mut u64) -> Result<(), Error> {
+        let (Some(stat), Some(thread)) = (Stat::read(tid), self.threads.get_mut(&tid)) else { return Ok(()) };
+        let window = self.spin_limit / SPIN_RATIO;
+        thread.spin.take_if(|spin| Duration::from_nanos(self.now_ns.abs_diff(spin.since_ns)) > window);
+        let spin = thread.spin.get_or_insert(Spin { since_ns: self.now_ns, cpu_ticks: stat.cpu_ticks });
+        let seconds = stat.cpu_ticks.saturating_sub(spin.cpu_ticks) / TICKS_PER_SECOND;
         if seconds >= 2 && sys::take_interrupt() {
             return Err(Error::Interrupted);
         }
@@ -421,8 +425,8 @@ impl World {
             return Err(Error::Spinning { thread: self.describe(tid), seconds });
         }
         // Waiting for the CPU is 'R' and waiting for a disk is 'D', so a busy machine does not count.
-        watchdog.sleeping_ticks = if stat.state == 'S' { watchdog.sleeping_ticks + 1 } else { 0 };
-        if watchdog.sleeping_ticks > self.spin_limit.as_secs() {
+        *sleeping_ticks = if stat.state == 'S' { *sleeping_ticks + 1 } else { 0 };
+        if *sleeping_ticks > self.spin_limit.as_secs() {
             let call = std::fs::read_to_string(format!("/proc/{tid}/syscall")).unwrap_or_default();
             let number = call.split(' ').next().and_then(|number| number.parse().ok());
             let call = number.map_or_else(|| "the kernel".to_owned(), trace::name_of);
@@ -487,11 +491,13 @@ fn seed_of(machine: Ipv4Addr, seed: Seed) -> Seed {
     seed.fork("machine").fork_index(machine.to_bits().into())
 }
 
-/// What the ticks have seen of a thread since it was resumed.
-#[derive(Default)]
-struct Watchdog {
-    first_cpu_ticks: Option<u64>,
-    sleeping_ticks: u64,
+/// A thread spins, whatever calls it makes, if it uses this many times more CPU time than virtual time passes.
+const SPIN_RATIO: u32 = 300;
+
+/// The virtual time and a thread's CPU time, at the tick from which the watchdog measures.
+struct Spin {
+    since_ns: i64,
+    cpu_ticks: u64,
 }
 
 /// Fields of the real `/proc/TID/stat`.

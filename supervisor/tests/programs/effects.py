@@ -150,6 +150,12 @@ def spin():
         pass
 
 
+def spin_between_calls():
+    while True:
+        sum(range(5_000_000))
+        os.stat("/")
+
+
 def block_in_the_kernel():
     os.mkfifo("fifo")
     ctypes.CDLL(None).syscall(437, -100, b"fifo", bytes(24), 24)
