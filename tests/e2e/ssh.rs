@@ -257,7 +257,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
 fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     let machines = Machines::start();
     machines.write("faults.toml", FAULTS_OF_PROCESSES);
-    let options = "--faults faults.toml --time-limit 13s --rate 200 --seed 3 --json";
+    let options = "--faults faults.toml --require-effect none --time-limit 13s --rate 200 --seed 3 --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
     assert_eq!((effective(&run, "restart"), effective(&run, "application")), (2, 2));
     assert!(

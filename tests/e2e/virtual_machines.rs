@@ -17,19 +17,20 @@ const COUNT: usize = 3;
 const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml --rate 10 --concurrency 3 --operation-timeout 5s \
     --option election-timeout-ms=2000 --failover-time 4s --recovery-timeout 120s";
 
-/// Each family that the agents support. The first faults overlap, and the partition is slow to apply.
+/// Each family that the agents support. The first faults overlap, and the partition is slow to apply. The network and clock faults
+/// can take three minutes here. They come last, because the disk and resource faults have an effect only while the clients run.
 const EACH_FAMILY: &str = r#"faults = [
   { at-ms = 3000, duration-ms = 4000, kind = "kill", target = "all" },
   { at-ms = 6000, duration-ms = 6000, kind = "partition", shape = { links = [{ from = "n1", to = "n2" }, { from = "n2", to = "n1" }, { from = "n3", to = "n1" }] } },
   { at-ms = 9000, duration-ms = 3000, kind = "pause", target = "n3" },
-  { at-ms = 25000, duration-ms = 6000, kind = "network", target = "n1", fault = { delay-ms = 100, loss-permille = 100 } },
-  { at-ms = 25000, duration-ms = 4000, kind = "clock", target = "n2", change = { jump-ms = 3600000 } },
-  { at-ms = 25000, duration-ms = 4000, kind = "clock", target = "n3", change = { drift-percent = 5 } },
-  { at-ms = 40000, duration-ms = 6000, kind = "disk", target = "all", fault = { slow-sync-ms = 100 } },
-  { at-ms = 47000, duration-ms = 2000, kind = "power-cut", target = "n1" },
-  { at-ms = 55000, duration-ms = 4000, kind = "resource", target = "n2", fault = { cpu-percent = 1 } },
-  { at-ms = 60000, duration-ms = 1000, kind = "application", target = "n3", command = { command = "mark" } },
-  { at-ms = 62000, duration-ms = 2000, kind = "restart", target = "n2", data = "intact" },
+  { at-ms = 25000, duration-ms = 6000, kind = "disk", target = "all", fault = { slow-sync-ms = 100 } },
+  { at-ms = 32000, duration-ms = 2000, kind = "power-cut", target = "n1" },
+  { at-ms = 40000, duration-ms = 4000, kind = "resource", target = "n2", fault = { cpu-percent = 1 } },
+  { at-ms = 45000, duration-ms = 1000, kind = "application", target = "n3", command = { command = "mark" } },
+  { at-ms = 47000, duration-ms = 2000, kind = "restart", target = "n2", data = "intact" },
+  { at-ms = 60000, duration-ms = 6000, kind = "network", target = "n1", fault = { delay-ms = 100, loss-permille = 100 } },
+  { at-ms = 60000, duration-ms = 4000, kind = "clock", target = "n2", change = { jump-ms = 3600000 } },
+  { at-ms = 60000, duration-ms = 4000, kind = "clock", target = "n3", change = { drift-percent = 5 } },
 ]"#;
 
 const UNTIL_KILLED: &str = r#"faults = [

@@ -45,6 +45,9 @@ fn a_series_leaks_nothing() {
         "partition,pause,kill,clock,network",
         "--nemesis-interval",
         "500ms",
+        // A clock that drifts for half a second, on a node that is often down, may be off by too little to measure.
+        "--require-effect",
+        "partition,pause,kill,network",
     ]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let parent = child.id();
