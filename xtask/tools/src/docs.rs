@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use labrys_browser::Browser;
 use labrys_campaign::files::write_file;
 use labrys_simulator::scenario::{SCENARIOS, Scenario};
@@ -24,14 +24,14 @@ pub enum Target {
     Scenarios,
     /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs Chromium
     Reports,
-    /// Run the scenarios that docs/textbook.md has pictures of, and copy those into docs/images/textbook/
+    /// Simulate the scenarios that docs/textbook.md has pictures of, and copy those into docs/images/textbook/
     Textbook,
 }
 
 pub fn run(target: &Target) -> anyhow::Result<()> {
     match target {
         Target::Bugs => {
-            let table = labrys(&["system", "bugs", "--install"])?;
+            let table = labrys(&["system", "bugs", "--install", "--test-count", "2"])?;
             ensure!(!table.contains("Not tested:"), "the table needs all systems:{table}");
             // Links to our own findings are relative to the repository, but the table is in `docs/`.
             let table = table.replace("](docs/", "](");
@@ -74,17 +74,31 @@ fn screenshots() -> anyhow::Result<()> {
 
 fn draw_textbook() -> anyhow::Result<()> {
     let page = std::fs::read_to_string("docs/textbook.md").context("docs/textbook.md")?;
+    let images = Path::new("docs/images/textbook").canonicalize()?;
+    let temporary = tempfile::tempdir()?;
+    std::env::set_current_dir(temporary.path())?;
     let links = page.split("(images/textbook/").skip(1);
     for (name, _) in links.filter_map(|rest| rest.split_once(".svg)")) {
-        let summary = labrys(&["scenario", "run", name])?;
-        ensure!(summary.contains("INVALID"), "{name} did not fail:\n{summary}");
+        simulate_until_it_fails(name)?;
         // For a bank workload, the plot of the total balance shows the violation better than the timeline does.
         let picture = std::fs::read("labrys-runs/latest/report/total.svg")
             .or_else(|_| std::fs::read("labrys-runs/latest/report/timeline.svg"))
             .context("reading the picture")?;
-        write_file(Path::new(&format!("docs/images/textbook/{name}.svg")), picture)?;
+        write_file(&images.join(format!("{name}.svg")), picture)?;
     }
     Ok(())
+}
+
+/// Simulates a scenario of the textbook with one seed after another, so that the latest run has its violation.
+fn simulate_until_it_fails(name: &str) -> anyhow::Result<()> {
+    for seed in ["1", "2", "3", "4", "5"] {
+        if labrys(&["sim", "--system", "textbook", "--bug", name, "--name", name, "--seed", seed])?
+            .contains("INVALID")
+        {
+            return Ok(());
+        }
+    }
+    bail!("{name} did not fail with any of five seeds")
 }
 
 /// Runs `labrys` and returns its standard output. A violation is not an error.
