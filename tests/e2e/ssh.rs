@@ -264,6 +264,9 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
         effective(&run, "resource") >= 2,
         "only the memory limit may have no effect, if nothing was allocated"
     );
+    for fault in labrys_nemesis::read_schedule(&run.join("schedule.jsonl")).unwrap() {
+        assert!(fault.took_effect || fault.resolved.to_string().contains("memory"), "{fault:?}");
+    }
     machines.expect_clean("processes that lacked resources and started again");
     let copies = machines.on(1, &format!("ls {}/runs", machines.directory()));
     assert_eq!(copies.stdout, "", "a directory of the run is still there");

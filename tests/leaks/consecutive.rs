@@ -42,12 +42,10 @@ fn a_series_leaks_nothing() {
         "--nodes",
         "3",
         "--nemesis",
-        "partition,pause,kill,clock,network",
+        // A drift of half a second may be too small to measure, and each of these must take effect.
+        "partition,pause,kill,clock-jump,network",
         "--nemesis-interval",
         "500ms",
-        // A clock that drifts for half a second, on a node that is often down, may be off by too little to measure.
-        "--require-effect",
-        "partition,pause,kill,network",
     ]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let parent = child.id();
