@@ -277,11 +277,24 @@ impl LocalHost {
             let exited = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
             if exited.is_ok() {
                 let _ = kill_process_group(pid, rustix::process::Signal::KILL);
-                send_to_all(&host.detached_processes(), Signal::Kill);
+                send_to_all(&host.left_behind_by(process), Signal::Kill);
             }
             let status = child.wait().ok()?;
             Some((status.code(), status.signal()))
         });
+    }
+
+    /// Returns the detached processes of a daemon that has exited. Another process may have started the next daemon by now, which is
+    /// detached too if that process has ended.
+    fn left_behind_by(&self, exited: ProcessIdentity) -> Vec<ProcessIdentity> {
+        let mut detached = self.detached_processes();
+        if !detached.is_empty()
+            && let Ok(Some(next)) = self.recorded_daemon()
+            && next != exited
+        {
+            detached.retain(|process| process.start_ticks < next.start_ticks);
+        }
+        detached
     }
 
     fn detached_processes(&self) -> Vec<ProcessIdentity> {
