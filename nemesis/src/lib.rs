@@ -50,7 +50,7 @@ pub use plan::{
 pub use poll::Timeouts;
 pub use types::{
     ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure, Family, Fault,
-    FaultReport, Group, InjectedFault, Lane, Limit, LimitMechanism, Link, LinkFault, Lost, MembershipChange,
+    FaultReport, Group, InjectedFault, Limit, LimitMechanism, Link, LinkFault, Lost, MembershipChange,
     NodeFailure, Nodes, Observation, Outcome, PartitionShape, PlannedCut, PointAction, PowerLoss, Quantity,
     Request, ResourceFault, RestartData, Schedule, ScheduleWriter, Scheduled, Step, Target, Trigger,
     TriggerEvent, is_reserved, read_schedule,

@@ -9,8 +9,8 @@ pub trait FaultLink: Send + Sync {
     /// Executes one request and waits for its result.
     fn request(&self, request: Request) -> Result<Vec<FaultReport>, ClientError>;
 
-    /// Returns whether requests about faults of different [lanes](labrys_nemesis::Lane) are served at the same time.
-    fn has_lanes(&self) -> bool;
+    /// Returns whether it serves several requests at a time.
+    fn is_concurrent(&self) -> bool;
 
     /// Shuts down gracefully, or by force after `within`.
     fn finish(self: Box<Self>, within: Duration) -> std::io::Result<()>;

@@ -253,6 +253,27 @@ fn a_run_survives_lost_connections_and_collects_logs() {
 
 #[requires("root", "sshd")]
 #[test]
+fn a_pause_ends_while_a_command_on_another_node_is_still_running() {
+    let machines = Machines::start();
+    let journal = machines.path("labrys-runs/latest/nemesis-journal.jsonl");
+    let campaign = format!(
+        r#"commands.slow.run = ["sh", "-c", "until grep -q undone {}; do sleep 0.1; done"]
+        faults = [
+          {{ at-ms = 500, duration-ms = 2000, kind = "pause", target = "n2" }},
+          {{ at-ms = 600, duration-ms = 500, kind = "application", target = "n1", command = {{ command = "slow" }} }},
+        ]"#,
+        journal.display()
+    );
+    machines.write("campaign.toml", &campaign);
+    let test = format!("{TEST} campaign.toml --nodes 3 --time-limit 8s --rate 50 --json");
+    let run = machines.run(&test).expect_code(0).run_directory();
+    let faults = labrys_nemesis::read_schedule(&run.join("schedule.jsonl")).unwrap();
+    let [pause, command] = &faults[..] else { panic!("{faults:?}") };
+    assert!(pause.resolved.to_string() == "pause n2" && command.took_effect, "{faults:?}");
+}
+
+#[requires("root", "sshd")]
+#[test]
 #[ignore = "slow: up to a minute on several ssh machines"]
 fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     let machines = Machines::start();

@@ -10,13 +10,14 @@ use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{
-    ClientError, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Lane, Nodes, Request,
-    Resolver, RunTag, Schedule, ScheduleWriter, Scheduled, View,
+    ClientError, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request, Resolver,
+    RunTag, Schedule, ScheduleWriter, Scheduled, View,
 };
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 use labrys_testbed::{FaultLink, NetnsTestbedConfig};
 use labrys_workloads::Op;
+use labrys_workloads::generator::Threads;
 use serde::{Deserialize, Serialize};
 
 use super::generator::{Action, operation, step_of};
@@ -141,7 +142,7 @@ impl FaultDriver {
             undo_errors: BTreeMap::new(),
         };
         Ok(FaultDriver {
-            threads: if nemesis.has_lanes() { Lane::COUNT } else { 1 },
+            threads: if nemesis.is_concurrent() { Threads::MAX_NEMESES } else { 1 },
             nemesis: Arc::new(Connection(RwLock::new(Some(nemesis)))),
             steps: Arc::default(),
             state: Arc::new(Mutex::new(state)),

@@ -53,7 +53,7 @@ impl FaultLink for NemesisProcess {
         lock(&self.client).call(&request)
     }
 
-    fn has_lanes(&self) -> bool {
+    fn is_concurrent(&self) -> bool {
         false
     }
 

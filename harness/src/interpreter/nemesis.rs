@@ -14,7 +14,7 @@ use super::catch::catch;
 use super::worker::{PanicGuard, Report, WorkerContext};
 
 /// A last resort: the nemesis has shorter timeouts of its own.
-const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(360);
 
 /// Executes the generator's nemesis operations. Blocking work belongs in `tokio::task::spawn_blocking`.
 #[async_trait]

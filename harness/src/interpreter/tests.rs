@@ -460,7 +460,7 @@ async fn nemesis_operations_are_pairs_of_info_events() {
 async fn a_nemesis_panic_or_hang_is_recorded_and_fails_the_run() {
     for (f, error, what) in [
         ("panic", "[:nemesis-panicked \"injected panic\"]", "it panicked: injected panic"),
-        ("hang", ":timeout", "it timed out after 60 s"),
+        ("hang", ":timeout", "it timed out after 360 s"),
     ] {
         let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
         let result = fixture.run(nemesis(from_iter([op(f), op("partition")]))).await;

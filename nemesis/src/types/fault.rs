@@ -105,7 +105,7 @@ pub enum Family {
 
 /// What a fault changes. Faults of different lanes do not depend on each other, so they can be applied and undone at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
+pub(crate) enum Lane {
     /// The nodes' processes and files.
     Processes,
     /// The network between the nodes.
@@ -116,7 +116,7 @@ pub enum Lane {
 
 impl Lane {
     /// The number of lanes.
-    pub const COUNT: usize = 3;
+    pub(crate) const COUNT: usize = 3;
 }
 
 impl Family {
@@ -153,7 +153,7 @@ impl Family {
     }
 
     /// Returns what the family's faults change.
-    pub fn lane(self) -> Lane {
+    pub(crate) fn lane(self) -> Lane {
         match self {
             Family::Partition | Family::Network => Lane::Links,
             Family::Clock => Lane::Clocks,

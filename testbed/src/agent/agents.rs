@@ -207,7 +207,7 @@ impl FaultLink for Agents {
         }
     }
 
-    fn has_lanes(&self) -> bool {
+    fn is_concurrent(&self) -> bool {
         true
     }
 

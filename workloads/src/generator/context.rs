@@ -117,6 +117,9 @@ pub struct Threads {
 }
 
 impl Threads {
+    /// The largest number of nemesis threads.
+    pub const MAX_NEMESES: usize = u8::BITS as usize;
+
     /// Creates `client_count` client threads and a nemesis, all free. `seed` breaks ties between free threads and between ready
     /// generators.
     pub fn new(client_count: usize, seed: Seed) -> Threads {
@@ -131,7 +134,7 @@ impl Threads {
         }
     }
 
-    /// Sets the number of nemesis threads, from 1 to 8.
+    /// Sets the number of nemesis threads, from 1 to [`Threads::MAX_NEMESES`].
     #[must_use]
     pub fn with_nemeses(mut self, count: usize) -> Threads {
         for thread in (0..count).map(Thread::Nemesis) {
@@ -139,6 +142,10 @@ impl Threads {
             self.free.insert(thread);
         }
         self
+    }
+
+    pub(crate) fn all(&self) -> &ThreadSet {
+        &self.all
     }
 
     /// Returns the number of nemesis threads.

@@ -10,7 +10,7 @@ pub fn clients(inner: impl Generator + 'static) -> impl Generator {
     inner.on_threads(|thread| matches!(thread, Thread::Client(_)))
 }
 
-/// Restricts `inner` to the nemesis thread.
+/// Restricts `inner` to the nemesis threads.
 pub fn nemesis(inner: impl Generator + 'static) -> impl Generator {
     inner.on_threads(|thread| matches!(thread, Thread::Nemesis(_)))
 }
@@ -28,10 +28,9 @@ impl<G, F: Fn(Thread) -> bool> OnThreads<G, F> {
     }
 
     fn restricted<'a>(&mut self, context: &Context<'a>) -> Context<'a> {
-        let set = self.set.get_or_insert_with(|| {
-            let all = ThreadSet::all(context.threads().client_count());
-            all.iter().filter(|thread| (self.belongs)(*thread)).collect()
-        });
+        let all = context.threads().all();
+        let set =
+            self.set.get_or_insert_with(|| all.iter().filter(|thread| (self.belongs)(*thread)).collect());
         context.restricted(set)
     }
 }

@@ -1,6 +1,6 @@
 //! [`PlannedFaults`]: the generator that turns a schedule into nemesis operations.
 
-mod lanes;
+mod durations;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -46,7 +46,7 @@ pub(crate) type HasFired = Box<dyn Fn(u64) -> bool + Send>;
 /// follow in order as soon as it is free. Two settings change this timing: [`PlannedFaults::preserve_spacing`] delays later operations,
 /// and a spent outage budget ends or skips faults.
 ///
-/// With several nemesis threads, each fault also keeps its own duration, however slow the steps of the others are: see the module `lanes`.
+/// With several nemesis threads, each fault also keeps its own duration, however slow the steps of the others are: see the module `durations`.
 ///
 /// Triggers are polled every 10 ms. A triggered fault is applied when its trigger fires, and undone after its duration, when its `while`
 /// condition stops holding, or at the end of the run. A triggered fault is skipped if the end of the run would shorten it to less than a
@@ -461,8 +461,8 @@ impl Generator for PlannedFaults {
         self.check_triggers(context.time_ns);
         let wakes_ns = [self.check_budget(context.time_ns), self.check_withheld(context.time_ns)];
         // Early undos and retries are scheduled from the current time, so they must not be postponed.
-        let has_lanes = context.threads().nemesis_count() > 1;
-        if has_lanes && !self.is_suspended {
+        let is_concurrent = context.threads().nemesis_count() > 1;
+        if is_concurrent && !self.is_suspended {
             self.keep_durations(context);
         } else if context.any_free() && !self.is_suspended {
             self.postpone(context.time_ns);
@@ -491,7 +491,8 @@ impl Generator for PlannedFaults {
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let step = self.next_step(context).and_then(|position| self.steps.remove(position));
         let (_, op) = step.expect("take follows a successful peek");
-        let thread = self.thread_of(&op, context);
+        let thread =
+            durations::free_nemeses(context).next().expect("a step is chosen only if a thread is free");
         self.begun += 1;
         Invocation { thread, process: context.process(thread), op }
     }

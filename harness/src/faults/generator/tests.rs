@@ -409,12 +409,12 @@ fn a_late_sequence_is_completed_if_it_has_begun() {
     assert_eq!([true, false].map(skipped), [0, 2]);
 }
 
-/// Runs `faults` on a nemesis with lanes, whose steps take `step_ms`. Returns for each fault when it had been applied, when its undo began,
+/// Runs `faults` on a nemesis with several threads, whose steps take `step_ms`. Returns for each fault when it had been applied, when its undo began,
 /// and when that had ended.
-fn with_lanes(faults: Vec<Scheduled>, step_ms: impl Fn(u64, Action) -> u64) -> BTreeMap<u64, [u64; 3]> {
+fn concurrently(faults: Vec<Scheduled>, step_ms: impl Fn(u64, Action) -> u64) -> BTreeMap<u64, [u64; 3]> {
     let planned = PlannedFaults::new(&Schedule { faults }, 600_000, Arc::new(ClusterSignals::default));
     let mut generator = planned.boxed();
-    let mut threads = Threads::new(1, Seed(1)).with_nemeses(labrys_nemesis::Lane::COUNT);
+    let mut threads = Threads::new(1, Seed(1)).with_nemeses(Threads::MAX_NEMESES);
     let (mut in_flight, mut times_ms) = (Vec::<(u64, Invocation)>::new(), BTreeMap::<u64, [u64; 3]>::new());
     for now_ms in (0..600_000).step_by(100) {
         let now_ns = now_ms * NANOSECONDS_PER_MILLISECOND;
@@ -450,11 +450,12 @@ fn a_slow_fault_neither_stretches_nor_swallows_another() {
         // Two kills one after the other, and two slow network faults at any time.
         let mut draw = |id, from_ms: u64| kill(id, from_ms + rng.random_range(0..40) * 100, 3_000, None);
         let mut faults = vec![draw(0, 0), draw(1, 7_000), draw(2, 0), draw(3, 7_000)];
-        for planned in &mut faults[2..] {
+        // In half of the cases the slow faults are kills too.
+        for planned in faults[2..].iter_mut().filter(|_| seed % 2 == 0) {
             planned.fault = Fault::Network { target: Target::All, fault: loss };
         }
         let slow_ms = rng.random_range(1..130) * 100;
-        let times_ms = with_lanes(faults, |id, _| if id < 2 { 100 } else { slow_ms });
+        let times_ms = concurrently(faults, |id, _| if id < 2 { 100 } else { slow_ms });
         assert_eq!(times_ms.len(), 4, "seed {seed}");
         for (id, [applied_ms, undo_ms, _]) in &times_ms {
             assert_eq!(undo_ms - applied_ms, 3_000, "fault {id} of seed {seed}: {times_ms:?}");

@@ -1,12 +1,13 @@
-//! [`SharedEngine`]: lets the steps of different [`Lane`]s run at the same time.
+//! [`SharedEngine`]: lets the steps of different lanes run at the same time.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Engine;
-use crate::types::{Lane, Outcome, Request};
+use crate::types::{Family, Lane, Outcome, Request};
 
 /// An engine that serves several threads. Requests about faults of one lane take turns, and a request about all faults waits for every lane.
+/// A request about a fault on other nodes waits for none.
 ///
 /// A step works on a copy of the engine, and its results are copied back. That is sound because an injector depends only on the other
 /// faults of its own lane.
@@ -24,9 +25,9 @@ impl SharedEngine {
 
     /// Handles a request. Returns `None` if the engine has been taken.
     pub fn answer(&self, request: Request) -> Option<Outcome> {
-        let fault = lock(&self.engine).as_ref()?.fault_of(&request);
-        let Some((fault_id, lane)) = fault else {
-            let _turns = self.turns.each_ref().map(lock);
+        let scope = lock(&self.engine).as_ref()?.scope_of(&request);
+        let Scope::Lane { fault_id, lane } = scope else {
+            let _turns = (scope == Scope::AllLanes).then(|| self.turns.each_ref().map(lock));
             return Some(lock(&self.engine).as_mut()?.answer(request));
         };
         let _turn = lock(&self.turns[lane as usize]);
@@ -44,18 +45,32 @@ impl SharedEngine {
     }
 }
 
+/// What a request may change on the engine's nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Nothing,
+    Lane { fault_id: u64, lane: Lane },
+    AllLanes,
+}
+
 impl Engine {
-    /// Returns the ID and the lane of the one fault that `request` is about, if that fault is known.
-    fn fault_of(&self, request: &Request) -> Option<(u64, Lane)> {
+    fn scope_of(&self, request: &Request) -> Scope {
         let (fault_id, fault) = match request {
-            Request::Apply { fault_id, resolved } => (fault_id, resolved),
-            Request::Undo { fault_id } => (fault_id, &self.run.active.get(fault_id)?.resolved),
-            Request::UndoAll | Request::SetDaemons { .. } => return None,
+            Request::Apply { fault_id, resolved } => (*fault_id, resolved),
+            Request::Undo { fault_id } if self.run.active.contains_key(fault_id) => {
+                (*fault_id, &self.run.active[fault_id].resolved)
+            }
+            Request::Undo { .. } | Request::UndoAll | Request::SetDaemons { .. } => return Scope::AllLanes,
         };
+        // A network fault also acts on the nodes that receive from its target.
+        let is_elsewhere = |node: &str| fault.family() != Family::Network && !fault.nodes().contains(&node);
+        if self.run.only.as_deref().is_some_and(is_elsewhere) {
+            return Scope::Nothing;
+        }
         let lane = fault.family().lane();
         // Unless it is the machine's, a clock belongs to the node's process.
         let is_of_process = lane == Lane::Clocks && self.run.programs.clock.is_empty();
-        Some((*fault_id, if is_of_process { Lane::Processes } else { lane }))
+        Scope::Lane { fault_id, lane: if is_of_process { Lane::Processes } else { lane } }
     }
 
     fn copy_back(&mut self, mut copy: Engine, fault_id: u64, lane: Lane) {

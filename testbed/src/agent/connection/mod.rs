@@ -67,8 +67,9 @@ impl Default for Timing {
 /// Idle time allowed during the first connection attempt. Logins are slow on some machines.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long to wait for a response; the same as for a local nemesis. The nemesis's own timeouts are shorter, so that they expire first.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
+/// How long to wait for a response. On a slow machine a step can take most of a minute, after waiting for several others. Heartbeats detect
+/// a dead agent much sooner.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

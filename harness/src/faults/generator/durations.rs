@@ -1,8 +1,8 @@
-//! The timing of faults on machines where one step can take seconds. There the nemesis has a thread for each
-//! [`Lane`](labrys_nemesis::Lane), and two rules keep a slow fault from changing the length of another:
+//! The timing of faults on machines where one step can take seconds. There the nemesis has several threads, and two rules keep a slow fault
+//! from changing the length of another:
 //!
 //! - A fault's duration counts from the moment when it has been applied.
-//! - A fault is undone on time, even while a fault of another lane is being applied or undone.
+//! - A fault is undone on time, even while others are being applied or undone. Each node lets only steps that conflict wait for each other.
 //!
 //! A fault still begins only after all steps that the plan has before it, so faults that were planned apart never overlap.
 
@@ -12,26 +12,26 @@ use labrys_workloads::generator::{Context, Thread};
 
 use super::{Action, MAX_LATENESS_NS, PlannedFaults, duration_ns, step_of};
 
-impl PlannedFaults {
-    pub(super) fn thread_of(&self, op: &Op, context: &Context<'_>) -> Thread {
-        let fault = step_of(&op.value).and_then(|(id, _)| self.all.get(&id));
-        let lane = fault.map_or(0, |fault| fault.fault.family().lane() as usize);
-        Thread::Nemesis(lane % context.threads().nemesis_count())
-    }
+pub(super) fn free_nemeses<'a>(context: &Context<'a>) -> impl Iterator<Item = Thread> + use<'a> {
+    let threads = context.threads();
+    (0..threads.nemesis_count()).map(Thread::Nemesis).filter(|thread| threads.is_free(*thread))
+}
 
+impl PlannedFaults {
     /// Returns the position of the next step that need not wait for one in flight. O(1) if none is in flight, else O(steps).
     pub(super) fn next_step(&self, context: &Context<'_>) -> Option<usize> {
         let threads = context.threads();
-        if (0..threads.nemesis_count()).all(|number| threads.is_free(Thread::Nemesis(number))) {
+        let free = free_nemeses(context).count();
+        if free == threads.nemesis_count() {
             return (!self.steps.is_empty()).then_some(0);
         }
-        if threads.nemesis_count() == 1 {
+        if free == 0 {
             return None;
         }
         let tally = lock(&self.tally);
         self.steps.iter().position(|(_, op)| {
             let ends_a_fault = |(id, action)| action == Action::Undo && tally.applied.contains(&id);
-            step_of(&op.value).is_some_and(ends_a_fault) && threads.is_free(self.thread_of(op, context))
+            step_of(&op.value).is_some_and(ends_a_fault)
         })
     }
 
