@@ -451,8 +451,10 @@ fn a_slow_fault_neither_stretches_nor_swallows_another() {
         let mut draw = |id, from_ms: u64| kill(id, from_ms + rng.random_range(0..40) * 100, 3_000, None);
         let mut faults = vec![draw(0, 0), draw(1, 7_000), draw(2, 0), draw(3, 7_000)];
         // In half of the cases the slow faults are kills too.
-        for planned in faults[2..].iter_mut().filter(|_| seed % 2 == 0) {
-            planned.fault = Fault::Network { target: Target::All, fault: loss };
+        if seed % 2 == 0 {
+            for planned in &mut faults[2..] {
+                planned.fault = Fault::Network { target: Target::All, fault: loss };
+            }
         }
         let slow_ms = rng.random_range(1..130) * 100;
         let times_ms = concurrently(faults, |id, _| if id < 2 { 100 } else { slow_ms });
