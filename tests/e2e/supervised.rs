@@ -110,6 +110,47 @@ fn a_power_cut_at_an_io_point_replays() {
     expect_replay(example.0.path(), EXAMPLE);
 }
 
+/// The disk kills the server and its child at once. The one that has more memory ends last.
+#[test]
+#[requires("python3")]
+fn a_replay_does_not_depend_on_the_order_in_which_killed_processes_end() {
+    const DUMP: &str = "import mmap
+def ballast(mib):
+    memory = mmap.mmap(-1, mib << 20, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
+    memory.madvise(mmap.MADV_DONTFORK)
+    return memory
+kept = ballast(SERVER_MIB)
+def dump():
+    if os.fork():
+        return os.wait()
+    kept, name = ballast(CHILD_MIB), os.path.dirname(path) + '/dump'
+    open(name, 'w').close()
+    os.unlink(name)
+    os._exit(0)
+class Handler";
+    let kill =
+        "duration-ms = 250, kind = 'io-point', target = 'n1', action = 'kill', point = 'create data/dump'";
+    let kills = Vec::from_iter((0..12).map(|number| format!("{{ at-ms = {}, {kill} }}", 100 + 450 * number)));
+    let example = Example::new(&kills.join(", "));
+    let (home, path) = (example.0.path(), example.0.path().join("db/server.py"));
+    let server = fs::read_to_string(&path).unwrap().replace("class Handler", DUMP);
+    let server = server.replace(STORED, &format!("{STORED}            dump()\n"));
+    let weigh = |own, child| fs::write(&path, server.replace("SERVER_MIB", own).replace("CHILD_MIB", child));
+    for seed in ["--seed 1", "--seed 3", "--seed 4"] {
+        weigh("40", "1").unwrap();
+        let options = EXAMPLE.replace("2s", "6s").replace("--seed 1", seed);
+        // Now and then, no write comes while a kill is armed.
+        let first = run(home, &format!("sim {options} --require-effect none")).expect_code(0);
+        assert!(
+            first.stdout.contains("12 faults: ") && !first.stdout.contains(": 0 took"),
+            "{}",
+            first.stdout
+        );
+        weigh("1", "40").unwrap();
+        run(home, "sim labrys-runs/latest/test.toml").expect_code(0).expect_words(&["replayed: identical"]);
+    }
+}
+
 #[test]
 #[requires("python3")]
 fn a_replay_names_the_script_that_has_changed() {

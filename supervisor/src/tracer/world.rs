@@ -442,39 +442,42 @@ impl World {
         self.ready.retain(|&other| other != tid);
     }
 
-    /// Waits until a process that is ending has gone, and tells those who wait for it. Does the same for the processes that die with it.
+    /// Waits until a process that is ending has gone, and so have those that die with it. Then tells the others.
+    ///
+    /// Processes that die together end in any order, so what the others have noticed is definite only after the last end.
     pub fn bury(&mut self, process: Tid) -> Result<(), Error> {
-        // The end of the first thread is reported last.
-        let Event::Ended(code) = self.next_event(process)? else {
-            return Err("it has stopped instead").doing("waiting for a process to end");
-        };
-        self.threads_of(process).into_iter().for_each(|tid| self.remove_thread(tid));
-        self.processes.remove(&process);
-        self.release_parent(process);
-        self.exit_codes.insert(process, code);
+        let (mut dead, mut dying) = (BTreeSet::new(), Some(process));
+        while let Some(process) = dying {
+            // The end of the first thread is reported last.
+            let Event::Ended(code) = self.next_event(process)? else {
+                return Err("it has stopped instead").doing("waiting for a process to end");
+            };
+            self.threads_of(process).into_iter().for_each(|tid| self.remove_thread(tid));
+            self.processes.remove(&process);
+            self.exit_codes.insert(process, code);
+            dead.insert(process);
+            // A device has killed it, or its death signal (prctl(2)).
+            let is_killed = |&(_, live): &(Tid, Tid)| sys::event_message(live) == Err(Errno::SRCH);
+            dying = self.live_threads().into_iter().find(is_killed).map(|(process, _)| process);
+        }
         // Reap the orphans now, so that no program sees one at a time that depends on the kernel.
         while let Ok(Some((tid, Event::Ended(code)))) = sys::wait(false) {
             self.note_end(tid, code);
         }
-        for other in self.processes.keys().copied().collect::<Vec<_>>() {
-            self.after_death(other)?;
+        dead.into_iter().for_each(|process| self.release_parent(process));
+        for (process, live) in self.live_threads() {
+            if sys::has_process_signal(live) == Ok(true) {
+                self.signalled(process, None);
+            }
+            self.wake_waiters(process);
         }
         Ok(())
     }
 
-    /// Checks how the death of another process has affected `process`: by SIGCHLD, by its death signal (prctl(2)), or as a waiter.
-    fn after_death(&mut self, process: Tid) -> Result<(), Error> {
-        let threads = self.threads_of(process);
-        let live = threads.iter().find(|tid| !matches!(self.threads[tid].state, State::Exited));
-        let Some(&live) = live else { return Ok(()) };
-        if sys::event_message(live) == Err(Errno::SRCH) {
-            return self.bury(process);
-        }
-        if sys::has_process_signal(live) == Ok(true) {
-            self.signalled(process, None);
-        }
-        self.wake_waiters(process);
-        Ok(())
+    /// Returns, for each process, one of its threads that has not exited.
+    fn live_threads(&self) -> BTreeMap<Tid, Tid> {
+        let live = self.threads.iter().rev().filter(|(_, thread)| !matches!(thread.state, State::Exited));
+        live.map(|(&tid, thread)| (thread.process, tid)).collect()
     }
 
     /// Wakes the threads of `process` that wait for a child.
