@@ -480,6 +480,9 @@ impl ActiveRun {
     fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
         let (seconds, limit) = (ran_for.as_secs_f64(), humantime::format_duration(time_limit));
+        // The supervisor passes on every signal as SIGTERM.
+        let interrupted =
+            if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
         let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
         self.record(Observation::StoppedEarly { what: reason.clone(), event: None })?;
         Ok(Some(reason))
