@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use labrys_seed::{Rng, Seed};
 use nfq::{Message, Queue, Verdict};
+use nix::time::ClockId;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +58,10 @@ const PARTIAL_COPY_BYTES: u16 = 64;
 
 /// Resolution of the delays.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// After a poll without packets, the process rests for at least this many times the CPU time of that poll. It has a raised priority,
+/// and on an emulated machine it would otherwise starve the node.
+const IDLE_REST_FACTOR: u32 = 4;
 
 /// Returns the delay after `passed_ms` of a linear ramp to `delay_ms` over `growth_ms`, which must not be 0.
 pub fn grown_delay_ms(delay_ms: u64, growth_ms: u64, passed_ms: u64) -> u64 {
@@ -135,14 +140,20 @@ pub fn hold_packets(command_file: &Path) -> Result<(), FileError> {
         return Err(FileError::new(command_file, "it names no queue"));
     }
     let mut process = PacketProcess::new(command).map_err(failed)?;
+    let cpu_time = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().map_or(Duration::ZERO, Duration::from);
+    let mut used = cpu_time();
     loop {
         let is_ending = !command_file.exists();
+        let before = (process.taken, process.held.len());
         process.take().map_err(failed)?;
         process.release(is_ending).map_err(failed)?;
         if is_ending {
             return process.end().map_err(failed);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        let earlier = std::mem::replace(&mut used, cpu_time());
+        let was_idle = before == (process.taken, process.held.len());
+        let rest = if was_idle { used.saturating_sub(earlier) * IDLE_REST_FACTOR } else { Duration::ZERO };
+        std::thread::sleep(POLL_INTERVAL.max(rest));
     }
 }
 
