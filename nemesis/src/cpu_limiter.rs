@@ -40,6 +40,7 @@ pub(crate) struct CpuLimitAnswer {
     /// Sequence number of the last accepted command.
     pub serial: u64,
     pub percent: u32,
+    /// The number of periods in which a process was stopped, or stayed so, summed over the processes.
     pub stops: u64,
     /// Total CPU time of the processes at the last sample.
     pub used_ms: u64,
@@ -146,14 +147,17 @@ fn throttle(
             }
         }
         let Some(command) = &last else { continue };
+        let mut stops = 0;
         if now() >= period_ends {
             period_ends += PERIOD;
             for limited in limited.iter_mut() {
                 limited.allowance.renew(command.percent);
+                // On a slow machine, one overdraft can keep a process stopped for a whole fault.
+                stops += u64::from(limited.is_stopped && limited.allowance.is_spent());
             }
         }
         if !command.is_held {
-            let stops = update_all(limited).map_err(|errno| FileError::new(command_file, errno))?;
+            stops += update_all(limited).map_err(|errno| FileError::new(command_file, errno))?;
             if stops > 0 {
                 status.stops += stops;
                 status.measure(limited);

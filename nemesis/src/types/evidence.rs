@@ -114,7 +114,8 @@ pub enum Effect {
     /// The CPU limit is active. `times` (the number of stops), `used_ms` (CPU time) and `at_ms` (the machine's clock) are the
     /// baseline for `CpuThrottled`. This does not count as an effect until the process is throttled.
     CpuLimited { process: ProcessIdentity, percent: u32, times: u64, used_ms: u64, at_ms: u64 },
-    /// The limiter stopped the process `times` times, and the process used `used_ms` of CPU time in `within_ms`.
+    /// The limiter stopped the process, or kept it stopped, in `times` periods of 100 ms, and the process used `used_ms` of CPU time in
+    /// `within_ms`.
     CpuThrottled { process: ProcessIdentity, times: u64, used_ms: u64, within_ms: u64 },
     /// The memory limit is active. A cgroup limits only new allocations; an rlimit limits the whole data segment. `times` is how
     /// often the limit had been hit before. This does not count as an effect until the limit is hit.

@@ -141,6 +141,33 @@ fn a_busy_process_is_throttled_until_the_undo() {
 }
 
 #[test]
+fn a_process_that_stays_stopped_after_an_overdraft_counts_as_throttled() {
+    with_busy_process(|bench| {
+        let stops = || {
+            let files = std::fs::read_dir(&bench.host.directory).unwrap().flatten();
+            let texts = files.filter_map(|file| std::fs::read(file.path()).ok());
+            let mut answers =
+                texts.filter_map(|text| serde_json::from_slice::<serde_json::Value>(&text).ok());
+            answers.find_map(|answer| answer["stops"].as_u64())
+        };
+        bench.with_nemesis(|nemesis| {
+            nemesis.apply(0, cpu(1)).unwrap();
+            let (limiter, daemon) = (bench.cpu_limiters()[0], bench.daemon().pid);
+            // Behind the limiter's back, the daemon uses its share of the next 100 s.
+            kill(Pid::from_raw(limiter), System::SIGSTOP).unwrap();
+            wait_for("the limiter to be stopped", || (stat_of(limiter)?.0 == 'T').then_some(()));
+            kill(Pid::from_raw(daemon), System::SIGCONT).unwrap();
+            bench.uses(100);
+            kill(Pid::from_raw(daemon), System::SIGSTOP).unwrap();
+            let before = wait_for("an answer", stops);
+            kill(Pid::from_raw(limiter), System::SIGCONT).unwrap();
+            wait_for("more throttled periods", || stops().filter(|&now| now > before + 5));
+            assert!(nemesis.undo(0).unwrap().evidence.took_effect);
+        });
+    });
+}
+
+#[test]
 fn the_lower_cpu_limit_wins_and_the_last_undo_cleans_up() {
     let share = |report: &FaultReport| {
         let shares = effects(report).into_iter().filter_map(|effect| match effect {
