@@ -40,7 +40,7 @@ fn sqlite_loses_writes_only_if_it_does_not_sync() {
     expect_right_verdicts(&["sqlite-wal", "sqlite-journal"]);
 }
 
-#[requires("python3", "mdb_stat")]
+#[requires("python3", "/usr/include/lmdb.h")]
 #[test]
 #[ignore = "slow: four runs of ten seconds"]
 fn lmdb_loses_writes_only_if_it_does_not_sync() {

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::succeed;
 
-/// A Debian package, and a program whose presence shows that it is installed.
+/// A Debian package, and a program or an absolute path whose presence shows that it is installed.
 type Package = (&'static str, &'static str);
 
 const FOR_LABRYS: &[Package] = &[("iproute2", "ip"), ("iptables", "iptables")];
@@ -44,7 +44,7 @@ const SERVERS_OF_SLOW_TESTS: &[Package] = &[("postgresql", "pg_ctlcluster"), ("t
 
 /// Storage engines and an exerciser for the fault-injecting disk, and the tools for virtual machines and a bare system.
 const FOR_SLOW_TESTS: &[Package] = &[
-    ("lmdb-utils", "mdb_stat"),
+    ("liblmdb-dev", "/usr/include/lmdb.h"),
     ("rocksdb-tools", "ldb"),
     ("stress-ng", "stress-ng"),
     ("mmdebstrap", "mmdebstrap"),
