@@ -157,23 +157,16 @@ const LINES_OF_AN_ERROR: usize = 3;
 
 /// Keywords that mark the cause of a crash in a log, most specific first. They only select the line to quote, and never affect a
 /// verdict.
-const REASONS: [&str; 9] = [
-    "panic",
-    "segmentation fault",
-    "sigsegv",
-    "sigabrt",
-    "sigbus",
-    "assert",
-    "out of memory",
-    "fatal",
-    "exception",
-];
+const REASONS: [&str; 8] =
+    ["panic", "segmentation fault", "sigsegv", "sigabrt", "sigbus", "assert", "out of memory", "fatal"];
 
 /// Returns the log line that most likely explains a crash. It need not be the last one: a register dump or stack trace may
 /// follow.
 fn reason_in_log(lines: &[&str]) -> Option<String> {
     let line_with = |word: &&str| lines.iter().position(|line| line.to_lowercase().contains(*word));
-    let position = REASONS.iter().find_map(line_with)?;
+    // A program survives most of its exceptions, so the last one counts. Indented lines are frames of a stack trace.
+    let names_exception = |line: &&str| line.contains("Exception") && !line.starts_with(char::is_whitespace);
+    let position = REASONS.iter().find_map(line_with).or_else(|| lines.iter().rposition(names_exception))?;
     let line = lines[position].trim();
     // Rust prints the location of a panic on one line and its message on the next.
     let message = if line.ends_with(':') { lines.get(position + 1) } else { None };

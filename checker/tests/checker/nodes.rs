@@ -123,6 +123,11 @@ fn a_crash_is_reported_with_its_cause_from_the_log() {
             "says: panicked at wal.rs:10:5: index out of bounds",
         ),
         (&["Traceback (most recent call last):", "KeyError: 7"], "ends: KeyError: 7"),
+        (
+            &["EOFException", "recovered", "Caused by: IOException: bad magic", "\tat onException", "bye"],
+            "says: Caused by: IOException: bad magic",
+        ),
+        (&["OSError", "During handling of the above exception:", "", "KeyError: 7"], "ends: KeyError: 7"),
         (&["ERROR cannot read", "File { id: 1 }"], "ends: ERROR cannot read"),
         (&["error: no peer", "a", "b", "bye"], "ends: bye"),
     ] {
