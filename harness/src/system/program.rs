@@ -91,6 +91,9 @@ pub(super) fn find(system: &System, name: &str, named: Option<PathBuf>) -> Resul
 }
 
 pub(crate) fn not_found(program: &str, candidates: &[PathBuf], fix: &str) -> anyhow::Error {
+    if candidates == [Path::new(program)] {
+        return anyhow!("cannot find {program}. {fix}");
+    }
     // The full `PATH` would be too long to read.
     let candidates = candidates.iter().take(SHOWN_PLACES).map(|candidate| candidate.display().to_string());
     let candidates = candidates.collect::<Vec<_>>().join(", ");
