@@ -33,9 +33,7 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
         Target::Bugs => {
             let table = labrys(&["system", "bugs", "--install", "--test-count", "2"])?;
             ensure!(!table.contains("Not tested:"), "the table needs all systems:{table}");
-            // Links to our own findings are relative to the repository, but the table is in `docs/`.
-            let table = table.replace("](docs/", "](");
-            replace(Path::new("docs/results.md"), "cargo xtask docs bugs", &format!("{}\n", table.trim()))
+            replace(Path::new("docs/results.md"), "cargo xtask docs bugs", &table_for_docs(&table))
         }
         Target::Textbook => draw_textbook(),
         Target::Scenarios => SCENARIOS.iter().try_for_each(|(name, _)| {
@@ -46,6 +44,12 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
         }),
         Target::Reports => screenshots(),
     }
+}
+
+/// Keeps only the table of what `labrys system bugs` prints, and makes its links relative to `docs/`.
+fn table_for_docs(output: &str) -> String {
+    let rows = output.lines().filter(|line| line.starts_with('|'));
+    rows.map(|row| row.replace("](docs/", "](") + "\n").collect()
 }
 
 fn screenshots() -> anyhow::Result<()> {
@@ -132,6 +136,12 @@ pub fn replace(file: &Path, command: &str, text: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_table_of_bugs_has_no_paths_of_this_machine() {
+        let output = "\n| bug |\n| --- |\n| [a](docs/findings/a.md) |\n\nindex   labrys-runs/index.html\n";
+        assert_eq!(table_for_docs(output), "| bug |\n| --- |\n| [a](findings/a.md) |\n");
+    }
 
     #[test]
     fn replaces_only_the_section_of_the_command() {
