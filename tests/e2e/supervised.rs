@@ -1,6 +1,7 @@
 //! `labrys sim --system`: unmodified programs under the deterministic supervisor.
 #![cfg(target_arch = "x86_64")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -149,6 +150,31 @@ class Handler";
         weigh("1", "40").unwrap();
         run(home, "sim labrys-runs/latest/test.toml").expect_code(0).expect_words(&["replayed: identical"]);
     }
+}
+
+#[test]
+#[requires("python3")]
+fn a_replay_does_not_depend_on_when_mapped_pages_are_written_back() {
+    let cuts = ["reordered", "torn", "everything"].into_iter().zip([700, 2000, 6000]).map(|(loss, at_ms)| {
+        format!(
+            "{{ at-ms = {at_ms}, duration-ms = 200, kind = 'power-cut', loss = '{loss}', target = 'n1' }}"
+        )
+    });
+    let example = Example::new(&Vec::from_iter(cuts).join(", "));
+    let (home, path) = (example.0.path(), example.0.path().join("db/server.py"));
+    let server = fs::read_to_string(&path).unwrap();
+    let server = server.replace("class Handler", concat!(include_str!("mapped_files.py"), "class Handler"));
+    let server = server.replace("log.write(", "use_mapped_files(); log.write(");
+    let write_back = |flags| fs::write(&path, server.replace("WRITE_BACK_FLAGS", flags)).unwrap();
+
+    write_back("0");
+    let first = run(home, &format!("sim {} --json", EXAMPLE.replace("2s", "7s"))).expect_code(0);
+    let first = records(&first.run_directory());
+    let found = first.iter().flat_map(|log| log.lines()).filter(|line| line.contains("found "));
+    assert_eq!(BTreeSet::from_iter(found).len(), 4, "each start finds other content");
+    write_back("7");
+    let replay = run(home, "sim labrys-runs/latest/test.toml --json").expect_code(0);
+    assert!(first == records(&replay.run_directory()), "the histories or logs differ");
 }
 
 #[test]

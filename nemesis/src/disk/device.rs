@@ -11,6 +11,7 @@ use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE}
 
 use super::corruption::CorruptedRange;
 use super::faults::{ActiveFaults, Failure, Operation};
+use super::held::HeldPages;
 use super::names::Ino;
 use super::points::{self, Armed, Points};
 use super::time::Time;
@@ -20,6 +21,9 @@ use crate::types::{PointAction, PowerLoss};
 
 /// The number of writes from which a node is taken to keep its data on the disk. A few may be only a marker or a PID file.
 const WRITES_IN_USE: u64 = 8;
+
+/// The modes of fallocate(2) that discard data.
+pub(super) const ERASING: i32 = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE;
 
 #[derive(Debug)]
 pub(super) struct Disk {
@@ -38,6 +42,7 @@ pub(super) struct Disk {
     pub power_cuts: u64,
     /// The files of which the kernel may have pages, which programs can change without the disk seeing it.
     pub mapped: BTreeSet<Ino>,
+    pub held_pages: HeldPages,
     /// Snapshots of open directories, by handle.
     pub listings: BTreeMap<u64, Vec<DirectoryEntry>>,
     pub last_listing: u64,
@@ -68,6 +73,7 @@ impl Disk {
             without_power: BTreeSet::new(),
             power_cuts: 0,
             mapped: BTreeSet::new(),
+            held_pages: HeldPages::default(),
             listings: BTreeMap::new(),
             last_listing: 0,
             held_syncs: Vec::new(),
@@ -83,6 +89,7 @@ impl Disk {
     pub fn count_power_cut(&mut self, fault_id: u64) {
         self.is_in_use();
         self.without_power.insert(fault_id);
+        self.held_pages = HeldPages::default();
         (self.power_cuts, self.writes) = (self.power_cuts + 1, 0);
     }
 
@@ -116,7 +123,9 @@ impl Disk {
                 self.faults.record_hit(*fault_id, thread);
             }
         }
-        self.volume.read(ino, offset, length as usize)
+        let mut bytes = self.volume.read(ino, offset, length as usize)?;
+        self.held_pages.overlay(ino, offset, &mut bytes);
+        Ok(bytes)
     }
 
     /// Returns what kind of operation it is to change a file up to `end`.
@@ -142,13 +151,14 @@ impl Disk {
     pub fn resize(&mut self, thread: u32, ino: Ino, length: u64) -> io::Result<()> {
         self.check_faults(self.operation(ino, length)?, thread)?;
         let (file, unsynced) = self.volume.file(ino)?;
-        unsynced.resize(file, length)
+        unsynced.resize(file, length)?;
+        self.held_pages.truncate(ino, length);
+        Ok(())
     }
 
     /// Implements fallocate(2), except that it reserves no space on the machine's disk.
     pub fn allocate(&mut self, thread: u32, ino: Ino, range: Range<u64>, mode: i32) -> io::Result<()> {
-        let erasing = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE;
-        if mode & !(erasing | FALLOC_FL_KEEP_SIZE) != 0 {
+        if mode & !(ERASING | FALLOC_FL_KEEP_SIZE) != 0 {
             return Err(Errno::EOPNOTSUPP.into());
         }
         let end = range.end;
@@ -157,7 +167,7 @@ impl Disk {
             thread,
         )?;
         let (file, unsynced) = self.volume.file(ino)?;
-        if mode & erasing != 0 {
+        if mode & ERASING != 0 {
             unsynced.erase(file, range)?;
         }
         if mode & FALLOC_FL_KEEP_SIZE == 0 && end > file.metadata()?.len() {

@@ -130,6 +130,7 @@ fn write_back(disk: &Shared) {
 fn fetch_mapped(disk: &Shared, notifier: &Notifier) {
     let mapped = disk.lock().mapped.clone();
     invalidate(notifier, mapped);
+    disk.write_all_held();
 }
 
 fn sync_all(disk: &Shared, notifier: &Notifier, thread: u32) -> io::Result<()> {
@@ -147,6 +148,13 @@ fn invalidate(notifier: &Notifier, files: BTreeSet<Ino>) {
 
 impl Backend for Fuse {
     fn execute(&mut self, command: &DiskCommand, answer: &mut DiskResponse) {
+        let is_new_cut = |(fault_id, act): (&u64, &DiskAction)| {
+            matches!(act, DiskAction::PowerCut { .. }) && !answer.outcomes.contains_key(fault_id)
+        };
+        if self.disk.time.is_virtual() && command.acts.iter().any(is_new_cut) {
+            // Held pages would all be lost. As unsynced writes, some of them can survive.
+            fetch_mapped(&self.disk, &self.notifier);
+        }
         let mut changed = BTreeSet::new();
         {
             let mut disk = self.disk.lock();
@@ -188,6 +196,7 @@ impl Backend for Fuse {
 
     /// Unmounts lazily. I/O on files that are still open fails, as if the disk had been unplugged.
     fn on_exit(&self) -> io::Result<()> {
+        self.disk.write_all_held();
         Ok(umount2(&self.directory, MntFlags::MNT_DETACH)?)
     }
 }

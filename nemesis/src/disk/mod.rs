@@ -17,6 +17,7 @@ mod device;
 mod ext4;
 mod faults;
 mod fuse;
+mod held;
 mod mount;
 mod names;
 mod points;

@@ -21,7 +21,7 @@ use nix::libc;
 use nix::sys::time::TimeSpec;
 use rustix::fs::{SeekFrom, XattrFlags, lgetxattr, llistxattr, lremovexattr, lsetxattr};
 
-use super::device::Disk;
+use super::device::{Disk, ERASING};
 use super::faults::Operation;
 use super::names::{Ino, ROOT};
 use super::shared::Shared;
@@ -69,6 +69,22 @@ impl Mounted {
             disk.volume.remove(parent.0, name)
         });
         reply_empty(reply, done);
+    }
+
+    /// Returns the next data or hole from `offset` on. A mapped file has no holes, since a program may have filled them unseen.
+    fn seek(&self, ino: Ino, offset: u64, wants_data: bool) -> io::Result<u64> {
+        let mut disk = self.0.lock();
+        let is_mapped = if self.0.time.is_virtual() {
+            disk.held_pages.is_expected(ino)
+        } else {
+            disk.mapped.contains(&ino)
+        };
+        let length = disk.volume.length(ino)?;
+        if is_mapped && offset < length {
+            return Ok(if wants_data { offset } else { length });
+        }
+        let from = if wants_data { SeekFrom::Data(offset) } else { SeekFrom::Hole(offset) };
+        Ok(rustix::fs::seek(disk.volume.tree.file(ino)?, from)?)
     }
 
     /// Performs a sync, and passes the result to `done` after the injected delay.
@@ -306,6 +322,9 @@ impl Filesystem for Mounted {
         // Only a read into the kernel's cache has no owner.
         if owner.is_none() {
             disk.mapped.insert(ino.0);
+            if self.0.time.is_virtual() {
+                disk.held_pages.expect(ino.0);
+            }
         }
         reply_with!(reply, disk.read(request.pid(), ino.0, offset, size), bytes => reply.data(&bytes));
     }
@@ -322,13 +341,21 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        // Mapped pages are lost with the power. The kernel would report an error to the next program that syncs the file.
-        if source.contains(WriteFlags::FUSE_WRITE_CACHE) && self.0.lock().check_power().is_err() {
-            return reply.written(data.len() as u32);
-        }
         let (thread, ino) = (request.pid(), ino.0);
-        let written =
-            self.0.at_point(thread, ("write", ino, None), |disk| disk.write(thread, ino, offset, data));
+        if source.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            let mut disk = self.0.lock();
+            // Mapped pages are lost with the power. The kernel would report an error to the next program that syncs the file.
+            if disk.check_power().is_err() {
+                return reply.written(data.len() as u32);
+            }
+            if self.0.time.is_virtual() {
+                disk.held_pages.insert(ino, offset, data);
+                return reply.written(data.len() as u32);
+            }
+        }
+        let written = self.0.write_held(ino, &(offset..offset + data.len() as u64)).and_then(|()| {
+            self.0.at_point(thread, ("write", ino, None), |disk| disk.write(thread, ino, offset, data))
+        });
         match written {
             // With direct I/O, the kernel sends no sync request for a write with `O_DSYNC` or `O_SYNC` (which includes it).
             Ok(bytes) if flags.0 & libc::O_DSYNC != 0 => {
@@ -353,13 +380,13 @@ impl Filesystem for Mounted {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        reply_empty(reply, self.0.lock().allocate(request.pid(), ino.0, offset..offset + length, mode));
+        let range = offset..offset + length;
+        let written = if mode & ERASING == 0 { Ok(()) } else { self.0.write_held(ino.0, &range) };
+        reply_empty(reply, written.and_then(|()| self.0.lock().allocate(request.pid(), ino.0, range, mode)));
     }
 
     fn lseek(&self, _: &Request, ino: INodeNo, _: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
-        let offset = offset.cast_unsigned();
-        let from = if whence == libc::SEEK_DATA { SeekFrom::Data(offset) } else { SeekFrom::Hole(offset) };
-        let found = self.0.lock().volume.tree.file(ino.0).and_then(|file| Ok(rustix::fs::seek(file, from)?));
+        let found = self.seek(ino.0, offset.cast_unsigned(), whence == libc::SEEK_DATA);
         reply_with!(reply, found, found => reply.offset(found.cast_signed()));
     }
 

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 
 use super::device::{DelayedSync, Disk};
+use super::held::Pages;
 use super::names::{Ino, ROOT};
 use super::points;
 use super::time::Time;
@@ -16,6 +18,9 @@ use super::volume::Scope;
 use crate::types::PointAction;
 
 const POINT_DELAY: Duration = Duration::from_millis(500);
+
+/// The thread that FUSE names in the kernel's own requests.
+const KERNEL: u32 = 0;
 
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -84,7 +89,52 @@ impl Shared {
         }
     }
 
+    /// Writes the held pages that contain `range`, which the kernel must just have written back.
+    pub fn write_held(&self, ino: Ino, range: &Range<u64>) -> io::Result<()> {
+        let pages = self.lock().held_pages.take(ino, range);
+        self.write_pages(ino, &pages)
+    }
+
+    /// Writes all held pages. The kernel must have none left.
+    pub fn write_all_held(&self) {
+        let files = self.lock().held_pages.take_all();
+        for (ino, pages) in files {
+            // The next sync of the file reports an error.
+            let _ = self.write_pages(ino, &pages);
+        }
+    }
+
+    fn write_pages(&self, ino: Ino, pages: &Pages) -> io::Result<()> {
+        let mut result = Ok(());
+        for (offset, page) in pages {
+            if let Err(error) = self.write_page(ino, *offset, page) {
+                self.lock().held_pages.failed.insert(ino);
+                result = Err(error);
+            }
+        }
+        result
+    }
+
+    fn write_page(&self, ino: Ino, offset: u64, page: &[u8]) -> io::Result<()> {
+        let mut disk = self.lock();
+        let in_file = disk.volume.length(ino)?.saturating_sub(offset);
+        let data = &page[..page.len().min(in_file as usize)];
+        if !disk.volume.tree.has_name(ino) {
+            // This must not use up a fault: whether a removed file still exists depends on when the kernel forgot it.
+            let (file, unsynced) = disk.volume.file(ino)?;
+            return unsynced.write(file, offset, data);
+        }
+        drop(disk);
+        self.at_point(KERNEL, ("write", ino, None), |disk| disk.write(KERNEL, ino, offset, data)).map(drop)
+    }
+
     pub fn begin_sync(&self, thread: u32, scope: Scope) -> io::Result<DelayedSync> {
+        if let Scope::Data(ino, range) = &scope {
+            let written = self.write_held(*ino, range);
+            if self.lock().held_pages.failed.remove(ino) {
+                return written.and(Err(Errno::EIO.into()));
+            }
+        }
         let ino = match scope {
             Scope::Data(ino, _) | Scope::Directory(ino) => ino,
             Scope::Everything => ROOT,

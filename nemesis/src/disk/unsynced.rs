@@ -29,7 +29,7 @@ use crate::types::PowerLoss;
 pub(super) const SECTOR_BYTES: u64 = 512;
 
 /// The unit in which the kernel writes a part of a file.
-const PAGE_BYTES: u64 = 4096;
+pub(super) const PAGE_BYTES: u64 = 4096;
 
 pub(super) const WHOLE_FILE: Range<u64> = 0..u64::MAX;
 
