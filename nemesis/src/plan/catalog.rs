@@ -324,13 +324,9 @@ const DISK: &[KindSpec] = &[
         "a minority loses power soon after a full disk or a failed sync",
         sequences::power_cut_after_error,
     ),
-    KindSpec::new(
-        "disk-read-errors",
-        "one read or all reads fail on a minority (not in the simulator)",
-        |rng, chooser| {
-            disk(chooser.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?)
-        },
-    ),
+    KindSpec::new("disk-read-errors", "one read or all reads fail on a minority", |rng, chooser| {
+        disk(chooser.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?)
+    }),
     KindSpec::new(
         "disk-bit-flip",
         "a bit of one node's disk is flipped; never on a majority in one run",
