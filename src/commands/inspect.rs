@@ -53,6 +53,9 @@ fn place(text: &str) -> Result<Place, String> {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
+    // A long history would be read by a pool of threads, and a process that has threads cannot enter a user namespace.
+    let pool = rayon::ThreadPoolBuilder::new().num_threads(1).use_current_thread();
+    pool.build_global().context("keeping to one thread")?;
     let run = RunDirectory::open(&arguments.run).map_err(Failure::usage)?;
     let options = TestOptions::read(&run.config()).map_err(Failure::usage)?;
     let seed = if options.testbed == Some(TestbedKind::Supervised) { options.seed } else { None };

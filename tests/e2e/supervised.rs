@@ -259,6 +259,21 @@ fn one_command_leads_from_a_real_failure_to_its_cause() {
         .expect_one_clear_error(USAGE, &["the history ends"]);
 }
 
+#[test]
+#[requires("python3")]
+fn a_run_with_a_long_history_can_be_inspected() {
+    let example = Example::new(PAUSE_AND_KILL);
+    example.simulate().expect_code(0);
+    let (home, path) = (example.0.path(), example.0.path().join("labrys-runs/latest/history.jsonl"));
+    // The readers divide a file of this size among threads.
+    let padded = fs::read_to_string(&path).unwrap().replace('\n', &format!("{}\n", " ".repeat(16 << 10)));
+    assert!(padded.len() > 2 << 20);
+    fs::write(path, padded).unwrap();
+    run(home, "inspect labrys-runs/latest --at 900ms -- ls nodes/n1/data")
+        .expect_code(0)
+        .expect_words(&["values"]);
+}
+
 /// A planted bug, which one mechanism of the default search finds.
 struct Planted {
     /// Replacements in the example's server that give it a feature. `BUG` in them is `True` or `False`.
