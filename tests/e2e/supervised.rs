@@ -179,6 +179,33 @@ fn a_replay_does_not_depend_on_when_mapped_pages_are_written_back() {
 
 #[test]
 #[requires("python3")]
+fn each_open_file_hears_once_that_a_mapped_page_was_not_written() {
+    const PROBE: &str = "import ctypes, mmap, time
+def probe():
+    libc, opened = ctypes.CDLL(None), lambda: os.open(path + '.mapped', os.O_RDWR | os.O_CREAT)
+    own, other = opened(), opened()
+    os.ftruncate(own, 1)
+    memory = mmap.mmap(own, 0)
+    while libc.fsync(own) == 0:
+        time.sleep(0.05)
+        memory[0] ^= 1
+    files = [opened(), other, other, own]
+    print('told', [libc.fsync(file) for file in files], libc.syncfs(own), libc.syncfs(own), flush=True)
+threading.Thread(target=probe).start()
+class Handler";
+    let fault = "{ at-ms = 500, duration-ms = 500, kind = 'disk', target = 'n1', fault = 'writes-fail' }";
+    let example = Example::new(fault);
+    let (home, path) = (example.0.path(), example.0.path().join("db/server.py"));
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("class Handler", PROBE)).unwrap();
+    // The fault also hits the server's own log, so the verdict says nothing about the probe.
+    example.simulate();
+    let logs = records(&home.join("labrys-runs/latest").canonicalize().unwrap()).concat();
+    let told = logs.lines().find(|line| line.contains("told ["));
+    assert!(told.is_some_and(|line| line.ends_with("told [0, -1, 0, 0] -1 0")), "{told:?}");
+}
+
+#[test]
+#[requires("python3")]
 fn a_replay_names_the_script_that_has_changed() {
     let example = Example::new(POWER_CUT);
     example.simulate().expect_code(0);

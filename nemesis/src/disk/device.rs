@@ -45,7 +45,8 @@ pub(super) struct Disk {
     pub held_pages: HeldPages,
     /// Snapshots of open directories, by handle.
     pub listings: BTreeMap<u64, Vec<DirectoryEntry>>,
-    pub last_listing: u64,
+    /// The newest handle of a file or directory.
+    pub last_handle: u64,
     /// On virtual time: the syncs that have not ended yet, and when they do. The supervisor holds their threads until then.
     pub held_syncs: Vec<(Duration, DelayedSync)>,
 }
@@ -75,7 +76,7 @@ impl Disk {
             mapped: BTreeSet::new(),
             held_pages: HeldPages::default(),
             listings: BTreeMap::new(),
-            last_listing: 0,
+            last_handle: 0,
             held_syncs: Vec::new(),
         }
     }

@@ -186,7 +186,13 @@ impl Backend for Fuse {
                 Ok(())
             }
             Notice::Sync { file_system: Some(other), .. } if other != self.file_system => Ok(()),
-            Notice::Sync { thread, .. } => sync_all(&self.disk, &self.notifier, thread),
+            Notice::Sync { thread, file_system } => {
+                sync_all(&self.disk, &self.notifier, thread)?;
+                // Only `syncfs` can report an error.
+                let has_failed =
+                    file_system.is_some() && std::mem::take(&mut self.disk.lock().held_pages.has_failed);
+                if has_failed { Err(nix::errno::Errno::EIO.into()) } else { Ok(()) }
+            }
         }
     }
 

@@ -16,8 +16,17 @@ pub(super) type Pages = BTreeMap<u64, Vec<u8>>;
 #[derive(Debug, Default)]
 pub(super) struct HeldPages {
     files: BTreeMap<Ino, Pages>,
-    /// The files of which a page could not be written. The next sync reports that.
-    pub failed: BTreeSet<Ino>,
+    failures: BTreeMap<Ino, Failure>,
+    /// Whether a page could not be written since the last `syncfs`, which reports that.
+    pub has_failed: bool,
+}
+
+/// The last failure to write a page of a file.
+#[derive(Debug)]
+struct Failure {
+    /// The newest file handle at that time.
+    last_handle: u64,
+    told: BTreeSet<u64>,
 }
 
 /// Returns the offsets of the pages that contain `range`.
@@ -71,6 +80,20 @@ impl HeldPages {
         let Some(pages) = self.files.get_mut(&ino) else { return Pages::new() };
         let offsets: Vec<u64> = pages.range(page_offsets(range)).map(|(start, _)| *start).collect();
         offsets.iter().filter_map(|start| pages.remove_entry(start)).collect()
+    }
+
+    /// Notes that a page could not be written.
+    pub fn fail(&mut self, ino: Ino, last_handle: u64) {
+        self.failures.insert(ino, Failure { last_handle, told: BTreeSet::new() });
+        self.has_failed = true;
+    }
+
+    /// Returns whether a sync through `handle` must report a failure. As in Linux, each handle that was open at the time is told once,
+    /// and a newer one only if no other has been.
+    pub fn report(&mut self, ino: Ino, handle: u64) -> bool {
+        self.failures.get_mut(&ino).is_some_and(|failure| {
+            (handle <= failure.last_handle || failure.told.is_empty()) && failure.told.insert(handle)
+        })
     }
 
     /// Removes and returns all pages. The kernel must have none left.

@@ -47,6 +47,12 @@ macro_rules! reply_with {
 }
 
 impl Mounted {
+    fn new_handle(&self) -> FileHandle {
+        let mut disk = self.0.lock();
+        disk.last_handle += 1;
+        FileHandle(disk.last_handle)
+    }
+
     /// Creates an inode, which has no name if it is for `O_TMPFILE`.
     fn make(
         &self,
@@ -113,9 +119,9 @@ fn reply_entry(reply: ReplyEntry, result: io::Result<FileAttr>) {
     reply_with!(reply, result, found => reply.entry(&NO_CACHE, &found, Generation(0)));
 }
 
-fn reply_created(reply: ReplyCreate, result: io::Result<FileAttr>) {
+fn reply_created(reply: ReplyCreate, handle: FileHandle, result: io::Result<FileAttr>) {
     reply_with!(reply, result, created => {
-        reply.created(&NO_CACHE, &created, Generation(0), FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
+        reply.created(&NO_CACHE, &created, Generation(0), handle, FopenFlags::FOPEN_DIRECT_IO);
     });
 }
 
@@ -244,7 +250,11 @@ impl Filesystem for Mounted {
         owner: Owner,
         reply: ReplyCreate,
     ) {
-        reply_created(reply, self.make(request, parent, Some(name), new_node(mode | libc::S_IFREG, owner)));
+        reply_created(
+            reply,
+            self.new_handle(),
+            self.make(request, parent, Some(name), new_node(mode | libc::S_IFREG, owner)),
+        );
     }
 
     fn tmpfile(
@@ -258,7 +268,11 @@ impl Filesystem for Mounted {
         owner: Owner,
         reply: ReplyCreate,
     ) {
-        reply_created(reply, self.make(request, parent, None, new_node(mode | libc::S_IFREG, owner)));
+        reply_created(
+            reply,
+            self.new_handle(),
+            self.make(request, parent, None, new_node(mode | libc::S_IFREG, owner)),
+        );
     }
 
     fn link(&self, request: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -304,7 +318,7 @@ impl Filesystem for Mounted {
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
+        reply.opened(self.new_handle(), FopenFlags::FOPEN_DIRECT_IO);
     }
 
     fn read(
@@ -396,14 +410,24 @@ impl Filesystem for Mounted {
     }
 
     /// If the range of an `msync` cannot be found, syncs the whole file, as a kernel may.
-    fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
+    fn fsync(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        handle: FileHandle,
+        is_data_only: bool,
+        reply: ReplyEmpty,
+    ) {
         let (thread, ino) = (request.pid(), ino.0);
         if is_data_only && let Some(addresses) = syncs::msync_addresses(thread) {
             let shared = Arc::clone(&self.0);
             std::thread::spawn(move || {
                 let range = syncs::mapped_range(thread, ino, &addresses).unwrap_or(WHOLE_FILE);
-                reply_empty(reply, shared.sync(thread, Scope::Data(ino, range)));
+                let flushed = shared.flush_held(ino, handle.0, &range);
+                reply_empty(reply, flushed.and_then(|()| shared.sync(thread, Scope::Data(ino, range))));
             });
+        } else if let Err(error) = self.0.flush_held(ino, handle.0, &WHOLE_FILE) {
+            reply.error(error.into());
         } else {
             self.sync(request, Scope::Data(ino, WHOLE_FILE), |ended| reply_empty(reply, ended));
         }
@@ -414,9 +438,7 @@ impl Filesystem for Mounted {
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let mut disk = self.0.lock();
-        disk.last_listing += 1;
-        reply.opened(FileHandle(disk.last_listing), FopenFlags::empty());
+        reply.opened(self.new_handle(), FopenFlags::empty());
     }
 
     /// Takes a new snapshot whenever a program reads from the beginning, as after `rewinddir`.

@@ -95,6 +95,12 @@ impl Shared {
         self.write_pages(ino, &pages)
     }
 
+    /// Prepares a sync of `range` through `handle`. Fails if this or an earlier write of a held page has.
+    pub fn flush_held(&self, ino: Ino, handle: u64, range: &Range<u64>) -> io::Result<()> {
+        let written = self.write_held(ino, range);
+        if self.lock().held_pages.report(ino, handle) { written.and(Err(Errno::EIO.into())) } else { written }
+    }
+
     /// Writes all held pages. The kernel must have none left.
     pub fn write_all_held(&self) {
         let files = self.lock().held_pages.take_all();
@@ -108,7 +114,8 @@ impl Shared {
         let mut result = Ok(());
         for (offset, page) in pages {
             if let Err(error) = self.write_page(ino, *offset, page) {
-                self.lock().held_pages.failed.insert(ino);
+                let disk = &mut *self.lock();
+                disk.held_pages.fail(ino, disk.last_handle);
                 result = Err(error);
             }
         }
@@ -129,12 +136,6 @@ impl Shared {
     }
 
     pub fn begin_sync(&self, thread: u32, scope: Scope) -> io::Result<DelayedSync> {
-        if let Scope::Data(ino, range) = &scope {
-            let written = self.write_held(*ino, range);
-            if self.lock().held_pages.failed.remove(ino) {
-                return written.and(Err(Errno::EIO.into()));
-            }
-        }
         let ino = match scope {
             Scope::Data(ino, _) | Scope::Directory(ino) => ino,
             Scope::Everything => ROOT,
