@@ -20,7 +20,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use labrys_simulator::is_in_store;
+use labrys_store_simulator::is_in_store;
 
 use crate::commands::processes;
 use crate::exit::{Failure, Outcome};

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use labrys_host::{LIBFAKETIME_FIX, find_libfaketime};
 use labrys_nemesis::{ClockChange, DiskKind, Family, Fault, RunTag, Schedule, Scheduled};
 use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
-use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 
 use crate::config::{ClockControl, TestConfig, TestbedKind};

@@ -14,10 +14,10 @@ use labrys_nemesis::{DiskKind, Family, try_partition};
 use labrys_testbed::LocalHost;
 use labrys_testbed::disks::{self, Disks};
 use labrys_testbed::image::INSTALL_IMAGE_TOOLS;
+use labrys_testbed::namespaces::{NoNamespaces, TestNamespaces};
 use labrys_testbed::probe::{
     Diagnosis, ProbeResult, UNUSED_ADDRESS, degraded, enough, missing, not_tested, probe,
 };
-use labrys_testbed::supervisor::{NoNamespaces, TestNamespaces};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::statvfs::statvfs;
 

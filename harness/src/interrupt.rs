@@ -1,7 +1,7 @@
 //! Process-wide handling of SIGINT, SIGTERM and SIGHUP.
 //!
 //! After [`install`], a signal only sets a flag. Runs poll the flag, stop early and record the interruption in their history, so that their
-//! verdict cannot be valid. No thread is started, because the supervisor must be single-threaded when it creates its namespaces.
+//! verdict cannot be valid. No thread is started, because the process must be single-threaded when it creates its namespaces.
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -1,39 +1,109 @@
-//! Deterministic simulation of the reference store. Network, disks and clocks are simulated in one thread from one seed, so a run
-//! is a function of its [`TestConfig`](labrys_harness::config::TestConfig): it produces a byte-identical history on any machine.
+//! Deterministic execution of unmodified Linux programs.
 //!
-//! The logic under test is not reimplemented. The replica, the log, the snapshot files, the client logic, the generators, fault targeting
-//! and the checkers are those of real runs.
+//! [`run`] starts one program and traces it and all its descendants with ptrace(2) and seccomp(2). Exactly one thread runs at a time, and
+//! the seed chooses it. Time is virtual, and jumps ahead when no thread can run. TCP and UDP pass through the supervisor, which
+//! delays, holds or drops their bytes. The same seed, programs and machine therefore give the same execution, whatever else the machine does.
 //!
-//! - `run`: the phases of a run, and its result.
-//! - `world`: the event loop. `event_queue` orders its events.
-//! - `node`: a machine and its process. `clock`, `network` and `environment` model its surroundings.
-//! - `interpreter`, `watches`: generators and clients.
-//! - `faults`: the nemesis. `members`: membership changes.
-//! - [`scenario`]: scripted runs, without generators or random faults.
-//! - [`explore`]: exhaustive model checking of a tiny cluster.
-//! - [`oracles`]: safety invariants, checked at every step.
-//! - `liveness`: progress checks after all faults are undone.
-//! - [`failure`]: how a run failed. [`defects`]: the store's known bugs, and the test configuration that exposes each.
-//! - [`trace`]: the messages between nodes, for diagrams.
+//! Each system call is emulated, known to be deterministic, or refused by name; `tracer/calls/table.rs` lists them. Programs inside create
+//! machines, cut links and change clocks with [`control`], and
+//! can start a [`device`] such as a FUSE server. The crate knows nothing of histories, faults or systems under test.
+//!
+//! Threads change only at system calls, so a data race between two calls never shows. The kernel's own TCP does not run.
 
-mod clock;
-pub mod defects;
-mod environment;
-mod event_queue;
-pub mod explore;
-pub mod failure;
-mod faults;
-mod interpreter;
-mod liveness;
-mod members;
-mod network;
-mod node;
-pub mod oracles;
-mod run;
-pub mod scenario;
+pub mod control;
+pub mod device;
+mod error;
+pub mod probe;
 pub mod trace;
-mod watches;
-mod world;
+#[cfg(target_arch = "x86_64")]
+mod tracer;
 
-pub use node::is_in_store;
-pub use run::{Ended, Simulated, run, simulate};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub use error::Error;
+use labrys_seed::Seed;
+use serde::{Deserialize, Serialize};
+
+/// The working directory of the program: a copy of [`Config::directory`], at a path that is the same in every run.
+pub const DIRECTORY: &str = "/run/labrys";
+
+/// The file in [`DIRECTORY`] that receives the program's standard output and error.
+pub const OUTPUT: &str = "output.log";
+
+/// The file that holds the virtual clocks. A program that changes its root directory must keep it there, and writable.
+pub const CLOCK_FILE: &str = "/run/labrys-clock";
+
+/// What to run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Config {
+    /// The source of all choices: the order of threads, latencies, and the programs' random numbers.
+    pub seed: Seed,
+    /// The absolute path of the program.
+    pub program: PathBuf,
+    /// Its arguments.
+    pub arguments: Vec<String>,
+    /// Its whole environment.
+    pub environment: Vec<(String, String)>,
+    /// The addresses of the machine on which it starts. Connections come from the first one by default.
+    pub addresses: Vec<Ipv4Addr>,
+    /// Copied to [`DIRECTORY`] before the run, and back afterwards, even after an error.
+    pub directory: PathBuf,
+    /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and all other files are
+    /// read-only, so that one run cannot influence the next. Those three directories themselves cannot be kept.
+    pub visible: Vec<PathBuf>,
+    /// The file that receives the [`trace`].
+    pub trace: PathBuf,
+    /// The CPU time that a thread may use while next to no virtual time passes.
+    pub spin_limit: Duration,
+    /// How the run is examined.
+    pub probes: probe::Probes,
+}
+
+/// How a run ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// The program's exit code, or 128 plus the signal that killed it. Its descendants are killed when it exits.
+    pub exit_code: u8,
+    /// The virtual time that has passed.
+    pub elapsed: Duration,
+    /// The number of system calls that stopped in the supervisor.
+    pub calls: u64,
+    /// A hash of the trace. Two runs with the same digest made the same calls at the same times, and wrote the same bytes.
+    pub digest: u64,
+    /// The executables that were run, and the scripts and libraries that they read from the machine.
+    pub programs: BTreeSet<PathBuf>,
+    /// The calls and features that programs tried, and that failed as on a kernel without them. Most programs then use another way.
+    pub denied: BTreeSet<String>,
+    /// What programs did while the run was [watched](probe::Probes::watch), in order.
+    pub effects: Vec<probe::Effect>,
+}
+
+/// Runs the program to its end.
+///
+/// This moves the calling process into new namespaces, so it needs a process of its own, with one thread. It needs no privileges. If the
+/// process dies, the kernel kills everything inside. SIGTERM and SIGINT reach the program as SIGTERM, at a point that no seed repeats.
+///
+/// # Errors
+/// See [`Error`]. The program's own failure is not an error, but an exit code.
+pub fn run(config: &Config) -> Result<Summary, Error> {
+    inspect(config, |_| ())
+}
+
+/// Like [`run`]. If the run reaches [`Probes::stop_at`](probe::Probes::stop_at), its processes are stopped there and released for a debugger.
+/// `visit` is then called with the path of their mount namespace; the processes that it starts are in their other namespaces. The run ends
+/// when it returns.
+///
+/// # Errors
+/// See [`Error`].
+pub fn inspect(config: &Config, visit: impl FnOnce(&Path)) -> Result<Summary, Error> {
+    #[cfg(target_arch = "x86_64")]
+    return tracer::run(config, visit);
+    #[cfg(not(target_arch = "x86_64"))]
+    {
+        let _ = (config, visit);
+        Err(Error::Architecture)
+    }
+}

@@ -1,228 +1,134 @@
-//! A record of the messages between nodes, for diagrams.
+//! The trace of a run: one fixed-size record for each system call that stopped in the supervisor.
+//!
+//! Comparing the traces of two runs shows the first call at which they diverge.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
 
-use labrys_store::client::logic::Reply;
-use labrys_store::client::{AttemptError, Success};
-use labrys_store::raft::{Message, MessageBody};
-use serde::Serialize;
+use xxhash_rust::xxh3::Xxh3;
 
-use crate::event_queue::EventQueue;
-use crate::world::Event;
+const RECORD_BYTES: usize = 32;
 
-/// A message between two nodes.
-#[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TracedMessage {
-    pub sent_ns: u64,
-    /// Arrival time, or `None` if the message was lost.
-    pub arrived_ns: Option<u64>,
-    pub from: usize,
-    pub to: usize,
-    pub label: String,
+/// A system call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The virtual time at which it was made.
+    pub time_ns: u64,
+    /// The machine of the calling thread.
+    pub machine: Ipv4Addr,
+    /// The calling thread.
+    pub thread: u32,
+    /// Its number.
+    pub number: u64,
+    /// A hash of the bytes that it writes, or 0.
+    pub data: u64,
 }
 
-/// A client request, or the reply to one.
-#[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TracedCall {
-    pub sent_ns: u64,
-    /// Arrival time, or `None` if the request or reply was lost.
-    #[serde(rename = "arrives_ns")]
-    pub arrived_ns: Option<u64>,
-    pub client: usize,
-    pub node: usize,
-    pub is_reply: bool,
-    /// The error or redirect of an unsuccessful reply. Otherwise empty.
-    pub label: String,
+impl Record {
+    fn to_words(self) -> [u64; 4] {
+        let caller = u64::from(self.machine.to_bits()) << 32 | u64::from(self.thread);
+        [self.time_ns, caller, self.number, self.data]
+    }
+
+    /// Reads the next record, or returns `None` at the end of the trace.
+    fn read(trace: &mut impl Read) -> io::Result<Option<Record>> {
+        let mut bytes = [0; RECORD_BYTES];
+        match trace.read_exact(&mut bytes) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
+            other => other?,
+        }
+        let (words, _) = bytes.as_chunks();
+        let [time_ns, caller, number, data] = std::array::from_fn(|index| u64::from_le_bytes(words[index]));
+        let machine = Ipv4Addr::from_bits((caller >> 32) as u32);
+        Ok(Some(Record { time_ns, machine, thread: caller as u32, number, data }))
+    }
 }
 
-/// An event on a node.
-#[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TracedMark {
-    pub at_ns: u64,
-    pub node: usize,
-    pub label: String,
+impl fmt::Display for Record {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = Duration::from_nanos(self.time_ns).as_secs_f64();
+        let (thread, machine) = (self.thread, self.machine);
+        write!(formatter, "{} by thread {thread} on {machine} at {seconds:.6} s", name_of(self.number))?;
+        if self.data != 0 {
+            write!(formatter, ", of bytes with the hash {:016x}", self.data)?;
+        }
+        Ok(())
+    }
 }
 
-/// The messages and events of a run. Empty unless `is_kept` is set.
-#[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Trace {
-    /// Simulated time at which the history starts. History timestamps are relative to it.
-    pub history_begins_ns: u64,
-    #[serde(skip)]
-    pub is_kept: bool,
-    /// Messages between nodes, in order of sending.
-    pub messages: Vec<TracedMessage>,
-    /// Client requests and replies, in order of sending.
-    pub calls: Vec<TracedCall>,
-    /// Node events, in order of time.
-    pub marks: Vec<TracedMark>,
+/// Returns the name of a system call.
+pub(crate) fn name_of(number: u64) -> String {
+    let known = usize::try_from(number).ok().and_then(syscalls::Sysno::new);
+    known.map_or_else(|| format!("system call {number}"), |call| call.name().to_owned())
 }
 
-impl Trace {
-    /// Records a sent message and returns its number, which `record_arrival` takes.
-    pub(crate) fn record_send(&mut self, sent_ns: u64, from: usize, to: usize, message: &Message) -> u64 {
-        if !self.is_kept {
-            return 0;
-        }
-        let label = label_of(message);
-        self.messages.push(TracedMessage { sent_ns, arrived_ns: None, from, to, label });
-        self.messages.len() as u64 - 1
-    }
+/// The first place at which two traces differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The number of equal calls before it.
+    pub index: u64,
+    /// The call in each trace, or `None` if that trace has ended.
+    pub calls: [Option<Record>; 2],
+}
 
-    /// Records the arrival of a message. If the network duplicated the message, only the first arrival is kept.
-    pub(crate) fn record_arrival(&mut self, number: u64, at_ns: u64) {
-        let message = usize::try_from(number).ok().and_then(|number| self.messages.get_mut(number));
-        if let Some(message) = message {
-            message.arrived_ns.get_or_insert(at_ns);
-        }
+impl fmt::Display for Difference {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [first, second] =
+            self.calls.map(|call| call.map_or("missing".to_owned(), |call| call.to_string()));
+        write!(formatter, "call {} was {first} in the first run, and {second} in the second", self.index)
     }
+}
 
-    /// Records a client request, or a reply if `reply` is given.
-    pub(crate) fn record_call(
-        &mut self,
-        (sent_ns, arrived_ns): (u64, Option<u64>),
-        client: usize,
-        node: usize,
-        reply: Option<&Reply>,
-    ) {
-        if self.is_kept {
-            let (is_reply, label) = (reply.is_some(), reply.map(label_of_reply).unwrap_or_default());
-            self.calls.push(TracedCall { sent_ns, arrived_ns, client, node, is_reply, label });
-        }
-    }
-
-    /// Finishes the trace. Messages still in flight are removed, so that they are not drawn as lost.
-    pub(crate) fn finish(mut self, mut event_queue: EventQueue<Event>, history_begins_ns: u64) -> Trace {
-        self.history_begins_ns = history_begins_ns;
-        let mut in_flight = BTreeSet::new();
-        while let Some((_, event)) = event_queue.pop()
-            && self.is_kept
-        {
-            if let Event::Arrive { number, .. } = event {
-                in_flight.insert(number);
-            }
-        }
-        let mut number = 0;
-        self.messages.retain(|message| {
-            number += 1;
-            message.arrived_ns.is_some() || !in_flight.contains(&(number - 1))
-        });
-        self
-    }
-
-    /// Records an event on a node.
-    pub(crate) fn record_mark(&mut self, at_ns: u64, node: usize, label: &str) {
-        if self.is_kept {
-            self.marks.push(TracedMark { at_ns, node, label: label.to_owned() });
-        }
-    }
-
-    /// Records the result of a membership change or leadership transfer that the simulated operator requested.
-    pub(crate) fn record_operator_reply(&mut self, at_ns: u64, node: usize, reply: &Reply) {
-        match reply {
-            Reply::Ok(Success::MembershipChanged { .. }) => {
-                self.record_mark(at_ns, node, "membership changed");
-            }
-            Reply::Ok(Success::Transferred { leader }) => {
-                self.record_mark(at_ns, node, &format!("transferred to n{leader}"));
-            }
-            Reply::Failed { error: AttemptError::NotYet | AttemptError::Malformed, detail } => {
-                self.record_mark(at_ns, node, &format!("refused: {detail}"));
-            }
-            _ => {}
+/// Returns the first difference between two trace files, or `None` if they are equal.
+///
+/// # Errors
+/// Fails if a file cannot be read.
+pub fn first_difference(first: &Path, second: &Path) -> io::Result<Option<Difference>> {
+    let (mut first, mut second) = (BufReader::new(File::open(first)?), BufReader::new(File::open(second)?));
+    let mut index = 0;
+    loop {
+        match [Record::read(&mut first)?, Record::read(&mut second)?] {
+            [None, None] => return Ok(None),
+            calls if calls[0] != calls[1] => return Ok(Some(Difference { index, calls })),
+            _ => index += 1,
         }
     }
 }
 
-/// Returns the label of a message's arrow. Narrow diagrams show only about 20 characters, so AppendEntries is shortened to `Append`.
-pub(crate) fn label_of(message: &Message) -> String {
-    let term = message.term;
-    match &message.body {
-        MessageBody::PreVote { .. } => format!("PreVote term={term}"),
-        MessageBody::PreVoteReply { granted: true } => format!("pre-vote ok, term={term}"),
-        MessageBody::PreVoteReply { granted: false } => "pre-vote denied".to_owned(),
-        MessageBody::Vote { .. } => format!("RequestVote term={term}"),
-        MessageBody::VoteReply { granted: true } => format!("vote granted, term={term}"),
-        MessageBody::VoteReply { granted: false } => format!("vote denied, term={term}"),
-        MessageBody::Append { prev_index, entries, commit, .. } => match entries.last() {
-            None => format!("heartbeat, commit={commit}"),
-            Some(last) if entries.len() == 1 => format!("Append {}, commit={commit}", last.index),
-            Some(last) => format!("Append {}–{}, commit={commit}", prev_index.0 + 1, last.index),
-        },
-        MessageBody::AppendReply { outcome: Ok(matched), .. } => format!("Append ok, match={matched}"),
-        MessageBody::AppendReply { outcome: Err(rejection), .. } => {
-            format!("Append rejected at {}", rejection.rejected)
-        }
-        MessageBody::InstallSnapshot { snapshot, offset, data, .. } => {
-            format!("InstallSnapshot {}, offset={offset}, {} bytes", snapshot.index(), data.len())
-        }
-        MessageBody::SnapshotReply { index, .. } => format!("snapshot {index} incomplete"),
-        MessageBody::TimeoutNow => "TimeoutNow".to_owned(),
-        MessageBody::ReadIndex { request, .. } => format!("ReadIndex request={request}"),
-        MessageBody::ReadIndexReply { index, .. } => format!("ReadIndex ok, index={index}"),
-        MessageBody::Removed => "removed from the cluster".to_owned(),
-    }
+/// Returns the virtual time that a trace has reached, also while it is being written. Returns `None` if it has no record yet.
+pub fn time_reached(path: &Path) -> Option<Duration> {
+    let mut file = File::open(path).ok()?;
+    let last = (file.metadata().ok()?.len() / RECORD_BYTES as u64).checked_sub(1)?;
+    file.seek(SeekFrom::Start(last * RECORD_BYTES as u64)).ok()?;
+    Some(Duration::from_nanos(Record::read(&mut file).ok()??.time_ns))
 }
 
-fn label_of_reply(reply: &Reply) -> String {
-    match reply {
-        Reply::Ok(_) => String::new(),
-        Reply::NotLeader { address: None, .. } => "no known leader".to_owned(),
-        Reply::NotLeader { address: Some(address), .. } => {
-            format!("redirect to {}", address.split(':').next().unwrap_or_default())
-        }
-        Reply::Failed { error, .. } => error.to_string(),
-    }
+/// Writes a trace, and computes its digest.
+pub(crate) struct Writer {
+    file: BufWriter<File>,
+    digest: Xxh3,
+    count: u64,
 }
 
-impl Trace {
-    /// Returns for each message whether it is routine. A heartbeat or a successful append reply is routine if the previous message of the
-    /// same kind on its link had the same label and the same outcome (delivered or lost). O(n).
-    pub fn routine(&self) -> Vec<bool> {
-        let mut last: BTreeMap<(usize, usize, bool), (&str, bool)> = BTreeMap::new();
-        let mut routine = Vec::with_capacity(self.messages.len());
-        for message in &self.messages {
-            let is_heartbeat = message.label.starts_with("heartbeat");
-            if !is_heartbeat && !message.label.starts_with("Append ok") {
-                routine.push(false);
-                continue;
-            }
-            let now = (message.label.as_str(), message.arrived_ns.is_some());
-            let before = last.insert((message.from, message.to, is_heartbeat), now);
-            // The first heartbeat or reply on a link is routine if the commit or match index that it reports is 0.
-            routine.push(before.map_or(message.label.ends_with("=0"), |before| before == now));
-        }
-        routine
+impl Writer {
+    pub fn new(file: File) -> Writer {
+        Writer { file: BufWriter::with_capacity(1 << 16, file), digest: Xxh3::new(), count: 0 }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    pub fn append(&mut self, record: Record) -> io::Result<()> {
+        let words = record.to_words().map(u64::to_le_bytes);
+        self.digest.update(words.as_flattened());
+        self.count += 1;
+        self.file.write_all(words.as_flattened())
+    }
 
-    #[test]
-    fn heartbeats_with_the_same_content_and_outcome_are_routine() {
-        let message = |label: &str, arrived_ns| TracedMessage {
-            sent_ns: 0,
-            arrived_ns,
-            from: 0,
-            to: 1,
-            label: label.to_owned(),
-        };
-        let messages = vec![
-            message("heartbeat, commit=0", Some(1)),
-            message("heartbeat, commit=3", Some(1)),
-            message("heartbeat, commit=3", Some(1)),
-            message("heartbeat, commit=3", None),
-            message("heartbeat, commit=3", None),
-            message("RequestVote term=2", None),
-            message("RequestVote term=2", None),
-        ];
-        let trace = Trace { is_kept: true, messages, ..Trace::default() };
-        assert_eq!(trace.routine(), [true, false, true, false, true, false, false]);
+    /// Flushes the file. Returns the number of records and the digest.
+    pub fn finish(&mut self) -> io::Result<(u64, u64)> {
+        self.file.flush()?;
+        Ok((self.count, self.digest.digest()))
     }
 }

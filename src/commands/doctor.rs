@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use labrys_harness::config::TestConfig;
 use labrys_harness::doctor::examine;
+use labrys_testbed::namespaces::{self, Entered};
 use labrys_testbed::probe::{Diagnosis, Probe, ProbeStatus};
-use labrys_testbed::supervisor::{self, Entered};
 use labrys_testbed::{Inventory, examine_machines};
 
 use crate::exit::{Failure, Outcome};
@@ -41,7 +41,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         let diagnosis = examine_machines(inventory, system.description.port);
         return report(&diagnosis, arguments.json, "labrys test --testbed ssh", "these machines");
     }
-    match supervisor::enter(None) {
+    match namespaces::enter(None) {
         Ok(Entered::Inside(namespaces)) => report_here(examine(Ok(&namespaces), &arguments.out, &system)),
         Ok(Entered::Finished { exit_code, message: None, .. }) => Ok(exit_code),
         Ok(Entered::Finished { message: Some(message), .. }) => {

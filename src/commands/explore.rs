@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use labrys_campaign::diagram::{self, Run};
 use labrys_history::History;
 use labrys_reports::lamport::{Window, svg};
-use labrys_simulator::explore::{Bounds, Defect, Explored, Found, explore};
+use labrys_store_simulator::explore::{Bounds, Defect, Explored, Found, explore};
 
 use crate::exit::{Failure, Outcome};
 use crate::output::{print_json, write_file};

@@ -11,7 +11,7 @@ use labrys_harness::config::{TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{ReadOptions, read_history};
 use labrys_reports::cause::Cause;
-use labrys_supervisor::DIRECTORY;
+use labrys_simulator::DIRECTORY;
 
 use super::supervised;
 use crate::exit::{self, Failure, Outcome};

@@ -12,8 +12,8 @@ use labrys_checker::verdict::Validity;
 use labrys_harness::config::unknown_name;
 use labrys_history::write_json_lines;
 use labrys_reports::lamport::{Window, svg};
-use labrys_simulator::Simulated;
-use labrys_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
+use labrys_store_simulator::Simulated;
+use labrys_store_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
 use labrys_systems::bugs::{self, Bug, TEXTBOOK};
 use serde_json::json;
 

@@ -16,7 +16,7 @@ use labrys_harness::interrupt;
 use labrys_history::{ReadOptions, read_history};
 use labrys_nemesis::FaultList;
 use labrys_reports::cause::{Cause, Rate};
-use labrys_simulator::failure::Failure as Violation;
+use labrys_store_simulator::failure::Failure as Violation;
 use labrys_systems::reference_store;
 use serde_json::json;
 

@@ -13,7 +13,7 @@ use labrys_harness::memory::memory_budget_bytes;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::write_json_lines;
 use labrys_nemesis::{DiskKind, ScheduleWriter};
-use labrys_simulator::{Ended, Simulated};
+use labrys_store_simulator::{Ended, Simulated};
 
 use super::run_output::create_directory;
 use super::test::{RunArguments, execute};

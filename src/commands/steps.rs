@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use labrys_reports::cause::{Step, StepKind};
 use labrys_sanitize::secrets;
-use labrys_supervisor::DIRECTORY;
-use labrys_supervisor::probe::{Effect, Object};
+use labrys_simulator::DIRECTORY;
+use labrys_simulator::probe::{Effect, Object};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 
 /// Number of written bytes that a step quotes, unless they are a line of a log.

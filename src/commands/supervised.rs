@@ -28,9 +28,9 @@ use labrys_harness::runner::{self, Ran, Recorded};
 use labrys_harness::system::{System, find_programs};
 use labrys_sanitize::secrets;
 use labrys_seed::Seed;
-use labrys_supervisor::probe::{Branch, Probes};
-use labrys_supervisor::trace::{Difference, first_difference, time_reached};
-use labrys_supervisor::{Config, DIRECTORY, OUTPUT, Summary};
+use labrys_simulator::probe::{Branch, Probes};
+use labrys_simulator::trace::{Difference, first_difference, time_reached};
+use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
@@ -158,7 +158,7 @@ fn probes(experiment: &Experiment, seed: Seed) -> Probes {
     }
 }
 
-/// Replays `run` in this process, which must have one thread. If it reaches the time `at`, calls `visit` as [`labrys_supervisor::inspect`]
+/// Replays `run` in this process, which must have one thread. If it reaches the time `at`, calls `visit` as [`labrys_simulator::inspect`]
 /// does.
 pub fn replay_until(
     config: &TestConfig,
@@ -178,8 +178,8 @@ pub fn replay_until(
         recorded.warn_of_changes(config, &executions.first);
     }
     executions.first.probes.stop_at = Some(at);
-    match labrys_supervisor::inspect(&executions.first, visit) {
-        Err(labrys_supervisor::Error::Interrupted) => Err(Failure::interrupted()),
+    match labrys_simulator::inspect(&executions.first, visit) {
+        Err(labrys_simulator::Error::Interrupted) => Err(Failure::interrupted()),
         result => Ok(result.map(drop)?),
     }
 }
@@ -300,7 +300,7 @@ fn supervise(config: &Config) -> Result<Summary, Failure> {
     if interrupt::received().is_some() && output.stdout.is_empty() {
         return Err(Failure::interrupted());
     }
-    let result: Result<Summary, labrys_supervisor::Error> =
+    let result: Result<Summary, labrys_simulator::Error> =
         serde_json::from_slice(&output.stdout).map_err(|_| {
             anyhow!(
                 "the supervisor ended with {}: {}",
@@ -308,7 +308,7 @@ fn supervise(config: &Config) -> Result<Summary, Failure> {
                 String::from_utf8_lossy(&output.stderr)
             )
         })?;
-    if result == Err(labrys_supervisor::Error::Interrupted) {
+    if result == Err(labrys_simulator::Error::Interrupted) {
         return Err(Failure::interrupted());
     }
     // The supervisor prints only if it panics.
@@ -414,7 +414,7 @@ impl Replay {
 /// The supervisor's process: reads a [`Config`] from standard input, and prints the result.
 pub fn serve_supervisor() -> Outcome {
     let config = serde_json::from_reader(std::io::stdin().lock())?;
-    let result = labrys_supervisor::run(&config);
+    let result = labrys_simulator::run(&config);
     serde_json::to_writer(std::io::stdout().lock(), &result)?;
     Ok(0)
 }

@@ -11,7 +11,7 @@ use labrys_harness::system::{Cluster, ClusterSettings, System, find_program, fin
 use labrys_harness::workload::Source;
 use labrys_seed::Seed;
 use labrys_systems::compose;
-use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
+use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
 use serde_json::json;
 
@@ -230,7 +230,7 @@ fn translate(compose_file: &Path, directory: &Path) -> Outcome {
 
 /// Caches the images of a system. Inside the test's namespaces, the parent process has done that.
 pub(super) fn fetch_images(system: &System, refresh: bool) -> Result<(), Failure> {
-    if supervisor::test_namespaces()?.is_some() {
+    if namespaces::test_namespaces()?.is_some() {
         return Ok(());
     }
     system
@@ -250,7 +250,7 @@ fn check(arguments: &CheckArguments) -> Outcome {
     let workload = arguments.workload.as_ref().or(first).map_or("register", String::as_str);
     system.check_workload(workload).map_err(|problem| Failure::usage(invalid("--workload", problem)))?;
     if let Some(directory) = &arguments.directory {
-        return match supervisor::enter(None)? {
+        return match namespaces::enter(None)? {
             Entered::Inside(namespaces) => {
                 let system =
                     labrys_systems::for_workload(system.unpacked(&directory.join("system"))?, workload);
@@ -265,7 +265,7 @@ fn check(arguments: &CheckArguments) -> Outcome {
     let directory = tempfile::Builder::new().prefix("labrys-check-").tempdir()?;
     let mut inside: Vec<OsString> = std::env::args_os().skip(1).collect();
     inside.extend(["--directory".into(), directory.path().into()]);
-    match supervisor::enter(Some(inside))? {
+    match namespaces::enter(Some(inside))? {
         Entered::Inside(_) => unreachable!("the child process is started with --directory"),
         Entered::Finished { exit_code: 0, .. } => check_replay(arguments, workload),
         Entered::Finished { exit_code, message, was_asked_to_end } => {

@@ -17,7 +17,7 @@ use labrys_harness::system::System;
 use labrys_sanitize::secrets::MaskingWriter;
 use labrys_seed::Seed;
 use labrys_testbed::Inventory;
-use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
+use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use tokio::sync::watch;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
@@ -162,7 +162,7 @@ pub(super) fn execute(
         TestbedKind::Netns => run_in_namespaces(&config, &system, json, pipeline)?,
     };
     // Only the parent process prints the coverage, not the child that performs the run inside the namespaces.
-    if exit_code == 0 && supervisor::test_namespaces()?.is_none() {
+    if exit_code == 0 && namespaces::test_namespaces()?.is_none() {
         run_output::print_reached(std::slice::from_ref(&config), &system);
         run_output::print_more_seeds(options, &[config], &system);
     }
@@ -191,7 +191,7 @@ fn run_in_namespaces(
     if let Some(file) = &results {
         inside.extend(["--results".into(), file.path().into()]);
     }
-    match supervisor::enter(Some(inside))? {
+    match namespaces::enter(Some(inside))? {
         Entered::Inside(namespaces) => {
             report(config, &record(config, system, Some(namespaces))?, json, pipeline)
         }

@@ -81,7 +81,7 @@ fn the_campaign_file_of_a_series_repeats_any_seed() {
 #[test]
 fn a_campaign_file_gives_the_same_run_to_every_command() {
     let directory = tempfile::tempdir().unwrap();
-    let file = root().join("simulator/tests/schedules/unclean-election.toml");
+    let file = root().join("tests/store-simulator/tests/schedules/unclean-election.toml");
     let history = |command: &str, file: &Path| {
         run(directory.path(), &format!("{command} {} --out runs", file.display())).expect_code(INVALID);
         latest(directory.path(), "history.jsonl")

@@ -9,13 +9,13 @@ mod clients;
 mod clock;
 mod disk;
 mod membership;
+mod namespaces;
 mod nemesis;
 mod network;
 mod resource;
 mod scenario;
 mod sequences;
 mod store;
-mod supervisor;
 mod testbed;
 mod triggers;
 
@@ -50,7 +50,7 @@ const FIXTURE_TESTS: &[(&[FixtureTest], NodeEnvironment, Outside)] = &[
 
 /// The scenarios that need no cluster fixture.
 const BODIES: &[&[Body]] = &[
-    supervisor::BODIES,
+    namespaces::BODIES,
     testbed::TESTS,
     testbed::ROOT_TESTS,
     testbed::BODIES,
@@ -91,14 +91,14 @@ fn main() -> ExitCode {
         }
         let ordinary: &[Case] = match identity {
             Identity::Root => &[],
-            Identity::OrdinaryUser => supervisor::CASES_OF_ORDINARY_USERS,
+            Identity::OrdinaryUser => namespaces::CASES_OF_ORDINARY_USERS,
         };
         let mut add = |name: &str, is_ignored: bool, run: Box<dyn FnOnce() -> Result + Send>| {
             let trial = Trial::test(format!("{name}_as_{identity}"), move || run().map_err(Into::into));
             trials.push(trial.with_ignored_flag(is_ignored));
         };
         let no_namespaces = skip_reason.is_some();
-        for (name, case) in supervisor::CASES.iter().chain(ordinary).copied() {
+        for (name, case) in namespaces::CASES.iter().chain(ordinary).copied() {
             add(name, no_namespaces, Box::new(move || case(identity)));
         }
         // Tests that need root are listed once: for root, or as ignored if these tests do not run as root.

@@ -16,7 +16,7 @@ use labrys_nemesis::{
     hold_packets, ignore_terminal_signals, limit_cpu, read_journal, serve,
 };
 use labrys_testbed::disks::Disks;
-use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{NetnsTestbedConfig, hosts_from};
 use serde::{Deserialize, Serialize};
 

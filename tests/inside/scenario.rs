@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use labrys_testbed::supervisor::{Entered, TestNamespaces, enter};
+use labrys_testbed::namespaces::{Entered, TestNamespaces, enter};
 use nix::sys::signal::{SigHandler, Signal, kill, signal};
 use nix::unistd::{Pid, geteuid};
 
@@ -61,7 +61,7 @@ pub fn skip_reason(identity: Identity) -> Option<String> {
     }
 }
 
-/// A scenario's entry point: acts as the supervisor outside the namespaces, and runs the body inside.
+/// A scenario's entry point: acts as the parent outside the namespaces, and runs the body inside.
 pub fn main(arguments: &[String]) -> ExitCode {
     match enter(None) {
         Ok(Entered::Inside(namespaces)) => inside(&namespaces, arguments),

@@ -12,7 +12,7 @@ use labrys_harness::system::{
 use labrys_nemesis::DiskKind;
 use labrys_seed::Seed;
 use labrys_testbed::disks::Disks;
-use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS};
 
 use super::scenario::{Body, Identity, Result, Scenario, contains, eventually, open_directory, same};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
-use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{
     LocalHost, NetnsTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from, lifecycle,
 };

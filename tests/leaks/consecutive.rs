@@ -105,7 +105,7 @@ fn watch_harnesses(parent: u32, finished: &mpsc::Receiver<()>) -> Vec<(Sample, V
     // For the init of each run, the samples of each child that looks like the harness.
     let mut runs: Vec<(u32, BTreeMap<u32, Vec<(Sample, Sample)>>)> = Vec::new();
     while finished.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-        // The process tree is: parent, supervisor, init, harness.
+        // The process tree is: series, parent, init, harness.
         let Some(init) = children(parent).into_iter().flat_map(children).next() else { continue };
         for harness in children(init).into_iter().filter(looks_like_the_harness) {
             // Sample the parent first: if the harness is still alive afterwards, the parent was waiting for it.

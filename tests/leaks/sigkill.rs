@@ -20,7 +20,7 @@ const LONGEST_MS: u64 = 6_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
     /// The process that the user started.
-    Supervisor,
+    Parent,
     /// PID 1 of the namespaces.
     Init,
     /// The process that performs the run.
@@ -29,7 +29,7 @@ enum Victim {
     Nemesis,
 }
 
-const VICTIMS: [Victim; 4] = [Victim::Supervisor, Victim::Init, Victim::Harness, Victim::Nemesis];
+const VICTIMS: [Victim; 4] = [Victim::Parent, Victim::Init, Victim::Harness, Victim::Nemesis];
 
 #[test]
 fn sigkill_at_random_moments_leaves_nothing_behind() {
@@ -67,19 +67,19 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     let killed = Command::new("kill").args(["-KILL", &pid]).status().unwrap().success();
     assert!(killed, "{case}: {pid} had already exited: {}", fs::read_to_string(&stderr_file).unwrap());
     let code = child.wait().unwrap().code();
-    let expected = (victim != Victim::Supervisor).then_some(ENVIRONMENT);
+    let expected = (victim != Victim::Parent).then_some(ENVIRONMENT);
     assert_eq!(code, expected, "{case}: the exit code must not look like a verdict");
     eventually(60, &format!("nothing is left, {case}"), || nothing(leaked_since(&before)));
     check_what_was_recorded(directory.path(), case)
 }
 
-fn find(victim: Victim, supervisor: &Child) -> Option<String> {
-    let supervisor = supervisor.id().to_string();
-    // The process tree: the supervisor clones init, init re-executes the harness, and the harness starts the nemesis.
-    let init = || child_of(&supervisor, "test");
+fn find(victim: Victim, parent: &Child) -> Option<String> {
+    let parent = parent.id().to_string();
+    // The process tree: the parent clones init, init re-executes the harness, and the harness starts the nemesis.
+    let init = || child_of(&parent, "test");
     let harness = || child_of(&init()?, "test");
     match victim {
-        Victim::Supervisor => Some(supervisor),
+        Victim::Parent => Some(parent),
         Victim::Init => init(),
         Victim::Harness => harness(),
         Victim::Nemesis => child_of(&harness()?, "nemesis-process"),

@@ -1,7 +1,7 @@
 //! A simulated interpreter for generators: no threads, no clients, no real time.
 //!
 //! For testing generators and workloads: specify each operation's latency and outcome, and get the resulting history. No system
-//! is simulated here; `labrys-simulator` simulates networks, disks and faults.
+//! is simulated here; `labrys-store-simulator` simulates networks, disks and faults.
 //!
 //! ```
 //! use labrys_history::Value;

@@ -16,16 +16,16 @@ use crate::{built, cargo};
 
 /// The beginnings of the names of the tests that do not depend on real time. A name is `PACKAGE::PROGRAM::TEST`.
 const COMPUTING: [&str; 26] = [
-    "campaign::shrink::",
+    "harness/campaign::shrink::",
     "checker::",
     "checker/search::",
     "history/synthetic::",
-    "simulator::",
+    "tests/store-simulator::",
     "store/raft::",
     "store/server::labrys_store::machine::",
     "store/server::labrys_store::percolator::tests::interleavings::",
     "store/server::labrys_store::wal::",
-    "supervisor::supervisor::a_cluster_of_etcd_",
+    "simulator::supervisor::a_cluster_of_etcd_",
     "workloads::labrys_workloads::",
     "workloads::suite::",
     "combinations::",

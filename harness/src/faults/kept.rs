@@ -2,7 +2,7 @@
 //!
 //! The run learns of them from the supervisor, when its branch begins. An option would change the execution from the start.
 
-use labrys_supervisor::control::{self, Request};
+use labrys_simulator::control::{self, Request};
 
 /// Encodes the IDs of the kept faults as the note of a branch: their number, and then each.
 pub fn note_of_kept(ids: &[u64]) -> Vec<i64> {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use fuser::{Config, INodeNo, MountOption, Notifier, Session, SessionACL};
 use labrys_seed::Seed;
-use labrys_supervisor::device::Notice;
+use labrys_simulator::device::Notice;
 use nix::mount::{MntFlags, umount2};
 
 use super::command::{

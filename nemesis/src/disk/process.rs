@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use labrys_host::ProcessIdentity;
-use labrys_supervisor::device::{Notice, next_notice};
+use labrys_simulator::device::{Notice, next_notice};
 
 use super::command::{DiskCommand, DiskResponse};
 use super::ext4::Ext4;

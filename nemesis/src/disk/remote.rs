@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_host::{Host, HostError, ProcessState};
-use labrys_supervisor::control::{Request, request};
+use labrys_simulator::control::{Request, request};
 
 use super::command::{
     DiskAction, DiskCommand, DiskError, DiskResponse, errors_file, image_file, store_directory, syncs_socket,

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_supervisor::device::Clock;
+use labrys_simulator::device::Clock;
 
 #[derive(Clone, Debug)]
 pub(super) enum Time {
     /// The time of this machine, since the disk was started.
     Real(Instant),
-    /// The time of the deterministic supervisor, whose [device](labrys_supervisor::device) the disk is. The disk then never waits, and
+    /// The time of the deterministic supervisor, whose [device](labrys_simulator::device) the disk is. The disk then never waits, and
     /// has no threads that act by themselves.
     Virtual(Arc<Clock>),
 }

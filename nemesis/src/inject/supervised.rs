@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use labrys_host::{Host, ProcessState};
-use labrys_supervisor::control::{Degradation, Impairment, Request, request};
+use labrys_simulator::control::{Degradation, Impairment, Request, request};
 
 use super::clock::rate_permille;
 use super::injector::{Injector, Node, StepError, StepResult};

@@ -11,7 +11,7 @@ use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, TestConfig, TestOptions, TestbedKind};
 use labrys_seed::Seed;
-use labrys_simulator::run as simulate;
+use labrys_store_simulator::run as simulate;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs;

@@ -6,7 +6,7 @@ use labrys_bench::CheckOptions;
 use labrys_bench::simulation::SimulationOptions;
 use labrys_bench::store::StoreOptions;
 use labrys_bench::store::sharded::{self, ShardedOptions};
-use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
+use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 
 use crate::{docs, print_result};
 
@@ -77,7 +77,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn in_namespaces(measure: impl FnOnce(TestNamespaces) -> anyhow::Result<()>) -> anyhow::Result<u8> {
-    match supervisor::enter(None)? {
+    match namespaces::enter(None)? {
         Entered::Finished { exit_code, message, .. } => {
             message.iter().for_each(|message| eprintln!("error: {message}"));
             Ok(exit_code)

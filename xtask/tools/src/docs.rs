@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail, ensure};
 use labrys_browser::Browser;
 use labrys_campaign::files::write_file;
-use labrys_simulator::scenario::{SCENARIOS, Scenario};
+use labrys_store_simulator::scenario::{SCENARIOS, Scenario};
 
 // The options of the runs in the screenshots.
 const STALE_READ: &str = "--swarm false --checks black-box --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \

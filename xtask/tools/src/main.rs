@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     // A panic of the simulated store is part of a verdict, not a bug in Labrys.
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        if !labrys_simulator::is_in_store() {
+        if !labrys_store_simulator::is_in_store() {
             default_hook(panic);
         }
     }));

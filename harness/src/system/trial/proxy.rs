@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
 use labrys_testbed::OBSERVER_ADDRESS;
+use labrys_testbed::namespaces::test_namespaces;
 use labrys_testbed::process::lock;
-use labrys_testbed::supervisor::test_namespaces;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;

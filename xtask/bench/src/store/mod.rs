@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::Context;
 use labrys_seed::Seed;
 use labrys_testbed::NetnsTestbed;
-use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::namespaces::TestNamespaces;
 use serde::Serialize;
 
 use load::{Load, Measured};

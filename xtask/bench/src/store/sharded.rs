@@ -11,7 +11,7 @@ use labrys_store::client::{GatewayClient, StatusClient};
 use labrys_store::security::Security;
 use labrys_systems::reference_store::sharded::NAME;
 use labrys_testbed::NetnsTestbed;
-use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::namespaces::TestNamespaces;
 use rand::Rng as _;
 use serde::Serialize;
 use tokio::task::JoinSet;

@@ -19,9 +19,9 @@ use labrys_checker::{Checker as _, inside_of};
 use labrys_harness::config::{Checks, TestConfig, TestOptions, TestbedKind, invalid};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
-use labrys_simulator::defects::{DefectFile, seed_of};
-use labrys_simulator::failure::Failure as Violation;
-use labrys_simulator::simulate;
+use labrys_store_simulator::defects::{DefectFile, seed_of};
+use labrys_store_simulator::failure::Failure as Violation;
+use labrys_store_simulator::simulate;
 use serde::Serialize;
 use serde_json::json;
 
@@ -484,7 +484,7 @@ mod tests {
 
     #[test]
     fn about_a_third_of_the_defects_is_held_out() {
-        let files = &*labrys_simulator::defects::DEFECTS;
+        let files = &*labrys_store_simulator::defects::DEFECTS;
         let count = files.iter().filter(|file| file.is_held_out()).count();
         assert!((files.len() / 5..=files.len() / 2).contains(&count), "{count} of {}", files.len());
     }

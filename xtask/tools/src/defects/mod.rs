@@ -15,7 +15,7 @@ use labrys_campaign::{RunResult, detection_times, in_parallel, job_count};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, TestOptions, TestbedKind, invalid};
 use labrys_seed::Seed;
-use labrys_simulator::defects::{DEFECTS, DefectFile};
+use labrys_store_simulator::defects::{DEFECTS, DefectFile};
 use serde_json::{Value, json};
 
 use crate::{docs, print_result, runner};

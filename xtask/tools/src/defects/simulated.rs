@@ -10,7 +10,7 @@ use labrys_campaign::files::write_file;
 use labrys_campaign::in_parallel;
 use labrys_campaign::shrink::{Limits, Shrunk, shrink};
 use labrys_harness::config::invalid;
-use labrys_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
+use labrys_store_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
 use serde_json::{Value, json};
 
 use super::{Arguments, conclude};

@@ -1,0 +1,187 @@
+//! One campaign of a gate.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::shrink::{Limits, shrink};
+use anyhow::Context;
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_harness::interrupt;
+use labrys_seed::Seed;
+use labrys_store_simulator::failure::Failure as Violation;
+use labrys_systems::testbed_of;
+
+use super::GateFile;
+use super::findings::signature;
+use super::queue::QueuedRun;
+use super::results::Reproduction;
+use crate::files::write_file;
+use crate::runner::{is_simulated, jobs_for};
+use crate::series::MAX_CONSECUTIVE_ERRORS;
+use crate::{RunResult, Runner, Seeds, Series, configure, diagram};
+
+/// A campaign and its progress.
+pub struct Campaign {
+    pub name: String,
+    /// Wall time used so far.
+    pub spent: Duration,
+    options: TestOptions,
+    /// The seeds that have not run yet.
+    seeds: Seeds,
+    jobs: Option<u64>,
+    repetitions: u64,
+    shrink_runs: u64,
+    directory: PathBuf,
+    consecutive_errors: u64,
+}
+
+impl Campaign {
+    /// Creates the campaign `name` of `gate`, and writes its options to `OUT/NAME/campaign.toml`.
+    pub fn new(
+        name: &str,
+        gate: &GateFile,
+        seeds: Seeds,
+        jobs: Option<u64>,
+        out: &Path,
+    ) -> anyhow::Result<Campaign> {
+        let (options, directory) = (&gate.campaigns[name], out.join(name));
+        labrys_sanitize::fs::create_dir(&directory).with_context(|| directory.display().to_string())?;
+        write_file(&directory.join("campaign.toml"), options.to_toml())?;
+        Ok(Campaign {
+            name: name.to_owned(),
+            spent: Duration::ZERO,
+            options: TestOptions { out: Some(out.to_owned()), ..options.clone() },
+            seeds,
+            jobs,
+            repetitions: gate.repetitions,
+            shrink_runs: gate.shrink_runs,
+            directory,
+            consecutive_errors: 0,
+        })
+    }
+
+    pub fn is_simulated(&self) -> bool {
+        is_simulated(&self.options)
+    }
+
+    pub fn has_more_runs(&self) -> bool {
+        self.seeds.remaining() > 0 && self.consecutive_errors < MAX_CONSECUTIVE_ERRORS
+    }
+
+    pub fn remaining_runs(&self) -> u64 {
+        self.seeds.remaining()
+    }
+
+    /// Writes `runs.json`, from which the index learns about the runs that have no run directory.
+    pub fn write_list(&self, runs: &[RunResult]) -> anyhow::Result<()> {
+        crate::runs::write_list(
+            &self.directory,
+            &self.options,
+            Some(&self.directory.join("campaign.toml")),
+            runs,
+        )
+    }
+
+    /// Executes the next batch of runs: as many as may run concurrently.
+    pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
+        let started = Instant::now();
+        let batch = self.seeds.take_next(jobs_for(&self.options, self.jobs, self.seeds.remaining()));
+        let runs = run_and_prune(&self.options, batch, self.jobs, runner);
+        for run in &runs {
+            self.consecutive_errors = if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
+        }
+        if self.consecutive_errors >= MAX_CONSECUTIVE_ERRORS {
+            (runner.log)(&format!(
+                "{}: giving up after {MAX_CONSECUTIVE_ERRORS} runs without a verdict",
+                self.name
+            ));
+        }
+        self.spent += started.elapsed();
+        runs
+    }
+
+    /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
+    pub fn queued_runs(&self) -> Vec<QueuedRun> {
+        let options = TestOptions { out: None, ..self.options.clone() }.to_toml();
+        let run = |seed| QueuedRun { campaign: self.name.clone(), seed, options: options.clone() };
+        self.seeds.clone().map(run).collect()
+    }
+
+    /// Repeats `run` with the same seed, and writes a campaign file for each of its `new` violations. Simulated runs are shrunk first.
+    /// Returns the reproductions by signature.
+    pub fn reproduce(
+        &self,
+        run: &mut RunResult,
+        new: &[Violation],
+        runner: &Runner,
+    ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
+        let repeated = if interrupt::received().is_some() {
+            Vec::new()
+        } else if self.is_simulated() || testbed_of(&self.options) == TestbedKind::Supervised {
+            // A simulated run is deterministic, so one repetition is enough. For the reference store, it writes the run's report.
+            vec![runner.run_recorded(&self.options, run.seed)]
+        } else {
+            run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
+        };
+        if run.run_directory.is_none() {
+            run.run_directory = repeated.iter().find_map(|repetition| repetition.run_directory.clone());
+        }
+        // The file includes the randomized options, so that it describes the same run even if a later release randomizes differently.
+        let (config, _) = configure(&TestOptions { out: None, ..self.options.clone() }, Seed(run.seed))?;
+        let mut reproductions = BTreeMap::new();
+        for violation in new {
+            let file = self.directory.join(format!("{}.toml", violation.name.replace('/', "-")));
+            write_file(&file, config.to_toml())?;
+            if let Err(error) = self.shrink_into(&file, &config, violation) {
+                runner.warn(&format!("{error:#}"));
+            }
+            let is_same = |repetition: &&RunResult| {
+                repetition.violates.iter().any(|other| other.name == violation.name)
+            };
+            let (repetitions, failed) =
+                (repeated.len() as u64, repeated.iter().filter(is_same).count() as u64);
+            reproductions.insert(
+                signature(&self.name, &violation.name),
+                Reproduction { file, testbed: config.testbed, repetitions, failed },
+            );
+        }
+        Ok(reproductions)
+    }
+
+    /// Overwrites `file` with a smaller run that has the same violation, if the run is simulated and shrinking is enabled.
+    fn shrink_into(&self, file: &Path, config: &TestConfig, violation: &Violation) -> anyhow::Result<()> {
+        if !self.is_simulated() || self.shrink_runs == 0 || interrupt::received().is_some() {
+            return Ok(());
+        }
+        let limits = Limits { runs: self.shrink_runs, ..Limits::default() };
+        let Some(shrunk) = shrink(config, Some(&violation.name), limits, &mut |_, _| ())? else {
+            return Ok(());
+        };
+        write_file(file, shrunk.to_toml())?;
+        diagram::draw_failure(&shrunk.config, &file.with_extension("svg"))
+    }
+}
+
+/// Runs `seeds` and deletes the directories of valid runs, which would otherwise fill the disk.
+pub fn run_and_prune(
+    options: &TestOptions,
+    seeds: Seeds,
+    jobs: Option<u64>,
+    runner: &Runner,
+) -> Vec<RunResult> {
+    let mut runs = runner.run_series(options, &Series { jobs, ..Series::of(seeds) }, |_| ());
+    let valid = runs.iter_mut().filter(|run| run.is(Validity::Valid));
+    for directory in valid.filter_map(|run| run.run_directory.take()) {
+        if let Err(error) = fs::remove_dir_all(&directory) {
+            runner.warn(&format!("{}: {error}", directory.display()));
+        }
+    }
+    if let Some(latest) = options.out.as_ref().map(|out| out.join("latest")).filter(|link| !link.exists()) {
+        // The link is dangling, or there is none.
+        let _ = fs::remove_file(latest);
+    }
+    runs
+}

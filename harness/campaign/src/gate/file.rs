@@ -1,0 +1,238 @@
+//! `gate.toml`: the campaigns of a gate and their limits.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::shrink::Limits;
+use anyhow::{Context, ensure};
+use labrys_harness::config::{ConfigError, TestOptions};
+use labrys_seed::Seed;
+use schemars::JsonSchema;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use super::findings::{self, Findings};
+use crate::configure;
+
+const DEFAULT_REPETITIONS: u64 = 3;
+
+/// A validated gate file.
+pub struct GateFile {
+    /// Time for all campaigns together.
+    pub budget: Option<Duration>,
+    /// Number of runs per campaign, over all shards.
+    pub test_count: Option<u64>,
+    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
+    pub(super) repetitions: u64,
+    /// Number of simulated runs spent on shrinking a new violation; 0 disables shrinking.
+    pub(super) shrink_runs: u64,
+    pub(super) findings: Findings,
+    /// The campaigns by name. Their seeds are ignored.
+    pub(super) campaigns: BTreeMap<String, TestOptions>,
+}
+
+/// A gate file as it is written.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct RawGateFile {
+    /// Time for all campaigns together, e.g. `10m`. A gate needs this or `test-count`, here or as a flag.
+    #[serde(default, with = "humantime_serde")]
+    #[schemars(with = "Option<String>")]
+    budget: Option<Duration>,
+    /// Number of runs of each campaign, over all shards.
+    test_count: Option<u64>,
+    /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces. Default: 3.
+    repetitions: Option<u64>,
+    /// Number of simulated runs spent on shrinking a new violation; 0 disables shrinking.
+    shrink_runs: Option<u64>,
+    /// The file of known findings, relative to this one. Default: `findings.toml`, if it exists.
+    findings: Option<PathBuf>,
+    /// The campaigns, by name.
+    campaigns: BTreeMap<String, Campaign>,
+}
+
+#[derive(Debug, JsonSchema)]
+#[schemars(untagged)]
+enum Campaign {
+    /// The path of a campaign file, relative to this one.
+    File(PathBuf),
+    /// The options themselves. An empty table randomizes all of them.
+    Options(Box<TestOptions>),
+}
+
+impl GateFile {
+    /// Reads a gate file with its campaigns and findings, whose paths are relative to its directory.
+    ///
+    /// A file that has none of the keys `campaigns`, `budget` and `test-count` is read as a single campaign, named after the file.
+    pub fn read(path: &Path) -> anyhow::Result<GateFile> {
+        let text = std::fs::read_to_string(path)
+            .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+        let malformed = |source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) };
+        let table: toml::Table = text.parse().map_err(malformed)?;
+        if ["campaigns", "budget", "test-count"].iter().any(|key| table.contains_key(*key)) {
+            return GateFile::validate(toml::from_str(&text).map_err(malformed)?, path);
+        }
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let campaign = Campaign::File(path.file_name().unwrap_or_default().into());
+        GateFile::validate(
+            RawGateFile { campaigns: BTreeMap::from([(name, campaign)]), ..RawGateFile::default() },
+            path,
+        )
+    }
+
+    fn validate(raw: RawGateFile, path: &Path) -> anyhow::Result<GateFile> {
+        let file = path.display();
+        ensure!(!raw.campaigns.is_empty(), "{file}: no campaign. Add a table [campaigns.NAME]");
+        ensure!(raw.test_count != Some(0), "{file}: test-count = 0 leaves nothing to run. Use at least 1");
+        let directory = path.parent().unwrap_or(Path::new(""));
+        let mut campaigns = BTreeMap::new();
+        for (name, campaign) in raw.campaigns {
+            let options = campaign.options(&name, directory);
+            let options = options.with_context(|| format!("{file}: campaign `{name}`"))?;
+            campaigns.insert(name, options);
+        }
+        let findings = raw.findings.as_deref().unwrap_or(Path::new("findings.toml"));
+        Ok(GateFile {
+            budget: raw.budget,
+            test_count: raw.test_count,
+            repetitions: raw.repetitions.unwrap_or(DEFAULT_REPETITIONS),
+            shrink_runs: raw.shrink_runs.unwrap_or(Limits::default().runs),
+            findings: findings::read(&directory.join(findings), raw.findings.is_some())?,
+            campaigns,
+        })
+    }
+}
+
+impl Campaign {
+    /// Returns the validated options.
+    fn options(self, name: &str, directory: &Path) -> Result<TestOptions, ConfigError> {
+        let options = match self {
+            Campaign::File(file) => TestOptions::read(&directory.join(file))?,
+            // An empty table randomizes all options, as `labrys test` does when it is given none.
+            Campaign::Options(options) if *options == TestOptions::default() => {
+                TestOptions { swarm: Some(true), ..TestOptions::default() }
+            }
+            Campaign::Options(options) => *options,
+        };
+        // The campaign's name overrides any name in its options, so that run directories and signatures use the same name.
+        let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
+        let options = own.or(options);
+        configure(&options, Seed(0)).map(|_| options)
+    }
+}
+
+impl<'de> Deserialize<'de> for Campaign {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Campaign, D::Error> {
+        struct FileOrOptions;
+
+        impl<'de> Visitor<'de> for FileOrOptions {
+            type Value = Campaign;
+
+            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str("options of `labrys test`, or the path of a file with them")
+            }
+
+            fn visit_str<E: Error>(self, path: &str) -> Result<Campaign, E> {
+                Ok(Campaign::File(path.into()))
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, options: A) -> Result<Campaign, A::Error> {
+                let options = TestOptions::deserialize(MapAccessDeserializer::new(options))?;
+                Ok(Campaign::Options(Box::new(options)))
+            }
+        }
+
+        deserializer.deserialize_any(FileOrOptions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem(text: &str) -> String {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("gate.toml");
+        std::fs::write(&file, text).expect("written");
+        let error = GateFile::read(&file).err().unwrap_or_else(|| panic!("no error: {text}"));
+        format!("{error:#}")
+    }
+
+    #[test]
+    fn campaigns_are_files_or_inline_tables() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).expect(name);
+        write("small.toml", "name = 'other'\nnodes = 3\ntestbed = 'sim'");
+        write(
+            "gate.toml",
+            "budget = '10m'\n[campaigns]\nsmall = 'small.toml'\n[campaigns.large]\nnodes = 7\ntestbed = 'sim'",
+        );
+        let gate = GateFile::read(&directory.path().join("gate.toml")).expect("a gate");
+        let campaigns = gate.campaigns.iter().map(|(name, options)| {
+            assert_eq!(options.name.as_ref(), Some(name));
+            (name.as_str(), options.nodes)
+        });
+        assert_eq!(campaigns.collect::<Vec<_>>(), [("large", Some(7)), ("small", Some(3))]);
+        assert_eq!((gate.budget, gate.repetitions), (Some(Duration::from_secs(600)), 3));
+        assert!(gate.findings.is_empty() && gate.test_count.is_none());
+    }
+
+    #[test]
+    fn a_campaign_file_is_a_gate_with_one_campaign() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("small.toml");
+        std::fs::write(&file, "nodes = 3\ntestbed = 'sim'").expect("written");
+        let gate = GateFile::read(&file).expect("a gate");
+        assert_eq!((gate.test_count, gate.campaigns["small"].nodes), (None, Some(3)));
+    }
+
+    #[test]
+    fn options_are_randomized_on_request_or_if_none_is_set() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("gate.toml");
+        let text = "budget = '1m'\n[campaigns.none]\n[campaigns.some]\nnodes = 3\n[campaigns.drawn]\nnodes = 3\nswarm = true";
+        std::fs::write(&file, text).expect("written");
+        let campaigns = GateFile::read(&file).expect("a gate").campaigns;
+        let are_randomized = ["none", "some", "drawn"].map(|name| campaigns[name].swarm == Some(true));
+        assert_eq!(are_randomized, [true, false, true]);
+    }
+
+    #[test]
+    fn errors_name_their_location() {
+        for (text, expected) in [
+            ("budget = '1m'\n[campaigns]", "gate.toml: no campaign"),
+            ("budget = '1m'\ntest-count = 0\n[campaigns.a]", "gate.toml: test-count = 0"),
+            ("budget = 'long'\n[campaigns.a]", "line 1"),
+            ("budget = '1m'\n[campaigns.a]\nnodez = 3", "line 3"),
+            ("budget = '1m'\n[campaigns]\na = 7", "options of `labrys test`, or the path of a file"),
+            ("budget = '1m'\n[campaigns.a]\nnodes = 0", "campaign `a`: --nodes: 0 is not between"),
+            ("budget = '1m'\n[campaigns]\na = 'absent.toml'", "absent.toml"),
+            ("budget = '1m'\nfindings = 'absent.toml'\n[campaigns.a]", "absent.toml"),
+        ] {
+            let problem = problem(text);
+            assert!(problem.contains(expected), "{text}: {problem}");
+        }
+    }
+
+    #[test]
+    fn the_documented_examples_parse() {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/gate.md");
+        let page = std::fs::read_to_string(page).expect("the page");
+        let examples: Vec<&str> = page
+            .split("```toml\n")
+            .skip(1)
+            .map(|rest| rest.split("```").next().unwrap_or_default())
+            .collect();
+        let [gate, findings] = examples[..] else { panic!("{} examples", examples.len()) };
+        let gate: RawGateFile = toml::from_str(gate).unwrap_or_else(|error| panic!("{error}"));
+        assert!(gate.campaigns.len() > 1);
+        let findings: Findings = toml::from_str(findings).unwrap_or_else(|error| panic!("{error}"));
+        let names_campaign = |signature: &String| {
+            signature.split_once('/').is_some_and(|(campaign, _)| gate.campaigns.contains_key(campaign))
+        };
+        assert!(!findings.is_empty() && findings.keys().all(names_campaign), "{:?}", findings.keys());
+    }
+}

@@ -1,0 +1,240 @@
+//! A gate runs several campaigns and fails only on new violations. Known ones, called *findings*, are listed in `findings.toml`.
+
+mod campaign;
+mod file;
+mod findings;
+mod queue;
+mod results;
+mod summary;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::Context;
+pub use async_nats::ServerAddr;
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestOptions;
+use labrys_harness::interrupt;
+use labrys_store_simulator::defects::seed_of;
+use labrys_store_simulator::failure::Failure as Violation;
+
+use self::campaign::{Campaign, run_and_prune};
+pub use self::file::{GateFile, RawGateFile};
+use self::findings::{Day, signature};
+use self::queue::QueuedRun;
+use self::results::Status;
+pub use self::results::{FILE, Results};
+pub use self::summary::{Report, Summary};
+use crate::{RunResult, Runner, Seeds, Shard};
+
+/// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
+pub const MAX_SEED: u64 = 9_000_000_000_000;
+
+/// The settings of a gate that are not in its file.
+pub struct Settings {
+    /// The seed from which the seeds of all runs derive. `None`: today's date.
+    pub seed: Option<u64>,
+    /// The part of the runs that this machine executes.
+    pub shard: Shard,
+    /// Number of concurrent runs; see [`Series::jobs`](crate::Series::jobs).
+    pub jobs: Option<u64>,
+    /// Directory for `gate.json` and the run directories.
+    pub out: PathBuf,
+}
+
+/// A gate in progress.
+pub struct Gate {
+    campaigns: Vec<Campaign>,
+    budget: Duration,
+    results: Results,
+    runner: Runner,
+    out: PathBuf,
+}
+
+impl Gate {
+    /// Prepares the output directory and writes each campaign's file into it.
+    ///
+    /// # Errors
+    /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O errors.
+    pub fn new(file: GateFile, settings: &Settings, runner: Runner) -> anyhow::Result<Gate> {
+        let day = Day::of(SystemTime::now());
+        let seed = settings.seed.unwrap_or(day.as_number());
+        let seeds = Seeds::consecutive(seed_of(seed, 0).0, file.test_count, settings.shard)?;
+        let out = prepare_directory(&settings.out)?;
+        let campaign = |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
+        let campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<_>>()?;
+        let results = Results {
+            schema: Results::SCHEMA,
+            seed,
+            day,
+            shard_count: settings.shard.count,
+            shards: BTreeSet::from([settings.shard.number]),
+            interrupted: false,
+            campaigns: file.campaigns.keys().map(|name| (name.clone(), Vec::new())).collect(),
+            findings: file.findings,
+            reproductions: BTreeMap::new(),
+        };
+        (runner.log)(&format!("seed {seed}  {}", out.display()));
+        Ok(Gate { campaigns, budget: file.budget.unwrap_or(Duration::MAX), results, runner, out })
+    }
+
+    /// Runs the campaigns on this machine until they are done or the budget is spent.
+    ///
+    /// Every campaign gets a turn before any violation is reproduced, because reproducing is slow. After that, the campaign that has
+    /// used the least time goes next. `on_result` is called after each run.
+    pub fn run_locally(&mut self, on_result: &dyn Fn(&RunResult)) {
+        let (started, budget) = (Instant::now(), self.budget);
+        let may_start = || started.elapsed() < budget && interrupt::received().is_none();
+        let indices = 0..self.campaigns.len();
+        let first_turns: Vec<_> =
+            indices.clone().take_while(|_| may_start()).map(|index| self.turn(index, on_result)).collect();
+        for (index, runs) in first_turns.into_iter().enumerate() {
+            self.record(index, runs);
+        }
+        while may_start() {
+            let unfinished = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
+            let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else { break };
+            let runs = self.turn(index, on_result);
+            self.record(index, runs);
+        }
+        self.results.interrupted = interrupt::received().is_some();
+    }
+
+    /// Queues all runs for workers and waits for their results. New violations are reproduced on this machine.
+    ///
+    /// The gate must have a test count.
+    pub fn run_on_workers(
+        &mut self,
+        server: &ServerAddr,
+        on_result: &dyn Fn(&RunResult),
+    ) -> anyhow::Result<()> {
+        let log = self.runner.log;
+        let mut runs: Vec<QueuedRun> = self.campaigns.iter().flat_map(Campaign::queued_runs).collect();
+        // All campaigns use the same seeds, so this interleaves them.
+        runs.sort_by_key(|run| run.seed);
+        log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
+        let submitted = queue::submit(server, &runs, self.budget, log, on_result);
+        let results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
+        if results.len() < runs.len() {
+            log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
+        }
+        for ((name, _), run) in results {
+            if let Some(index) = self.campaigns.iter().position(|campaign| campaign.name == name) {
+                self.log_run(index, &run);
+                self.record(index, vec![run]);
+            }
+        }
+        self.results.interrupted = interrupt::received().is_some();
+        Ok(())
+    }
+
+    /// Returns the results so far.
+    pub fn results(&self) -> &Results {
+        &self.results
+    }
+
+    /// Returns the number of runs that have not started.
+    pub fn remaining_runs(&self) -> u64 {
+        self.campaigns.iter().map(Campaign::remaining_runs).fold(0, u64::saturating_add)
+    }
+
+    /// Writes `gate.json`, and each campaign's list of runs for the index.
+    pub fn write_results(&self) -> anyhow::Result<()> {
+        self.results.write(&self.out)?;
+        let mut campaigns = self.campaigns.iter();
+        campaigns.try_for_each(|campaign| campaign.write_list(&self.results.campaigns[&campaign.name]))
+    }
+
+    /// Executes the next batch of a campaign.
+    fn turn(&mut self, index: usize, on_result: &dyn Fn(&RunResult)) -> Vec<RunResult> {
+        let runs = self.campaigns[index].run_batch(&self.runner);
+        for run in &runs {
+            self.log_run(index, run);
+            on_result(run);
+        }
+        runs
+    }
+
+    /// Adds runs to the results, and reproduces their new violations.
+    fn record(&mut self, index: usize, runs: Vec<RunResult>) {
+        let started = Instant::now();
+        for mut run in runs {
+            let (campaign, new) = (&self.campaigns[index], self.new_violations(index, &run));
+            if !new.is_empty() {
+                match campaign.reproduce(&mut run, &new, &self.runner) {
+                    // Discard interrupted repetitions: they do not show how often the violation recurs.
+                    _ if interrupt::received().is_some() => {}
+                    Ok(reproductions) => self.results.reproductions.extend(reproductions),
+                    // The violation fails the gate even though it could not be repeated.
+                    Err(error) => self.runner.warn(&format!("{error:#}")),
+                }
+            }
+            self.results.campaigns.entry(campaign.name.clone()).or_default().push(run);
+        }
+        self.campaigns[index].spent += started.elapsed();
+    }
+
+    /// Returns the violations of `run` that are neither known nor reproduced yet.
+    fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Violation> {
+        let is_new = |violation: &&Violation| {
+            let signature = signature(&self.campaigns[index].name, &violation.name);
+            self.results.status(&signature) != Status::Known
+                && !self.results.reproductions.contains_key(&signature)
+        };
+        run.violates.iter().filter(is_new).cloned().collect()
+    }
+
+    /// Logs every real run. There are thousands of simulated runs, so one is logged only if it has a new violation, an error or an
+    /// unknown verdict.
+    fn log_run(&self, index: usize, run: &RunResult) {
+        let campaign = &self.campaigns[index];
+        let is_new = !self.new_violations(index, run).is_empty();
+        if is_new || run.error.is_some() || run.is(Validity::Unknown) || !campaign.is_simulated() {
+            (self.runner.log)(&format!("{} seed {}: {run}", campaign.name, run.seed));
+        }
+    }
+}
+
+/// Creates the output directory and removes any earlier `gate.json`. If this gate were killed, that file would be mistaken for its result.
+fn prepare_directory(out: &Path) -> anyhow::Result<PathBuf> {
+    let context = || out.display().to_string();
+    fs::create_dir_all(out).with_context(context)?;
+    let out = fs::canonicalize(out).with_context(context)?;
+    match fs::remove_file(out.join(FILE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error).with_context(context),
+        _ => Ok(out),
+    }
+}
+
+/// Executes queued runs one at a time, with run directories in `out`. Returns only on an error.
+pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, runner: Runner) -> anyhow::Result<()> {
+    let log = runner.log;
+    let execute = move |run: &QueuedRun| {
+        let result = execute_queued(run, &out, &runner);
+        with_host(result.unwrap_or_else(|error| RunResult::failed(run.seed, &error)))
+    };
+    tokio::runtime::Runtime::new()?.block_on(queue::serve(server, log, execute))
+}
+
+fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Result<RunResult> {
+    let options = TestOptions::parse(&run.options, Path::new("the queue"))?;
+    let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
+    run_and_prune(&options, Seeds::repeated(run.seed, 1), None, runner).pop().context("the run has no result")
+}
+
+/// Prefixes the error and the run directory with this machine's name, as `scp` would: `HOST:PATH`.
+fn with_host(run: RunResult) -> RunResult {
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = host.trim();
+    RunResult {
+        run_directory: run.run_directory.map(|path| format!("{host}:{}", path.display()).into()),
+        error: run.error.map(|error| format!("{host}: {error}")),
+        ..run
+    }
+}
+
+#[cfg(test)]
+mod tests;

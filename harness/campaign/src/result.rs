@@ -1,0 +1,254 @@
+//! The outcome of one run.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use labrys_checker::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
+use labrys_harness::config::TestConfig;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::runner::is_usage;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_reports::{Inputs, RunDescription, ci};
+use labrys_store_simulator::failure::Failure as Violation;
+use serde::{Deserialize, Serialize};
+
+use crate::files::from_here;
+
+/// The outcome of one run: a verdict or an error.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunResult {
+    /// The run's seed.
+    pub seed: u64,
+    /// The verdict; `None` if the run failed with an error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validity: Option<Validity>,
+    /// The checker that decided the verdict, and its reason. Empty for valid runs.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The run's distinct violations: [`Violation::by_anomaly`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violates: Vec<Violation>,
+    /// The checks of an invalid run that are unknown, unless the violation ended the run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undecided: Vec<Violation>,
+    /// Time from the start of the run to the event that completes the first violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detected_after_s: Option<f64>,
+    /// The checker that found the first violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detected_by: Option<String>,
+    /// The run directory, if one was written and kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_directory: Option<PathBuf>,
+    /// Why there is no verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The name of the first anomaly, e.g. `Stale read`.
+    #[serde(skip)]
+    pub anomaly: String,
+    /// Whether the options caused `error`, rather than the environment.
+    #[serde(skip)]
+    pub is_usage_error: bool,
+    /// All zero unless the run was simulated in this process.
+    #[serde(skip)]
+    pub simulation: SimulationStats,
+}
+
+/// The size of a simulated run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SimulationStats {
+    /// Simulated time.
+    pub simulated: Duration,
+    /// Number of events that the simulator handled.
+    pub events: u64,
+    /// Checksum of the history as JSON Lines; 0 unless [`Runner::checksums`](crate::Runner::checksums) is set.
+    pub history_crc32c: u32,
+}
+
+impl RunResult {
+    pub(crate) fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
+        let decides =
+            |check: &&CheckVerdict| check.validity == verdict.validity && check.validity != Validity::Valid;
+        let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast && !config.is_simulated();
+        let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
+        RunResult {
+            undecided: undecided.map(Violation::from).collect(),
+            seed: config.seed.0,
+            validity: Some(verdict.validity),
+            reason: verdict
+                .checks
+                .iter()
+                .find(decides)
+                .map(|check| Violation::from(check).to_string())
+                .unwrap_or_default(),
+            violates: Violation::by_anomaly(verdict),
+            anomaly: labrys_reports::runs::anomaly(verdict),
+            ..RunResult::default()
+        }
+    }
+
+    /// Returns the result of a run that ended with `error` instead of a verdict.
+    pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
+        RunResult {
+            seed,
+            error: Some(format!("{error:#}")),
+            is_usage_error: is_usage(error),
+            ..RunResult::default()
+        }
+    }
+
+    /// Returns whether the run has this verdict.
+    pub fn is(&self, validity: Validity) -> bool {
+        self.validity == Some(validity)
+    }
+}
+
+impl fmt::Display for RunResult {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.error, self.validity) {
+            (Some(error), _) => write!(formatter, "failed: {error}"),
+            (None, None) => formatter.write_str("no verdict"),
+            (None, Some(Validity::Valid)) => formatter.write_str("valid"),
+            (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
+            (None, Some(Validity::Invalid)) => {
+                let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
+                let violation = self.violates.first().map(|violation| format!(": {violation}"));
+                write!(formatter, "invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())
+            }
+        }
+    }
+}
+
+/// Formats the time to detection of each run, e.g. `2.0 s, –`.
+pub fn detection_times(runs: &[RunResult]) -> String {
+    let time =
+        |run: &RunResult| run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"));
+    runs.iter().map(time).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the checker or property of a violation, without the anomaly.
+pub fn checker_of(violation: &Violation) -> &str {
+    if let Some((checker, _)) = violation.name.split_once(&format!("/{}/", Anomaly::BrokenInvariant)) {
+        return checker;
+    }
+    let has_anomaly = |(_, anomaly): &(&str, &str)| Anomaly::ALL.iter().any(|known| known.name() == *anomaly);
+    violation.name.rsplit_once('/').filter(has_anomaly).map_or(&violation.name, |(checker, _)| checker)
+}
+
+/// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the checker that found it.
+pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, String)> {
+    let complete_ns = |evidence: &Evidence| {
+        let index = match evidence {
+            Evidence::NonLinearizable(found) => found.prefix_end,
+            other => other.statement()?.1.into_iter().max()?,
+        };
+        Some(history.event(index)?.time_ns)
+    };
+    let earliest_in_check = |check: &CheckVerdict| {
+        Some((check.violations().filter_map(complete_ns).min()?, check.checker.clone()))
+    };
+    let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
+    invalid.filter_map(earliest_in_check).min_by_key(|(time_ns, _)| *time_ns)
+}
+
+/// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is not on this machine.
+pub(crate) fn evidence(run_directory: &Path, violation: &str) -> Option<String> {
+    let directory = RunDirectory::open(run_directory).ok()?;
+    let verdict = directory.read_verdict().ok()?;
+    let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
+    let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
+    let is_named = |(check, evidence): &(&CheckVerdict, &Evidence)| {
+        Violation::of_evidence(check, evidence).name == violation
+    };
+    let mut all =
+        verdict.checks.iter().flat_map(|check| check.violations().map(move |evidence| (check, evidence)));
+    let (_, evidence) = all.find(is_named)?;
+    Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use labrys_checker::CheckConfig;
+    use labrys_checker::verdict::{Broken, IsolationAnomaly};
+    use labrys_history::{Event, EventKind, Process, Value, write_json_lines};
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    fn anomaly(name: Anomaly, is_allowed: bool) -> Evidence {
+        Evidence::Anomaly(IsolationAnomaly {
+            name,
+            violates: Vec::new(),
+            is_allowed,
+            what: format!("{name} of T1"),
+            transactions: Vec::new(),
+            dependencies: Vec::new(),
+            is_shortest: true,
+        })
+    }
+
+    /// Returns the names of the violations of a run whose only checker has this evidence.
+    fn names(evidence: Vec<Evidence>) -> Vec<String> {
+        let check = CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
+        let violations = Violation::by_anomaly(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
+        assert!(violations.iter().all(|violation| checker_of(violation) == "isolation"));
+        violations.into_iter().map(|violation| violation.name).collect()
+    }
+
+    #[test]
+    fn violations_list_their_operations() {
+        let out = tempfile::tempdir().expect("a directory");
+        let directory = RunDirectory::create(out.path(), "a", SystemTime::UNIX_EPOCH, Seed(1)).expect("made");
+        directory.write_config(&TestConfig::defaults()).expect("written");
+        let event = |index: u64, kind, f: &str, value| {
+            Event::new(index, index * 1_000, Process::Client(0), kind, f, value)
+        };
+        let history = History::from_validated(vec![
+            event(0, EventKind::Invoke, "write", Value::Int(1)),
+            event(1, EventKind::Ok, "write", Value::Int(1)),
+            event(2, EventKind::Invoke, "read", Value::Nil),
+            event(3, EventKind::Ok, "read", Value::Int(0)),
+        ]);
+        let config = CheckConfig::linearizable("register", Some(Value::Int(0))).expect("a model");
+        let verdict = config.check(&history).expect("a history of a register");
+        directory.write_verdict(&verdict).expect("written");
+        let mut lines = Vec::new();
+        write_json_lines(&mut lines, history.events()).expect("written");
+        std::fs::write(directory.history(), lines).expect("written");
+        let text = evidence(directory.path(), "linearizable/stale-read").expect("evidence");
+        assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
+        assert_eq!(evidence(directory.path(), "linearizable/vanished-object"), None);
+        assert_eq!(evidence(Path::new("worker:/runs/a"), "linearizable"), None);
+    }
+
+    #[test]
+    fn each_name_that_a_checker_gives_is_one_violation() {
+        let named = |name: Option<&str>| {
+            Evidence::Broken(Broken {
+                anomaly: Anomaly::BrokenInvariant,
+                name: name.map(str::to_owned),
+                key: None,
+                what: "wrong".to_owned(),
+                events: Vec::new(),
+                context: Vec::new(),
+            })
+        };
+        assert_eq!(
+            names([Some("a"), Some("a"), None, Some("b")].map(named).into()),
+            ["isolation/broken-invariant/a", "isolation/broken-invariant", "isolation/broken-invariant/b"]
+        );
+    }
+
+    #[test]
+    fn each_forbidden_anomaly_is_one_violation() {
+        let lost = || anomaly(Anomaly::LostUpdate, false);
+        let other = Evidence::broken(Anomaly::NoValidOrder, "no order".to_owned(), Vec::new());
+        assert_eq!(names(Vec::new()), ["isolation"]);
+        let several = vec![anomaly(Anomaly::G0, false), lost(), lost(), anomaly(Anomaly::G2, true)];
+        assert_eq!(names(several), ["isolation/G0", "isolation/lost-update"]);
+        assert_eq!(names(vec![other, lost()]), ["isolation/no-valid-order", "isolation/lost-update"]);
+    }
+}

@@ -1,0 +1,269 @@
+//! Shrinking: finds a small run that fails in the same way as a given one.
+//!
+//! First the faults' targets are replaced by the nodes that they actually hit, except that real runs keep targets such as `leader`.
+//! Then reductions are applied until none helps or the run limit is reached: an earlier end and start; fewer faults, by delta debugging
+//! ([`labrys_checker::delta`]; Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets;
+//! shorter faults; default settings; and fewer nodes, clients, keys and operations. Each reduction yields a *candidate*, a smaller
+//! configuration, which is kept only if it still violates the same property or checker.
+//!
+//! In the simulator, shrinking also preserves the cause. If the original run passes once its defects are disabled, then a candidate
+//! must pass without them too. This rejects a candidate that fails for an unrelated reason, e.g. because it dropped an option that the
+//! store needs to tolerate the faults.
+//!
+//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The search is the same for
+//! [`simulated`](shrink) and [`real`] runs, because it accesses the testbed only through the trait `Trials`.
+
+pub mod cause;
+pub mod real;
+mod reductions;
+mod simulated;
+
+use std::time::Duration;
+
+use labrys_harness::config::TestConfig;
+use labrys_history::{EventKind, History};
+use labrys_nemesis::{FaultList, TimedFault};
+use labrys_seed::Seed;
+use labrys_store_simulator::failure::Failure;
+use serde::{Deserialize, Serialize};
+
+pub use simulated::{reproductions, shrink};
+
+/// Limits on the effort of shrinking.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Maximum total number of runs.
+    pub runs: u64,
+    /// Maximum number of runs per candidate.
+    pub seeds: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits { runs: 400, seeds: 3 }
+    }
+}
+
+/// The size of a run.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Size {
+    pub faults: usize,
+    pub nodes: usize,
+    pub clients: usize,
+    pub operations: usize,
+    pub duration: Duration,
+}
+
+impl Size {
+    /// Measures a run. `injected` is the number of injected faults, which is used only if `config` does not list its faults.
+    fn of(config: &TestConfig, injected: usize, history: &History, duration: Duration) -> Size {
+        Size {
+            faults: if config.faults.0.is_empty() { injected } else { config.faults.0.len() },
+            nodes: config.nodes,
+            clients: config.threads(),
+            operations: history.events().iter().filter(|event| event.kind == EventKind::Invoke).count(),
+            duration,
+        }
+    }
+
+    /// Returns the size as `labrys shrink --json` prints it.
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
+            "faults": self.faults,
+            "nodes": self.nodes,
+            "clients": self.clients,
+            "operations": self.operations,
+            "duration_s": self.duration.as_secs_f64(),
+        })
+    }
+
+    /// Formats the size for display.
+    pub fn describe(&self) -> String {
+        let count = |number: usize, what: &str| match number {
+            1 => format!("1 {what}"),
+            _ => format!("{number} {what}s"),
+        };
+        format!(
+            "{}, {}, {}, {} and {:.2} s",
+            count(self.faults, "fault"),
+            count(self.nodes, "node"),
+            count(self.clients, "client"),
+            count(self.operations, "operation"),
+            self.duration.as_secs_f64()
+        )
+    }
+}
+
+/// The result of shrinking.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
+#[derive(Debug)]
+pub struct Shrunk {
+    pub config: TestConfig,
+    pub failure: Failure,
+    pub before: Size,
+    pub after: Size,
+    pub runs: u64,
+    /// Whether shrinking finished before it reached a limit.
+    pub is_minimal: bool,
+}
+
+impl Shrunk {
+    /// Returns a campaign file that reproduces the shrunk run.
+    pub fn to_toml(&self) -> String {
+        let (before, after) = (self.before.describe(), self.after.describe());
+        self.config.to_campaign(&format!("{}\nShrunk from {before} to {after}.", self.failure))
+    }
+}
+
+/// Returns `config` with exactly these faults. Options that only affect fault planning or the run directory are reset.
+fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
+    let unset = TestConfig::defaults();
+    TestConfig {
+        // An empty fault list means that the planner generates the faults, so a run without faults needs the nemesis `none`.
+        nemesis: if faults.is_empty() { vec!["none".to_owned()] } else { unset.nemesis },
+        nemesis_interval: unset.nemesis_interval,
+        outage_budget: unset.outage_budget,
+        fault_free: unset.fault_free,
+        fault_free_every: unset.fault_free_every,
+        require_effect: unset.require_effect,
+        name: unset.name,
+        out: unset.out,
+        faults: FaultList(faults),
+        ..config.clone()
+    }
+}
+
+/// Returns `config` unchanged for attempt 0, and with a new seed for each later attempt. New seeds have 16 bits, so that they are easy
+/// to type.
+fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
+    let other = Seed(config.seed.fork(purpose).fork_index(attempt).0 >> 48);
+    TestConfig { seed: if attempt == 0 { config.seed } else { other }, ..config.clone() }
+}
+
+/// A run that failed in the way that is being preserved.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Failed {
+    failure: Failure,
+    size: Size,
+    /// Time into the run, in milliseconds, after which nothing is needed to reproduce the failure.
+    last_ms: u64,
+}
+
+/// The result of one run of a candidate.
+enum Trial {
+    /// The run failed in the same way as the original. Holds the configuration that ran, whose seed may differ from the candidate's.
+    Failed(Box<TestConfig>, Failed),
+    /// The run was valid or unknown, or failed in another way.
+    Passed,
+    /// The candidate should not be tried again, e.g. because it cannot run.
+    Rejected,
+}
+
+/// The search must stop: it has reached its run limit or time budget, or was interrupted.
+struct OutOfRuns;
+
+/// Runs candidates on a testbed.
+trait Trials {
+    /// Runs `candidate`. `attempt` counts its earlier runs.
+    fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns>;
+}
+
+/// Whether a candidate failed in the same way as the original run, and so became the new best: the smallest failing run so far.
+type Tried = Result<bool, OutOfRuns>;
+
+/// The search for a smaller run.
+struct Search<'a> {
+    best: TestConfig,
+    failed: Failed,
+    runs: u64,
+    limits: Limits,
+    /// Number of times that a candidate must fail, within `limits.seeds` runs, to be accepted.
+    required_failures: u64,
+    trials: &'a mut dyn Trials,
+    report: &'a mut dyn FnMut(&Size, u64),
+}
+
+impl Search<'_> {
+    /// Makes `candidate` the new best if it fails in the same way often enough.
+    fn accept(&mut self, candidate: TestConfig) -> Tried {
+        let (attempts, mut missing) = (self.limits.seeds.max(self.required_failures), self.required_failures);
+        for attempt in 0..attempts {
+            if missing > attempts - attempt {
+                break;
+            }
+            if self.runs >= self.limits.runs {
+                return Err(OutOfRuns);
+            }
+            let trial = self.trials.run(&candidate, attempt)?;
+            self.runs += 1;
+            match trial {
+                Trial::Rejected => break,
+                Trial::Passed => {}
+                Trial::Failed(..) if missing > 1 => missing -= 1,
+                Trial::Failed(config, failed) => {
+                    (self.best, self.failed) = (*config, failed);
+                    (self.report)(&self.failed.size, self.runs);
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn finish(self, before: Size, is_minimal: bool) -> Shrunk {
+        let Failed { failure, size: after, .. } = self.failed;
+        Shrunk { config: self.best, failure, before, after, runs: self.runs, is_minimal }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_nemesis::{Fault, PartitionShape};
+
+    use super::*;
+
+    /// A fake testbed. A candidate that contains the 777 ms fault fails in every `period`th run. Any other candidate fails only in its
+    /// first run.
+    struct Flaky {
+        period: u64,
+    }
+
+    fn failed(config: &TestConfig) -> Failed {
+        let failure = Failure { name: "linearizable".to_owned(), message: String::new() };
+        Failed { failure, size: Size::of(config, 0, &History::default(), config.time_limit), last_ms: 60_000 }
+    }
+
+    impl Trials for Flaky {
+        fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
+            let has_cause = candidate.faults.0.iter().any(|fault| fault.duration_ms == 777);
+            let fails = if has_cause { (attempt + 1).is_multiple_of(self.period) } else { attempt == 0 };
+            Ok(if fails {
+                Trial::Failed(Box::new(candidate.clone()), failed(candidate))
+            } else {
+                Trial::Passed
+            })
+        }
+    }
+
+    #[test]
+    fn a_rare_failure_is_kept_and_a_single_chance_failure_is_not() {
+        let cut = |number: u64| {
+            let duration_ms = if number == 5 { 777 } else { 500 };
+            TimedFault::at(number * 1_000, duration_ms, Fault::partition(PartitionShape::Links(Vec::new())))
+        };
+        let best = with_faults(&TestConfig::defaults(), (1..=8).map(cut).collect());
+        let mut search = Search {
+            failed: failed(&best),
+            best,
+            runs: 0,
+            limits: Limits { runs: 10_000, seeds: 6 },
+            required_failures: 2,
+            trials: &mut Flaky { period: 3 },
+            report: &mut |_, _| (),
+        };
+        assert!(search.reduce().is_ok());
+        let left: Vec<u64> = search.best.faults.0.iter().map(|fault| fault.duration_ms).collect();
+        assert_eq!(left, [777]);
+    }
+}

@@ -1,0 +1,512 @@
+//! Shrinking on real nodes or under the supervisor, where a run takes seconds.
+//!
+//! Under the supervisor, each attempt has another seed, and a candidate keeps the seed with which it has failed. On real nodes,
+//! a candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. If the repetitions of the original
+//! run produced only one failure, a candidate also needs only one. Every outcome is appended to a journal. The search depends only on these
+//! outcomes, so an interrupted search is resumed by replaying the journal.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, bail, ensure};
+
+use labrys_checker::observer::{AppliedFault, applied_faults};
+use labrys_checker::verdict::{Anomaly, Verdict};
+use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_host::NodeCommandName;
+use labrys_nemesis::{
+    Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
+};
+use labrys_reports::Inputs;
+use labrys_reports::cause::{Cause, Suspect};
+use labrys_store_simulator::failure::Failure as Violation;
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use super::cause::{self, Continuation, Experiment};
+use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults};
+use crate::files::write_file;
+use crate::{Runner, checker_of, child, first_violation, in_parallel, job_count, runs};
+
+const REQUIRED_FAILURES: usize = 2;
+/// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
+const SLACK_MS: u64 = 1_500;
+/// The share of the time budget that the search may use. The rest is for measuring how often the shrunk run fails.
+const SEARCH_SHARE: f64 = 0.75;
+/// The same under the supervisor, where the rest also has to find the cause.
+const EXACT_SEARCH_SHARE: f64 = 0.5;
+/// The most attempts at one candidate that run at once.
+const MOST_JOBS: u64 = 6;
+/// Number of seeds with which the simulator tries to reproduce a failure on real nodes.
+const SIMULATED_ATTEMPTS: u64 = 4;
+/// The most operations per second that these attempts send. Each one costs CPU time there.
+const SIMULATED_RATE: f64 = 100.0;
+/// How long before the needed faults and after the moment the nodes are watched. They are watched at most ten times as long before it.
+const WATCHED: Duration = Duration::from_secs(1);
+
+/// A line of the journal.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    /// The configuration, as TOML.
+    config: String,
+    /// Every way in which the run failed. Empty if it did not.
+    failures: Vec<Failed>,
+}
+
+/// Runs candidates on real nodes, within a time budget.
+pub struct RealRuns<'a> {
+    runner: &'a Runner,
+    journal: File,
+    /// The outcomes in the journal that have not been replayed yet, by configuration.
+    recorded: BTreeMap<String, VecDeque<Vec<Failed>>>,
+    /// Holds the directory of the current run.
+    out: TempDir,
+    violates: Option<String>,
+    started: Instant,
+    budget: Duration,
+    last_error: Option<String>,
+}
+
+impl<'a> RealRuns<'a> {
+    /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and defaults to the first one violated.
+    pub fn open(
+        runner: &'a Runner,
+        journal: &Path,
+        budget: Duration,
+        violates: Option<String>,
+    ) -> anyhow::Result<RealRuns<'a>> {
+        let named = || journal.display().to_string();
+        let mut file =
+            File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
+        let mut text = String::new();
+        file.read_to_string(&mut text).with_context(named)?;
+        if !text.is_empty() && !text.ends_with('\n') {
+            writeln!(file).with_context(named)?;
+        }
+        let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
+        // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are executed again.
+        for entry in text.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok()) {
+            recorded.entry(entry.config).or_default().push_back(entry.failures);
+        }
+        // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
+        let out = tempfile::Builder::new().prefix("shrinking-").tempdir_in(journal.with_file_name("."))?;
+        let started = Instant::now();
+        Ok(RealRuns { runner, journal: file, recorded, out, violates, started, budget, last_error: None })
+    }
+
+    /// Shrinks `config`. `directory`, if given, holds a failed run of `config`, whose faults are the starting point. Returns `None` if
+    /// the failure cannot be reproduced in `repeats` runs. `report` is called on each improvement. With `prefers_simulator`, a failure on
+    /// real nodes is shrunk under the supervisor if it shows there too.
+    ///
+    /// # Errors
+    /// Returns an error if the run in `directory` is unreadable or did not fail, or if `config` cannot run.
+    pub fn shrink(
+        &mut self,
+        config: &TestConfig,
+        directory: Option<&Path>,
+        limits: Limits,
+        (repeats, prefers_simulator): (u64, bool),
+        report: &mut dyn FnMut(&Size, u64),
+    ) -> anyhow::Result<Option<Shrunk>> {
+        let (mut best, mut before) = (config.clone(), None);
+        if let Some(path) = directory {
+            let directory = RunDirectory::open(path)?;
+            let Some(failed) = self.choose(failures(&directory.read_config()?, &directory)?) else {
+                let what = self.violates.as_ref().map_or("fail".to_owned(), |name| format!("violate {name}"));
+                bail!("{}: nothing to shrink, because the run did not {what}", path.display());
+            };
+            (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
+        } else if config.faults.0.is_empty() {
+            best = with_faults(config, planned(config)?);
+        }
+        let (mut runs, mut seen) = (0, Vec::new());
+        if prefers_simulator && config.testbed != TestbedKind::Supervised {
+            seen.extend(self.reproduce_in_simulator(&best));
+        }
+        let repeats = if seen.is_empty() { repeats } else { 0 };
+        let is_exact = config.testbed == TestbedKind::Supervised;
+        // Listing the faults changes the execution. If that loses the failure, the original still has it.
+        let original = is_exact.then(|| (config.clone(), 0));
+        for (candidate, attempt) in (0..repeats).map(|attempt| (best.clone(), attempt)).chain(original) {
+            match self.run(&candidate, attempt) {
+                Ok(Trial::Failed(config, failed)) => seen.push((*config, failed)),
+                Ok(Trial::Passed) => {}
+                Ok(Trial::Rejected) => return Err(anyhow!(self.last_error.take().unwrap_or_default())),
+                Err(OutOfRuns) => break,
+            }
+            runs += 1;
+            if seen.len() >= if is_exact { 1 } else { REQUIRED_FAILURES } {
+                break;
+            }
+        }
+        let required_failures = seen.len() as u64;
+        let Some((best, failed)) = seen.into_iter().max_by_key(|(_, failed)| failed.last_ms) else {
+            return Ok(None);
+        };
+        let before = before.unwrap_or(failed.size);
+        let limits = Limits { seeds: limits.seeds.max(runs + runs / 2), ..limits };
+        let mut search = Search { best, failed, runs, limits, required_failures, trials: self, report };
+        let is_minimal = search.reduce().is_ok();
+        Ok(Some(search.finish(before, is_minimal)))
+    }
+
+    /// Tries a run on real nodes under the supervisor.
+    fn reproduce_in_simulator(&mut self, real: &TestConfig) -> Option<(TestConfig, Failed)> {
+        let (rate, hosts) = (real.rate.min(SIMULATED_RATE), TestConfig::defaults().hosts);
+        let simulated = TestConfig { testbed: TestbedKind::Supervised, rate, hosts, ..real.clone() };
+        (self.runner.log)("trying the faults in the simulator");
+        for attempt in 0..SIMULATED_ATTEMPTS {
+            match self.run(&simulated, attempt) {
+                Ok(Trial::Failed(config, failed)) => return Some((*config, failed)),
+                Ok(Trial::Passed) => {}
+                Ok(Trial::Rejected) | Err(OutOfRuns) => break,
+            }
+        }
+        let why = self.last_error.take().unwrap_or_else(|| "the failure does not show there".to_owned());
+        (self.runner.log)(&format!("going on with real nodes: {why}"));
+        None
+    }
+
+    /// Finds the cause of the failure of a supervised run, in the rest of the budget. Leaves that run in the directory `kept`, and adds the
+    /// cause to its report and to that of the `original` run.
+    ///
+    /// # Errors
+    /// Fails if the run does not fail again, or files cannot be written.
+    pub fn explain(&self, shrunk: &Shrunk, kept: &Path, original: Option<&Path>) -> anyhow::Result<Cause> {
+        let config = &shrunk.config;
+        let (mut cause, ids) =
+            self.with_run(config, Some(&Experiment::default()), |run| suspects(shrunk, run))?;
+        let continued = |continuation: &Continuation| {
+            if interrupt::received().is_some() || self.started.elapsed() >= self.budget {
+                return None;
+            }
+            let experiment = Experiment { continuation: Some(continuation.clone()), watch: None };
+            let failures = self.with_run(config, Some(&experiment), |run| failures(config, run));
+            let failures = failures.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
+            interrupt::received()
+                .is_none()
+                .then(|| failures.iter().any(|it| is_alike(&it.failure, &shrunk.failure)))
+        };
+        cause::investigate(&mut cause, &ids, &|batch| {
+            let outcomes = in_parallel(batch.iter(), job_count(None, batch.len() as u64), continued);
+            self.log_batch(batch, &outcomes);
+            outcomes
+        });
+        ensure!(interrupt::received().is_none(), "interrupted. Shrink the same run again to resume");
+        let watch = cause.moment().map(|[(from_ns, _), (to_ns, _)]| {
+            // An earlier fault may have done the damage that the moment only exposes.
+            let needed = cause.faults.iter().filter(|fault| fault.is_needed() != Some(false));
+            let damaged = Duration::from_nanos(needed.map(|fault| fault.from_ns).fold(from_ns, u64::min));
+            let earliest = Duration::from_nanos(from_ns).saturating_sub(10 * WATCHED);
+            damaged.saturating_sub(WATCHED).max(earliest)..Duration::from_nanos(to_ns) + WATCHED
+        });
+        let watched = self.start(config, Some(&Experiment { continuation: None, watch }))?;
+        let run = keep(&watched, kept, config)?;
+        cause.steps = runs::read_json(&run.steps()).unwrap_or_default();
+        cause.trim();
+        add_to_report(&run, &cause)?;
+        if let Some(original) = original.map(RunDirectory::open).transpose()?
+            && let Ok(below) = run.path().strip_prefix(original.path())
+        {
+            let report = Some(format!("../{}/report/index.html", below.display()));
+            add_to_report(&original, &Cause { report, ..cause.clone() })?;
+        }
+        Ok(cause)
+    }
+
+    fn log_batch(&self, batch: &[Continuation], outcomes: &[Option<bool>]) {
+        let (runs, failed) =
+            (outcomes.iter().flatten().count(), outcomes.iter().flatten().filter(|it| **it).count());
+        if runs == 0 {
+            return;
+        }
+        let Some(Continuation { at_ns, kept, .. }) = batch.first() else { return };
+        let ids: Vec<String> = kept.iter().map(u64::to_string).collect();
+        let faults = if kept.is_empty() {
+            "without faults".to_owned()
+        } else {
+            format!("keeping only the faults numbered {}", ids.join(", "))
+        };
+        (self.runner.log)(&format!(
+            "  from {:.3} s on, {faults}: {failed} of {runs} fail",
+            *at_ns as f64 / 1e9
+        ));
+    }
+
+    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. Outcomes from the
+    /// journal are not reused: the search accepted `config` because those runs failed, so they would bias the failure rate upwards.
+    pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
+        let (mut failed, mut runs) = (0, 0);
+        while runs < repeats && interrupt::received().is_none() && self.started.elapsed() < self.budget {
+            let failures = self.execute(&attempted(config, "reproduction", runs));
+            if interrupt::received().is_none() {
+                runs += 1;
+                failed += u64::from(failures.is_ok_and(|failures| self.choose(failures).is_some()));
+            }
+        }
+        (failed, runs)
+    }
+
+    /// Returns the failure that matches the checker or anomaly being preserved, if any. If no checker or anomaly has been chosen yet,
+    /// returns the first failure and preserves it from now on.
+    fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
+        let matches =
+            |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
+        let failed = failures
+            .into_iter()
+            .find(|failed| self.violates.as_ref().is_none_or(|name| matches(failed, name)))?;
+        self.violates.get_or_insert_with(|| failed.failure.name.clone());
+        Some(failed)
+    }
+
+    /// Performs a run, and returns its directory.
+    fn start(&self, config: &TestConfig, experiment: Option<&Experiment>) -> anyhow::Result<RunDirectory> {
+        let options = TestOptions::parse(&config.to_toml(), Path::new("a candidate"))?;
+        let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
+        let result = child::run(self.runner, &crate::configure(&options, config.seed)?.0, experiment)?;
+        RunDirectory::open(&result.run_directory.ok_or_else(|| anyhow!(result.error.unwrap_or_default()))?)
+    }
+
+    /// Performs a run, lets `read` examine its directory, and removes that.
+    fn with_run<T>(
+        &self,
+        config: &TestConfig,
+        experiment: Option<&Experiment>,
+        read: impl FnOnce(&RunDirectory) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let run = self.start(config, experiment)?;
+        let result = read(&run);
+        fs::remove_dir_all(run.path()).with_context(|| run.path().display().to_string())?;
+        result
+    }
+
+    fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
+        let experiment = (config.testbed == TestbedKind::Supervised).then(Experiment::default);
+        let read = |run: &RunDirectory| Ok((run.read_verdict()?.validity, failures(config, run)?));
+        let result = self.with_run(config, experiment.as_ref(), read);
+        let verdict =
+            result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
+        let (faults, length_s) = (config.faults.0.len(), config.time_limit.as_secs_f64());
+        (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
+        result.map(|(_, failures)| failures)
+    }
+
+    /// Returns the next outcome of an attempt from the journal. If none is left, performs it and appends its outcome to the journal. Under
+    /// the supervisor, idle cores meanwhile perform the following attempts.
+    fn replay_or_execute(
+        &mut self,
+        candidate: &TestConfig,
+        attempt: u64,
+    ) -> Result<anyhow::Result<Vec<Failed>>, OutOfRuns> {
+        let text = attempted(candidate, "shrink", attempt).to_toml();
+        if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
+            return Ok(Ok(failures));
+        }
+        let is_exact = candidate.testbed == TestbedKind::Supervised;
+        let (share, jobs) =
+            if is_exact { (EXACT_SEARCH_SHARE, job_count(None, MOST_JOBS)) } else { (SEARCH_SHARE, 1) };
+        if interrupt::received().is_some() || self.started.elapsed() >= self.budget.mul_f64(share) {
+            return Err(OutOfRuns);
+        }
+        let configs = (attempt..attempt + jobs).map(|attempt| attempted(candidate, "shrink", attempt));
+        let outcomes = in_parallel(configs, jobs, |config| {
+            Ok(Entry { failures: self.execute(&config)?, config: config.to_toml() })
+        });
+        if interrupt::received().is_some() {
+            return Err(OutOfRuns);
+        }
+        for entry in outcomes.iter().flatten() {
+            let line = serde_json::to_string(entry).unwrap_or_default();
+            if let Err(error) = self.journal.write_all(format!("{line}\n").as_bytes()) {
+                self.runner.warn(&format!("this run cannot be recorded for resuming: {error}"));
+            }
+        }
+        let mut outcomes = outcomes.into_iter();
+        let first = outcomes.next().expect("there is at least one job");
+        outcomes
+            .flatten()
+            .for_each(|entry| self.recorded.entry(entry.config).or_default().push_back(entry.failures));
+        Ok(first.map(|entry| entry.failures))
+    }
+}
+
+impl Trials for RealRuns<'_> {
+    fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
+        Ok(match self.replay_or_execute(candidate, attempt)?.map(|failures| self.choose(failures)) {
+            Ok(Some(failed)) => Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed),
+            Ok(None) => Trial::Passed,
+            Err(error) => {
+                self.last_error = Some(format!("{error:#}"));
+                Trial::Rejected
+            }
+        })
+    }
+}
+
+/// Returns whether two failures can be taken for symptoms of one cause. Which anomaly the clients see depends on what they happen to do
+/// next, so only the checker counts. But a broken invariant, such as a crash, must be the same one.
+fn is_alike(one: &Violation, other: &Violation) -> bool {
+    let names_invariant = one.name.contains(Anomaly::BrokenInvariant.name());
+    if names_invariant { one.name == other.name } else { checker_of(one) == checker_of(other) }
+}
+
+fn history_of(run: &RunDirectory) -> anyhow::Result<History> {
+    Ok(read_history(run.history(), &ReadOptions::default())?.history)
+}
+
+/// Returns when the failure shows in `run`, the faults before that, and their IDs.
+fn suspects(shrunk: &Shrunk, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
+    let (history, verdict, schedule) = (history_of(run)?, run.read_verdict()?, schedule(run)?);
+    let failure = Violation::by_anomaly(&verdict).into_iter().find(|it| it.name == shrunk.failure.name);
+    let failure = failure.context("the shrunk run does not replay: it has not failed again")?;
+    let end_ns = history.events().last().map_or(0, |event| event.time_ns);
+    let shown_ns = detected_ns(&failure, &history, &verdict).unwrap_or(end_ns);
+    let suspect = |applied: AppliedFault| {
+        let fault =
+            schedule.iter().find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
+        let (from_ns, to_ns) = (applied.began_ns, applied.undo_ns.unwrap_or(end_ns));
+        Some((Suspect { what: fault.resolved.to_string(), from_ns, to_ns, ..Suspect::default() }, fault.id))
+    };
+    let (faults, ids) = applied_faults(&history).into_iter().filter_map(suspect).unzip();
+    Ok((Cause { failure: failure.message, shown_ns, faults, ..Cause::default() }, ids))
+}
+
+/// Moves a run of `config` to `kept`, where it replaces an earlier shrunk run, but nothing else.
+fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<RunDirectory> {
+    let named = || kept.display().to_string();
+    if RunDirectory::open(kept).is_ok_and(|earlier| earlier.cause().is_file()) {
+        fs::remove_dir_all(kept).with_context(named)?;
+    }
+    fs::rename(run.path(), kept).with_context(named)?;
+    let run = RunDirectory::open(kept)?;
+    // Its own output directory was a temporary one.
+    write_file(&run.config(), TestConfig { out: config.out.clone(), ..run.read_config()? }.to_toml())?;
+    Ok(run)
+}
+
+fn add_to_report(run: &RunDirectory, cause: &Cause) -> anyhow::Result<PathBuf> {
+    write_file(&run.cause(), serde_json::to_vec_pretty(cause)?)?;
+    let (config, history, verdict) = (run.read_config()?, history_of(run)?, run.read_verdict()?);
+    runs::write_report(
+        &config,
+        run,
+        &Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, run) },
+    )
+}
+
+/// Returns when the history first shows a violation of the checker of `failure`.
+fn detected_ns(failure: &Violation, history: &History, verdict: &Verdict) -> Option<u64> {
+    let checks = verdict.checks.iter().filter(|check| check.checker == checker_of(failure));
+    first_violation(history, &Verdict::of(checks.cloned().collect())).map(|(time_ns, _)| time_ns)
+}
+
+/// Returns what an attempt runs. On real nodes the same seed gives another execution.
+fn attempted(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
+    reseeded(config, purpose, if config.testbed == TestbedKind::Supervised { attempt } else { 0 })
+}
+
+/// Returns every way in which the run in `directory` failed.
+fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec<Failed>> {
+    let verdict = directory.read_verdict()?;
+    let history = history_of(directory)?;
+    let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
+    let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
+    let failed = |failure: Violation| {
+        let detected_ms = detected_ns(&failure, &history, &verdict).map(|time_ns| time_ns / 1_000_000);
+        // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
+        let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
+        Failed { failure, size, last_ms }
+    };
+    Ok(Violation::by_anomaly(&verdict).into_iter().map(failed).collect())
+}
+
+fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {
+    // A run without faults has no such file.
+    let path = directory.schedule();
+    Ok(if path.exists() { read_schedule(&path)? } else { Vec::new() })
+}
+
+/// Returns the plan of `config` as an explicit list. A plan may name a standard command that the system lacks, but a list may not, so such
+/// a command is replaced by one that the system has.
+fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
+    let options = TestOptions::parse(&config.to_toml(), Path::new("the campaign"))?;
+    let defined = crate::configure(&options, config.seed)?.1.standard_commands(config);
+    let runnable = |mut planned: Scheduled| {
+        if let Fault::Application { command, .. } = &mut planned.fault
+            && NodeCommandName::STANDARD.contains(command)
+            && !defined.contains(command)
+        {
+            command.clone_from(defined.first()?);
+        }
+        Some(TimedFault::from(planned))
+    };
+    Ok(labrys_harness::faults::planned(config)?.schedule.faults.into_iter().filter_map(runnable).collect())
+}
+
+/// Returns `config` with an explicit list of the faults in `schedule`. Random targets become the nodes that were hit. Targets such as
+/// `leader` stay, because another node may lead in the next run.
+fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
+    let faults = schedule.into_iter().filter_map(|fault| {
+        let mut planned = fault.planned?;
+        // Keep the command that ran. The plan may have `any-command` or `any-failpoint`, or a command that the system lacks.
+        if let (Fault::Application { command, .. }, Fault::Application { command: ran, .. }) =
+            (&mut planned.fault, &fault.resolved)
+        {
+            command.clone_from(ran);
+        }
+        Some(if is_relative_to_leader(&planned) {
+            planned
+        } else {
+            Scheduled { fault: fault.resolved.into(), ..planned }
+        })
+    });
+    let mut faults: Vec<Scheduled> = faults.collect();
+    faults.sort_by_key(|fault| fault.id);
+    with_faults(config, faults.into_iter().map(TimedFault::from).collect())
+}
+
+fn is_relative_to_leader(planned: &Scheduled) -> bool {
+    fn mentions_leader(target: &Target) -> bool {
+        match target {
+            Target::Leader | Target::Followers | Target::NotLeader | Target::Primaries => true,
+            Target::Of(quantity, of) => *quantity == Quantity::Leader || mentions_leader(of),
+            Target::Combined(first, _, second) => mentions_leader(first) || mentions_leader(second),
+            _ => false,
+        }
+    }
+    // The faults of a sequence identify nodes relative to the leader.
+    planned.sequence_at_ms.is_some()
+        || planned.fault.target().is_some_and(mentions_leader)
+        || matches!(&planned.fault, Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority)
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_becomes_a_list_with_only_the_commands_that_the_system_has() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("system.toml");
+        let description = "summary = 'a'\nstart = ['db']\nport = 1\nclient = ['db-client']\ncommands.by-name.defrag = ['db-ctl']";
+        fs::write(&file, description).expect("written");
+        let toml = format!("system = '{}'\nnemesis = ['application=1s']\ntime-limit = '1m'", file.display());
+        let options = TestOptions::parse(&toml, Path::new("test.toml")).expect("options");
+        let (config, system) = crate::configure(&options, Seed(1)).expect("a configuration");
+        let faults = planned(&config).expect("a list");
+        assert_eq!(
+            faults.len(),
+            labrys_harness::faults::planned(&config).expect("a plan").schedule.faults.len()
+        );
+        assert!(faults.len() > 10, "{faults:?}");
+        system.check(&with_faults(&config, faults)).expect("the system has every command in the list");
+    }
+}

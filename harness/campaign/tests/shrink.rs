@@ -1,0 +1,53 @@
+//! A shrunk run fails in the same way, is smaller, and round-trips through its TOML file.
+
+use std::path::Path;
+
+use labrys_campaign::shrink::{Limits, Shrunk, shrink};
+use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_seed::Seed;
+use labrys_store_simulator::defects::{DefectFile, seed_of};
+use labrys_store_simulator::failure::Failure;
+use labrys_store_simulator::simulate;
+
+fn campaign(defect: &str, run: u64, is_defective: bool) -> TestConfig {
+    let file = DefectFile::of(defect).expect("a defect");
+    file.simulated(seed_of(1, run), is_defective).expect("a configuration").expect("a campaign")
+}
+
+/// Shrinks the first failing run of a defect.
+fn shrunk(defect: &str, limits: Limits) -> Shrunk {
+    let mut shrunk = (0..50)
+        .filter_map(|run| shrink(&campaign(defect, run, true), None, limits, &mut |_, _| ()).expect("runs"));
+    shrunk.next().unwrap_or_else(|| panic!("{defect} does not fail in 50 runs"))
+}
+
+#[test]
+fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run() {
+    let shrunk = shrunk("local-leader-read", Limits { runs: 80, seeds: 2 });
+    let (before, after) = (shrunk.before, shrunk.after);
+    assert!(after.faults <= 2 && after.faults < before.faults, "{before:?} {after:?}");
+    assert!(after.operations < before.operations && after.duration < before.duration);
+    assert!(shrunk.runs <= 80);
+    let here = simulate(&shrunk.config).expect("a run");
+    assert_eq!(Failure::first_of(&here.verdict, Some(&shrunk.failure.name)), Some(shrunk.failure.clone()));
+    let text = shrunk.to_toml();
+    let options = TestOptions::parse(&text, Path::new("shrunk.toml")).expect("what was written is read");
+    let read = options.resolve(Seed(0)).expect("a configuration");
+    assert_eq!(read, shrunk.config, "{text}");
+    assert_eq!(read.simulation.violates, Some(shrunk.failure.name));
+    assert_eq!(simulate(&read).expect("a run").history.events(), here.history.events(), "{text}");
+}
+
+#[test]
+fn shrinking_is_deterministic_and_respects_the_run_limit() {
+    let limits = Limits { runs: 12, seeds: 2 };
+    let (one, other) = (shrunk("quorum-off-by-one", limits), shrunk("quorum-off-by-one", limits));
+    assert_eq!(one.to_toml(), other.to_toml());
+    assert_eq!((one.runs, one.is_minimal), (12, false));
+}
+
+#[test]
+fn a_run_that_does_not_fail_is_not_shrunk() {
+    let valid = campaign("async-replication-ack", 0, false);
+    assert!(shrink(&valid, None, Limits::default(), &mut |_, _| ()).expect("a run").is_none());
+}

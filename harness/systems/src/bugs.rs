@@ -1,0 +1,150 @@
+//! Known bugs of a system, each with a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
+
+use std::fs;
+use std::path::Path;
+
+use labrys_harness::config::{ConfigError, TestOptions, invalid};
+use serde::Deserialize;
+
+/// The built-in system whose bugs are the scenarios of `docs/textbook.md`.
+pub const TEXTBOOK: &str = "textbook";
+
+/// A published bug, or a surprising behavior that a system permits.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Bug {
+    /// The name of the system.
+    pub system: String,
+    /// The name of the bug, as given to `--bug`.
+    pub name: String,
+    /// The symptom that clients observe.
+    pub summary: String,
+    /// URL of the report, or its path in this repository.
+    pub report: String,
+    /// How the control differs from the test. The control is a nearly identical test in which the bug must not appear.
+    pub control_is: String,
+    test: TestOptions,
+    control: TestOptions,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct BugFile {
+    summary: String,
+    report: String,
+    control_is: String,
+    /// The test that reproduces the bug.
+    test: TestOptions,
+    /// Overrides that turn the test into the control. A run of the control must have the verdict `valid`.
+    control: TestOptions,
+}
+
+impl Bug {
+    /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
+    pub fn options(&self, is_control: bool) -> TestOptions {
+        let system = TestOptions { system: Some(self.system.clone()), ..TestOptions::default() };
+        let test = self.test.clone().or(system);
+        if is_control { self.control.clone().or(test) } else { test }
+    }
+
+    fn parse(system: &str, path: &Path, text: &str) -> Result<Bug, ConfigError> {
+        let parsed: BugFile = toml::from_str(text)
+            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let BugFile { summary, report, control_is, test, control } = parsed;
+        Ok(Bug { system: system.to_owned(), name, summary, report, control_is, test, control })
+    }
+}
+
+/// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
+pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
+    let unversioned = system.split('@').next().unwrap_or_default();
+    let mut bugs =
+        if super::names().contains(&unversioned) { embedded(unversioned) } else { on_disk(system) }?;
+    bugs.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(bugs)
+}
+
+fn embedded(system: &str) -> Result<Vec<Bug>, ConfigError> {
+    let directory = super::DIRECTORIES.get_dir(Path::new(system).join("bugs"));
+    let parse = |file: &include_dir::File<'_>| {
+        Bug::parse(system, &Path::new("systems").join(file.path()), file.contents_utf8().unwrap_or_default())
+    };
+    directory.into_iter().flat_map(|directory| directory.files()).map(parse).collect()
+}
+
+fn on_disk(system: &str) -> Result<Vec<Bug>, ConfigError> {
+    let directory = super::find(system)?.directory.join("bugs");
+    if !directory.exists() {
+        return Ok(Vec::new());
+    }
+    let unreadable = |path: &Path, source| ConfigError::Unreadable { path: path.to_owned(), source };
+    let mut bugs = Vec::new();
+    for entry in fs::read_dir(&directory).map_err(|source| unreadable(&directory, source))? {
+        let path = entry.map_err(|source| unreadable(&directory, source))?.path();
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            let text = fs::read_to_string(&path).map_err(|source| unreadable(&path, source))?;
+            bugs.push(Bug::parse(system, &path, &text)?);
+        }
+    }
+    Ok(bugs)
+}
+
+/// Looks up a system's published bug by name.
+pub fn find(system: &str, name: &str) -> Result<Bug, ConfigError> {
+    let bugs = of(system)?;
+    let known: Vec<String> = bugs.iter().map(|bug| bug.name.clone()).collect();
+    bugs.into_iter().find(|bug| bug.name == name).ok_or_else(|| {
+        let problem = if known.is_empty() {
+format!(
+                "`{system}` has no published bugs here. `labrys system bugs --list` shows those of other systems"
+            )
+} else {
+format!("`{system}` has no bug `{name}`. Use {}", known.join(", "))
+};
+        invalid("--bug", problem)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    #[test]
+    fn every_bug_and_its_control_resolve() {
+        let mut count = 0;
+        for system in crate::names() {
+            for bug in of(system).unwrap_or_else(|error| panic!("{error}")) {
+                count += 1;
+                let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+                assert!(
+                    bug.report.starts_with("https://") || repository.join(&bug.report).is_file(),
+                    "{}",
+                    bug.name
+                );
+                assert_ne!(
+                    bug.options(true),
+                    bug.options(false),
+                    "{}: the control is the same test",
+                    bug.name
+                );
+                for options in [bug.options(false), bug.options(true)] {
+                    // The version need not be installed here.
+                    let options = TestOptions { system: Some(system.to_owned()), ..options };
+                    crate::resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{}: {error}", bug.name));
+                }
+            }
+        }
+        assert!(count >= 6, "{count}");
+        assert!(find("etcd", "none").unwrap_err().to_string().contains("lost-after-power-cut"));
+    }
+
+    #[test]
+    fn a_system_at_a_path_has_the_bugs_in_its_directory() {
+        let path = format!("{}/../../systems/{TEXTBOOK}", env!("CARGO_MANIFEST_DIR"));
+        let names = |system: &str| of(system).unwrap().into_iter().map(|bug| bug.name).collect::<Vec<_>>();
+        assert_eq!(names(&path), names(TEXTBOOK));
+        assert_eq!(find(&path, "outbox").unwrap().options(true).system, Some(path));
+    }
+}

@@ -1,0 +1,122 @@
+//! Lets `labrys heal` find out, later and from outside, whether a testbed still exists.
+//!
+//! A testbed lives exactly as long as PID 1 of its PID namespace: when that exits, the kernel kills all other processes and removes the
+//! networks. The boot ID, the PID namespace's inode and the start time of that process together identify it. The inode alone is not
+//! enough, because the kernel reuses inode numbers.
+
+use std::path::Path;
+
+use labrys_host::{ProcessIdentity, Signal};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+use crate::namespaces::namespace_inode;
+use crate::process;
+
+/// Identifies a testbed across processes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TestbedIdentity {
+    /// `/proc/sys/kernel/random/boot_id`.
+    pub boot_id: String,
+    /// The inode of its PID namespace.
+    pub pid_namespace: u64,
+    /// The start time of its init process: field 22 of `/proc/1/stat`.
+    pub init_start_ticks: u64,
+    /// The inodes of its network namespaces: the switch's, then the nodes'.
+    pub network_namespaces: Vec<u64>,
+}
+
+/// A process that keeps a testbed alive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holder {
+    /// Its PID as seen from outside.
+    pub pid: i32,
+    /// Its command name.
+    pub name: String,
+}
+
+/// Whether a testbed exists.
+#[allow(missing_docs, reason = "self-explanatory")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "liveness", rename_all = "kebab-case")]
+pub enum Liveness {
+    // The kernel has removed everything.
+    Gone,
+    // Killing `init` removes everything. `others` lists only the processes that this user may inspect.
+    Alive { init: Holder, others: Vec<Holder> },
+}
+
+impl TestbedIdentity {
+    /// Returns the identity of the testbed that this process runs in, given the inodes of the nodes' network
+    /// namespaces.
+    pub fn of_this_testbed(node_namespaces: &[u64]) -> std::io::Result<TestbedIdentity> {
+        let no_init = || std::io::Error::other("/proc/1/stat cannot be read");
+        let mut network_namespaces = vec![namespace_inode(Path::new("/proc/self/ns/net"))?];
+        network_namespaces.extend_from_slice(node_namespaces);
+        Ok(TestbedIdentity {
+            boot_id: boot_id()?,
+            pid_namespace: namespace_inode(Path::new("/proc/self/ns/pid"))?,
+            init_start_ticks: process::start_ticks(1).ok_or_else(no_init)?,
+            network_namespaces,
+        })
+    }
+
+    /// Returns whether the testbed exists, seen from any ancestor PID namespace. O(processes).
+    ///
+    /// Processes that this user may not inspect cannot belong to this user's testbed, and are skipped. Fails if `/proc`
+    /// cannot be listed, so that a live testbed is never reported as gone.
+    pub fn liveness(&self) -> std::io::Result<Liveness> {
+        if boot_id()? != self.boot_id {
+            return Ok(Liveness::Gone);
+        }
+        let mut init = None;
+        let mut others = Vec::new();
+        for pid in process::all()? {
+            let directory = format!("/proc/{pid}");
+            let inode = namespace_inode(&Path::new(&directory).join("ns/pid"));
+            if !inode.is_ok_and(|inode| inode == self.pid_namespace) {
+                continue;
+            }
+            let name = std::fs::read_to_string(format!("{directory}/comm")).unwrap_or_default();
+            let holder = Holder { pid, name: name.trim().to_owned() };
+            if self.is_init(pid) {
+                init = Some(holder);
+            } else {
+                others.push(holder);
+            }
+        }
+        // If the recorded init process is gone, so is the testbed. Any processes found belong to another namespace that has reused the
+        // inode.
+        Ok(init.map_or(Liveness::Gone, |init| Liveness::Alive { init, others }))
+    }
+
+    /// Returns whether the testbed was created on this machine since its last boot.
+    pub fn is_of_this_boot(&self) -> bool {
+        boot_id().is_ok_and(|id| id == self.boot_id)
+    }
+
+    /// Destroys the testbed by killing its init process. Idempotent. Returns whether the testbed existed.
+    pub fn end(&self) -> std::io::Result<bool> {
+        let Liveness::Alive { init, .. } = self.liveness()? else { return Ok(false) };
+        let init = ProcessIdentity { pid: init.pid, start_ticks: self.init_start_ticks };
+        match process::send(init, Signal::Kill) {
+            Ok(()) => Ok(true),
+            Err(Errno::SRCH) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn is_init(&self, pid: i32) -> bool {
+        let is_pid_1 = std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| {
+            let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+            numbers.and_then(|numbers| numbers.split_ascii_whitespace().last()) == Some("1")
+        });
+        let is_alive = process::state_and_start(pid)
+            .is_some_and(|(state, start)| state != 'Z' && start == self.init_start_ticks);
+        is_pid_1 && is_alive
+    }
+}
+
+fn boot_id() -> std::io::Result<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned())
+}

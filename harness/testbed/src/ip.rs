@@ -1,0 +1,133 @@
+//! Configures the testbed's network with `ip` (iproute2).
+//!
+//! One `ip -batch -` call creates the bridge and all links. Then one call per node configures its namespace, in
+//! parallel.
+
+use std::io::{ErrorKind, Write};
+use std::net::{IpAddr, Ipv4Addr};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+
+use super::TestbedNode;
+
+/// The network device in each node's namespace.
+const NODE_DEVICE: &str = "eth0";
+
+/// The bridge in the harness's namespace. It carries the harness's addresses.
+const BRIDGE: &str = "labrys";
+
+/// All addresses of a testbed are in one subnet.
+const PREFIX_LENGTH: u8 = 24;
+
+const CANNOT_RUN: &str = "cannot run `ip` of the package iproute2 (`sudo apt-get install iproute2`)";
+
+pub fn set_loopback_up() -> Result<()> {
+    finish(start(None, "link set dev lo up\n".to_owned())?)
+}
+
+/// Creates the nodes' namespaces, the bridge, and a veth pair from the bridge to each node. The nodes' ends stay down.
+/// The first of `switch_addresses` is the default source address.
+///
+/// Works in the current network namespace. The caller must ensure that this is not the machine's own namespace. After an error, the
+/// kernel removes partial state along with the namespaces.
+pub fn build_switch(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> Result<()> {
+    finish(start(None, switch_script(switch_addresses, nodes))?)
+}
+
+/// Assigns each node its address and brings its devices up, in parallel.
+pub fn set_nodes_up(nodes: &[TestbedNode]) -> Result<()> {
+    let running = nodes.iter().map(|node| start(Some(&node.name), node_script(node.address)));
+    running.collect::<Result<Vec<_>>>()?.into_iter().try_for_each(finish)
+}
+
+/// Returns the commands for the harness's namespace. Each veth pair is created with its far end already in the node's
+/// namespace.
+///
+/// Spanning tree and multicast snooping are off, so the bridge forwards immediately.
+fn switch_script(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> String {
+    let mut script = format!("link add {BRIDGE} type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n");
+    for address in switch_addresses {
+        script += &format!("address add {address}/{PREFIX_LENGTH} dev {BRIDGE}\n");
+    }
+    for TestbedNode { name, .. } in nodes {
+        script += &format!(
+            "netns add {name}\n\
+             link add to-{name} type veth peer name {NODE_DEVICE} netns {name}\n\
+             link set dev to-{name} master {BRIDGE} up\n"
+        );
+    }
+    script + &format!("link set dev {BRIDGE} up\n")
+}
+
+fn node_script(address: IpAddr) -> String {
+    format!(
+        "link set dev lo up\n\
+         address add {address}/{PREFIX_LENGTH} dev {NODE_DEVICE}\n\
+         link set dev {NODE_DEVICE} up\n"
+    )
+}
+
+struct Running {
+    child: Child,
+    arguments: String,
+    script: String,
+}
+
+fn start(namespace: Option<&str>, script: String) -> Result<Running> {
+    let mut arguments: Vec<&str> = namespace.map_or_else(Vec::new, |name| vec!["-netns", name]);
+    arguments.extend(["-batch", "-"]);
+    let mut command = Command::new("ip");
+    command.args(&arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    // The run's init process calls this too, and its `PATH` may lack the system directories.
+    command.env("PATH", crate::process::path_with_system_directories());
+    let mut child = command.spawn().context(CANNOT_RUN)?;
+    if let Some(mut input) = child.stdin.take() {
+        // The script fits in the pipe's buffer. If `ip` exits without reading it, its own error is more useful than
+        // EPIPE.
+        match input.write_all(script.as_bytes()) {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => return Err(error).context(CANNOT_RUN),
+            _ => {}
+        }
+    }
+    Ok(Running { child, arguments: arguments.join(" "), script })
+}
+
+fn finish(running: Running) -> Result<()> {
+    let Running { child, arguments, script } = running;
+    let output = child.wait_with_output().context(CANNOT_RUN)?;
+    let detail = String::from_utf8_lossy(&output.stderr);
+    let (detail, status) = (detail.trim(), output.status);
+    ensure!(status.success(), "`ip {arguments}` failed: {detail} ({status}); its commands were:\n{script}");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::netns::nodes_of;
+
+    #[test]
+    fn one_batch_creates_the_bridge_and_all_links() {
+        let nodes = nodes_of(2, Path::new("nodes"));
+        let script = switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
+        let lines: Vec<&str> = script.lines().collect();
+        assert_eq!(
+            lines,
+            [
+                "link add labrys type bridge stp_state 0 forward_delay 0 mcast_snooping 0",
+                "address add 10.0.0.254/24 dev labrys",
+                "address add 10.0.0.253/24 dev labrys",
+                "netns add n1",
+                "link add to-n1 type veth peer name eth0 netns n1",
+                "link set dev to-n1 master labrys up",
+                "netns add n2",
+                "link add to-n2 type veth peer name eth0 netns n2",
+                "link set dev to-n2 master labrys up",
+                "link set dev labrys up",
+            ]
+        );
+    }
+}

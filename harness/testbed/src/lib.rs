@@ -1,0 +1,43 @@
+//! Testbeds: the machines on which the nodes of a test run.
+//!
+//! A [`Testbed`] provides a [`labrys_host::Host`] for each node. There are three kinds:
+//!
+//! - [`NetnsTestbed`]: one network namespace per node, joined by a bridge. It lives inside the namespaces that [`namespaces::enter`]
+//!   creates, so the kernel removes it however the run ends.
+//! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
+//! - [`Testbed::attached`]: a cluster that is already running. [`RunningProcess`] says how to find its processes.
+//!
+//! [`image`] runs container images on local nodes. [`disks`] mounts fault-injecting disks, [`lifecycle`] records the starts and exits of daemons, and [`TestbedIdentity`] lets a later
+//! process find out whether a testbed still exists.
+//!
+//! This crate knows nothing about the system under test and does not plan faults.
+
+pub mod agent;
+pub mod disks;
+pub mod image;
+pub mod lifecycle;
+pub mod namespaces;
+pub mod probe;
+pub mod process;
+
+mod fault_link;
+mod identity;
+mod ip;
+mod local_host;
+mod netns;
+mod node;
+mod running_process;
+mod ssh;
+mod testbed;
+
+pub use fault_link::FaultLink;
+pub use identity::{Holder, Liveness, TestbedIdentity};
+pub use local_host::LocalHost;
+pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
+pub use node::TestbedNode;
+pub use running_process::RunningProcess;
+pub use ssh::{
+    Inventory, Login, Machine, SYSTEM_DIRECTORY, SshTestbed, SshTestbedConfig, Upload, examine_machines,
+    heal_machines,
+};
+pub use testbed::{Testbed, remove_data};

@@ -1,0 +1,583 @@
+//! [`LocalHost`]: a node in a network namespace on this machine or, for an agent, the machine itself.
+//!
+//! Commands and daemons enter the namespace with `setns` between fork and exec. That is one system call, whereas `ip netns exec` needs
+//! another program and a mount namespace. The daemon's state is kept in files, because the harness and the nemesis are separate
+//! processes that both operate on the same node.
+//!
+//! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from
+//! Labrys's own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork
+//! remains its descendant. Finding these processes needs no privileges.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{ErrorKind, Write as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::os::fd::AsFd;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use labrys_host::{
+    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+};
+use labrys_nemesis::start_high_priority_session;
+use labrys_simulator::control::{Request, request};
+use nix::sched::{CloneFlags, setns};
+use nix::sys::signal::SigSet;
+use nix::unistd::setsid;
+use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process_group, waitid};
+
+use super::RunningProcess;
+use super::lifecycle::{DAEMON, LIFECYCLE, LifecycleEvent, read_if_present, unix_ms};
+use crate::namespaces::MARKER_VARIABLE;
+use crate::process::{self, eventually, wait_for};
+
+/// Default command timeout. `iptables-restore` may wait 5 s for its lock; everything else takes under a second.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for a killed process to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time to wait for the lock that serializes daemon starts.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout of a connection from the node to its own port.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// How often to check whether an orphaned daemon has exited. It is not our child, so we cannot wait for it.
+const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A node in a network namespace on this machine, or the machine itself.
+#[derive(Clone, Debug)]
+pub struct LocalHost {
+    name: String,
+    address: IpAddr,
+    /// `None` means this process's own network namespace.
+    namespace: Option<Arc<File>>,
+    directory: PathBuf,
+    /// Environment variables for everything that it starts.
+    environment: Vec<(String, String)>,
+    /// The daemon, if it is managed externally.
+    process: Option<RunningProcess>,
+    /// Whether its commands have CPU priority over the nodes.
+    has_cpu_priority: bool,
+    /// Whether it is a machine of the deterministic supervisor.
+    is_supervised: bool,
+}
+
+impl LocalHost {
+    /// Creates a host in the network namespace at `namespace`, such as `/run/netns/n1`. It keeps its state in
+    /// `directory`.
+    pub fn new(
+        name: &str,
+        address: IpAddr,
+        namespace: &Path,
+        directory: &Path,
+    ) -> Result<LocalHost, HostError> {
+        let opened = File::open(namespace).map_err(|source| HostError::File {
+            host: name.to_owned(),
+            path: namespace.to_owned(),
+            source,
+        })?;
+        let host = LocalHost::of_this_machine(name, address, directory)?;
+        Ok(LocalHost { namespace: Some(Arc::new(opened)), ..host })
+    }
+
+    /// Creates a host for this machine, which peers reach at `address`. It keeps its state in `directory`.
+    pub fn of_this_machine(name: &str, address: IpAddr, directory: &Path) -> Result<LocalHost, HostError> {
+        let host = LocalHost {
+            name: name.to_owned(),
+            address,
+            namespace: None,
+            directory: directory.to_owned(),
+            environment: Vec::new(),
+            process: None,
+            has_cpu_priority: false,
+            is_supervised: false,
+        };
+        std::fs::create_dir_all(directory).map_err(|source| host.file_error(directory, source))?;
+        Ok(host)
+    }
+
+    /// Creates a host for the supervisor's machine at `address`. This process must run under the supervisor.
+    pub fn supervised(name: &str, address: IpAddr, directory: &Path) -> Result<LocalHost, HostError> {
+        Ok(LocalHost { is_supervised: true, ..LocalHost::of_this_machine(name, address, directory)? })
+    }
+
+    /// Sets an environment variable for everything that the host starts.
+    pub fn with_variable(mut self, name: &str, value: &str) -> LocalHost {
+        self.environment.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Uses an externally managed process as the daemon, if one is given.
+    pub fn with_process(self, process: Option<RunningProcess>) -> LocalHost {
+        LocalHost { process, ..self }
+    }
+
+    /// Gives the host's commands [CPU priority](start_high_priority_session).
+    pub fn with_urgent_commands(self) -> LocalHost {
+        LocalHost { has_cpu_priority: true, ..self }
+    }
+
+    /// Returns whether the daemon is managed externally, and so must be left running.
+    pub fn has_external_process(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// Returns the directory that holds the host's state.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Runs `body` on a thread in the node's network namespace, so that its sockets are the node's.
+    pub fn in_network<T: Send>(&self, body: impl FnOnce() -> T + Send) -> Result<T, HostError> {
+        let enter = || enter_network(self.namespace.as_deref()).map(|()| body());
+        let joined = std::thread::scope(|scope| scope.spawn(enter).join());
+        let failed = |detail: String| HostError::Command {
+            host: self.name.clone(),
+            command: "(in the node's network)".to_owned(),
+            detail,
+        };
+        match joined {
+            Ok(entered) => entered.map_err(|errno| failed(errno.to_string())),
+            Err(_) => Err(failed("panicked".to_owned())),
+        }
+    }
+
+    /// Makes `command` start in the node's network namespace and in a new session. Its whole process group can then be
+    /// killed, and it gets its own CPU share, as each node does (sched(7), "The autogroup feature").
+    #[allow(unsafe_code, reason = "pre_exec has no safe form")]
+    fn enter_before_exec(&self, command: &mut Command, has_cpu_priority: bool) {
+        let namespace = self.namespace.clone();
+        command.envs(self.environment.iter().cloned());
+        // SAFETY: the closure makes only async-signal-safe system calls and does not allocate, even when it converts an
+        // errno to an `io::Error`.
+        unsafe {
+            command.pre_exec(move || {
+                enter_network(namespace.as_deref())?;
+                if has_cpu_priority {
+                    start_high_priority_session()?;
+                } else {
+                    setsid()?;
+                }
+                SigSet::empty().thread_set_mask()?;
+                Ok(())
+            });
+        }
+    }
+
+    /// Starts a program. If the node has a fault-injecting disk, the disk sees the program's calls of `sync`.
+    fn start(&self, command: &mut Command) -> std::io::Result<Child> {
+        if let (IpAddr::V4(address), true) = (self.address, self.is_supervised) {
+            // A process starts on the machine of the thread that spawns it.
+            let former = request(&Request::Join(address))?.try_into().map_err(std::io::Error::other)?;
+            let child = command.spawn();
+            return request(&Request::Join(Ipv4Addr::from_bits(former))).and(child);
+        }
+        labrys_nemesis::with_syncs_reported(&crate::disks::command_file(&self.directory), || command.spawn())?
+    }
+
+    fn file_error(&self, path: &Path, source: std::io::Error) -> HostError {
+        HostError::File { host: self.name.clone(), path: path.to_owned(), source }
+    }
+
+    fn process_error(&self, process: ProcessIdentity, detail: impl Into<String>) -> HostError {
+        HostError::Process { host: self.name.clone(), pid: process.pid, detail: detail.into() }
+    }
+
+    fn record(&self, event: &LifecycleEvent) -> Result<(), HostError> {
+        let path = self.directory.join(LIFECYCLE);
+        process::append_json_line(&path, event).map_err(|source| self.file_error(&path, source))
+    }
+
+    /// Takes the lock that keeps two processes from both starting a daemon.
+    fn lock(&self) -> Result<File, HostError> {
+        let path = self.directory.join("daemon.lock");
+        let opened = OpenOptions::new().create(true).append(true).open(&path);
+        let file = opened.map_err(|source| self.file_error(&path, source))?;
+        let locked = wait_for(LOCK_TIMEOUT, || match file.try_lock() {
+            Ok(()) => Ok(Some(())),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(source)) => Err(source),
+        });
+        match locked {
+            Ok(Some(())) => Ok(file),
+            Ok(None) => Err(self.file_error(&path, ErrorKind::TimedOut.into())),
+            Err(source) => Err(self.file_error(&path, source)),
+        }
+    }
+
+    fn spawn(&self, spec: &DaemonSpec) -> Result<Child, HostError> {
+        let create =
+            |path: &Path| std::fs::create_dir_all(path).map_err(|source| self.file_error(path, source));
+        create(&spec.directory)?;
+        spec.log_file.parent().map_or(Ok(()), create)?;
+        let opened = OpenOptions::new().create(true).append(true).open(&spec.log_file);
+        let log = opened.and_then(|log| Ok((log.try_clone()?, log)));
+        let (out, err) = log.map_err(|source| self.file_error(&spec.log_file, source))?;
+
+        let failed = |detail: String| HostError::Command {
+            host: self.name.clone(),
+            command: [&[spec.program.display().to_string()][..], &spec.args].concat().join(" "),
+            detail,
+        };
+        if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
+            libfaketime.prepare(&spec.program).map_err(|error| failed(error.to_string()))?;
+        }
+        let mut command = Command::new(&spec.program);
+        command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
+        command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
+        self.enter_before_exec(&mut command, false);
+        make_subreaper(&mut command);
+        self.start(&mut command).map_err(|error| failed(error.to_string()))
+    }
+
+    /// Records the new daemon's identity. This must happen before the daemon is reaped, because its PID could be reused afterwards.
+    fn register(&self, child: &Child, log_bytes: u64) -> Result<ProcessIdentity, HostError> {
+        let pid = child.id().cast_signed();
+        let unread = ProcessIdentity { pid, start_ticks: 0 };
+        let start_ticks =
+            process::start_ticks(pid).ok_or_else(|| self.process_error(unread, "has no /proc entry"))?;
+        let identity = ProcessIdentity { pid, start_ticks };
+        self.record(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms(), log_bytes })?;
+        self.record_daemon(identity)?;
+        Ok(identity)
+    }
+
+    fn record_daemon(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
+        let path = self.directory.join(DAEMON);
+        let content = serde_json::to_vec(&daemon).map_err(|error| self.file_error(&path, error.into()))?;
+        process::write_atomically(&path, &content).map_err(|source| self.file_error(&path, source))
+    }
+
+    fn recorded_daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
+        let path = self.directory.join(DAEMON);
+        let content = read_if_present(self, &path)?;
+        let recorded = (!content.is_empty()).then(|| serde_json::from_slice(&content)).transpose();
+        recorded.map_err(|error| self.file_error(&path, error.into()))
+    }
+
+    /// Watches a daemon whose parent has died, and records its exit. The exit status is unavailable.
+    pub(crate) fn adopt(&self, process: ProcessIdentity) {
+        self.record_exit(process, move |host| {
+            while host.process_state(process).is_ok_and(|state| state != ProcessState::Gone) {
+                std::thread::sleep(ORPHAN_POLL_INTERVAL);
+            }
+            Some((None, None))
+        });
+    }
+
+    fn reap_in_background(&self, mut child: Child, process: ProcessIdentity) {
+        self.record_exit(process, move |host| {
+            // Kill the daemon's remaining processes, which may hold ports that its successor needs. Do so before reaping the daemon:
+            // until then, its PID, which is also the ID of its process group, cannot be reused.
+            let pid = Pid::from_child(&child);
+            let exited = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+            if exited.is_ok() {
+                let _ = kill_process_group(pid, rustix::process::Signal::KILL);
+                send_to_all(&host.left_behind_by(process), Signal::Kill);
+            }
+            let status = child.wait().ok()?;
+            Some((status.code(), status.signal()))
+        });
+    }
+
+    /// Returns the detached processes of a daemon that has exited. Another process may have started the next daemon by now, which is
+    /// detached too if that process has ended.
+    fn left_behind_by(&self, exited: ProcessIdentity) -> Vec<ProcessIdentity> {
+        let mut detached = self.detached_processes();
+        if !detached.is_empty()
+            && let Ok(Some(next)) = self.recorded_daemon()
+            && next != exited
+        {
+            detached.retain(|process| process.start_ticks < next.start_ticks);
+        }
+        detached
+    }
+
+    fn detached_processes(&self) -> Vec<ProcessIdentity> {
+        self.namespace.as_deref().map(process::detached_in_network).unwrap_or_default()
+    }
+
+    /// Signals the other processes of the node, before the daemon itself is signalled.
+    fn signal_other_processes(&self, daemon: ProcessIdentity, signal: Signal) {
+        let mut others = self.other_processes(daemon);
+        if others.is_empty() {
+            return;
+        }
+        if matches!(signal, Signal::Stop | Signal::Kill) {
+            // Send SIGSTOP and list the processes again, until no new one appears. A stopped process cannot fork, so none escapes.
+            send_to_all(&[daemon], Signal::Stop);
+            loop {
+                send_to_all(&others, Signal::Stop);
+                let now = self.other_processes(daemon);
+                if now.iter().all(|process| others.contains(process)) {
+                    break;
+                }
+                others = now;
+            }
+        }
+        send_to_all(&others, signal);
+        if signal == Signal::Kill {
+            // Wait for them to exit, because the next daemon needs their ports.
+            eventually(KILL_TIMEOUT, || self.other_processes(daemon).is_empty());
+        }
+    }
+
+    /// Returns whether a process of the node listens on `port`. Also returns `true` if that cannot be determined, which happens when a
+    /// process belongs to another user and its sockets cannot be listed.
+    fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
+        // `tcp6` is missing without IPv6.
+        let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
+        let listeners = listening_inodes(&String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()), port);
+        let mut processes = std::iter::once(daemon).chain(self.other_processes(daemon));
+        processes.any(|process| match process::socket_inodes(process.pid) {
+            Ok(sockets) => sockets.iter().any(|socket| listeners.contains(socket)),
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
+        })
+    }
+
+    /// Calls `wait` on a new thread, and records the exit code or signal that it returns.
+    fn record_exit(
+        &self,
+        process: ProcessIdentity,
+        wait: impl FnOnce(&LocalHost) -> Option<(Option<i32>, Option<i32>)> + Send + 'static,
+    ) {
+        let host = self.clone();
+        let waiter = move || {
+            let Some((exit_code, killed_by)) = wait(&host) else { return };
+            let exit = LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms: unix_ms() };
+            if let Err(error) = host.record(&exit) {
+                tracing::warn!(%error, "cannot record a daemon's exit");
+            }
+        };
+        if let Err(error) = std::thread::Builder::new().name(format!("wait-{}", self.name)).spawn(waiter) {
+            // The daemon will remain a zombie, which counts as gone.
+            tracing::warn!(%error, "cannot spawn a thread to wait for a daemon");
+        }
+    }
+}
+
+/// Appends the content of `file`, if it has any, to `archive` as whole lines, and empties `file`. Renaming would not do, because `file` may
+/// be mounted in a container.
+fn move_content(file: &Path, archive: &Path) -> std::io::Result<()> {
+    let mut content = std::fs::read(file).unwrap_or_default();
+    if content.is_empty() {
+        return Ok(());
+    }
+    content.push(b'\n');
+    OpenOptions::new().create(true).append(true).open(archive)?.write_all(&content)?;
+    std::fs::write(file, "")
+}
+
+fn enter_network(namespace: Option<&File>) -> nix::Result<()> {
+    namespace.map_or(Ok(()), |namespace| setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET))
+}
+
+impl Host for LocalHost {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    fn is_supervised(&self) -> bool {
+        self.is_supervised
+    }
+
+    fn run(&self, program: &str, args: &[&str]) -> Result<String, HostError> {
+        self.run_within(COMMAND_TIMEOUT, program, args)
+    }
+
+    fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
+        let failed = |detail: String| HostError::Command {
+            host: self.name.clone(),
+            command: [&[program][..], args].concat().join(" "),
+            detail,
+        };
+        let mut command = Command::new(program);
+        command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        self.enter_before_exec(&mut command, self.has_cpu_priority);
+        let child = self.start(&mut command).map_err(|error| failed(error.to_string()))?;
+        let output = output_within(child, within).map_err(|error| failed(error.to_string()))?;
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        } else {
+            Err(failed(match String::from_utf8_lossy(&output.stderr).trim() {
+                "" => output.status.to_string(),
+                stderr => format!("{}: {stderr}", output.status),
+            }))
+        }
+    }
+
+    fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
+        if let Some(process) = &self.process {
+            return process.start(self);
+        }
+        let _lock = self.lock()?;
+        if let Some(last) = self.daemon()?
+            && self.process_state(last)? != ProcessState::Gone
+        {
+            return Err(self.process_error(last, "the previous daemon is still alive"));
+        }
+        for (file, archive) in &spec.archived_files {
+            move_content(file, archive).map_err(|source| self.file_error(archive, source))?;
+        }
+        let log_bytes = std::fs::metadata(&spec.log_file).map_or(0, |log| log.len());
+        let mut child = self.spawn(spec)?;
+        match self.register(&child, log_bytes) {
+            Ok(identity) => {
+                self.reap_in_background(child, identity);
+                Ok(identity)
+            }
+            Err(error) => {
+                // Do not leave a daemon running that could not be found again.
+                let _ = child.kill();
+                let _ = child.wait();
+                Err(error)
+            }
+        }
+    }
+
+    fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
+        let recorded = self.recorded_daemon()?;
+        let Some(process) = &self.process else { return Ok(recorded) };
+        match recorded {
+            // Prefer the recorded daemon: it may still be paused, and a command that queries it for its PID would then hang.
+            Some(daemon) if self.process_state(daemon)? != ProcessState::Gone => Ok(Some(daemon)),
+            _ => process.find(self),
+        }
+    }
+
+    fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError> {
+        Ok(match process::state_and_start(process.pid) {
+            Some((_, start)) if start != process.start_ticks => ProcessState::Gone,
+            // A zombie with live threads still holds its ports, so it does not count as gone yet.
+            Some(('Z', _)) if process::has_other_threads(process.pid) => ProcessState::Running,
+            None | Some(('Z' | 'X' | 'x', _)) => ProcessState::Gone,
+            Some(('T' | 't', _)) => ProcessState::Stopped,
+            Some(_) => ProcessState::Running,
+        })
+    }
+
+    fn other_processes(&self, daemon: ProcessIdentity) -> Vec<ProcessIdentity> {
+        let is_same = process::start_ticks(daemon.pid) == Some(daemon.start_ticks);
+        let mut others = if is_same { process::descendants(daemon.pid) } else { return Vec::new() };
+        let mut detached = self.detached_processes();
+        detached.retain(|process| *process != daemon && !others.contains(process));
+        others.append(&mut detached);
+        others
+    }
+
+    fn has_unknown_listener(&self, port: u16) -> Result<bool, HostError> {
+        // No service such as dockerd can run a server inside the supervisor.
+        if self.is_supervised {
+            return Ok(false);
+        }
+        if let Some(daemon) = self.daemon()?
+            && self.process_state(daemon)? != ProcessState::Gone
+            // In an attached cluster, trust that the listener is the node's: the user has identified the process, and the port may
+            // belong to a proxy in front of it.
+            && (self.process.is_some() || self.may_listen_on(daemon, port))
+        {
+            return Ok(false);
+        }
+        let address = SocketAddr::new(self.address, port);
+        self.in_network(|| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+    }
+
+    fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
+        let gone = || self.process_error(process, "is gone");
+        if self.process_state(process)? == ProcessState::Gone {
+            return Err(gone());
+        }
+        if matches!(signal, Signal::Kill | Signal::Terminate) {
+            self.announce_signal(process, signal)?;
+        }
+        if signal == Signal::Stop && self.process.is_some() {
+            // Record it, so that a restarted agent can find and resume it.
+            self.record_daemon(process)?;
+        }
+        self.signal_other_processes(process, signal);
+        process::send(process, signal).map_err(|errno| match errno {
+            rustix::io::Errno::SRCH => gone(),
+            other => self.process_error(process, other.to_string()),
+        })
+    }
+
+    fn announce_signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
+        self.record(&LifecycleEvent::Signal { process, signal, unix_ms: unix_ms() })
+    }
+
+    fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
+        let read = || std::fs::read(path).map_err(|source| self.file_error(path, source));
+        if path.starts_with(NETWORK_FILES) { self.in_network(read)? } else { read() }
+    }
+
+    fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
+        use std::io::{Read as _, Seek as _, SeekFrom};
+        let read = || {
+            let (mut file, mut content) = (std::fs::File::open(path)?, Vec::new());
+            file.seek(SeekFrom::Start(offset))?;
+            file.read_to_end(&mut content).map(|_| content)
+        };
+        read().map_err(|source| self.file_error(path, source))
+    }
+
+    fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
+        let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+        let written = made.and_then(|()| process::write_atomically(path, content));
+        written.map_err(|source| self.file_error(path, source))
+    }
+}
+
+/// Makes the command's process a subreaper: its orphaned descendants become its own children instead of init's. The attribute survives
+/// exec.
+#[allow(unsafe_code, reason = "pre_exec has no safe form")]
+fn make_subreaper(command: &mut Command) {
+    // SAFETY: the closure makes one async-signal-safe system call and does not allocate.
+    unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_child_subreaper(true)?)) };
+}
+
+fn send_to_all(processes: &[ProcessIdentity], signal: Signal) {
+    for process in processes {
+        // A process that has exited in the meantime needs no signal.
+        let _ = process::send(*process, signal);
+    }
+}
+
+/// Returns the inodes of the sockets that listen on `port`, from tables in the format of `/proc/net/tcp` (proc(5)).
+fn listening_inodes(table: &str, port: u16) -> Vec<u64> {
+    const LISTEN: &str = "0A";
+    let suffix = format!(":{port:04X}");
+    let inode = |line: &str| match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+        [_, local, _, LISTEN, _, _, _, _, _, inode, ..] if local.ends_with(&suffix) => inode.parse().ok(),
+        _ => None,
+    };
+    table.lines().filter_map(inode).collect()
+}
+
+/// Waits for a command's output. On a timeout, kills its process group.
+fn output_within(child: Child, within: Duration) -> std::io::Result<Output> {
+    let group = Pid::from_child(&child);
+    let (sender, receiver) = mpsc::channel();
+    std::thread::Builder::new().name("command".to_owned()).spawn(move || {
+        // The receiver is gone if the command outlived its SIGKILL, e.g. in uninterruptible sleep.
+        let _ = sender.send(child.wait_with_output());
+    })?;
+    if let Ok(output) = receiver.recv_timeout(within) {
+        return output;
+    }
+    // The group's leader has not been reaped, so the ID cannot have been reused.
+    let killed = kill_process_group(group, rustix::process::Signal::KILL);
+    let gone = receiver.recv_timeout(KILL_TIMEOUT).is_ok() && killed.is_ok();
+    let detail = if gone { "it was killed" } else { "it cannot be killed" };
+    Err(std::io::Error::new(
+        ErrorKind::TimedOut,
+        format!("it did not exit within {:.1} s; {detail}", within.as_secs_f64()),
+    ))
+}

@@ -1,0 +1,218 @@
+//! [`NetnsTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the harness's network namespace.
+//!
+//! ```text
+//!   harness 10.0.0.254 (clients) and 10.0.0.253 (observer) on the bridge `labrys` (the switch's namespace)
+//!      ├── to-n1 ═══ eth0 10.0.0.1 (namespace n1)
+//!      ├── to-n2 ═══ eth0 10.0.0.2 (namespace n2)
+//!      …
+//! ```
+//!
+//! The testbed can only be built inside the run's namespaces: [`NetnsTestbed::build`] requires
+//! [`TestNamespaces`], and also checks that the network namespace is not the host's. There is no teardown: the kernel
+//! removes everything with the namespaces.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use labrys_host::{CLIENTS, Host, HostError};
+use labrys_simulator::control::{Request, request};
+use serde::{Deserialize, Serialize};
+
+use super::{LocalHost, TestbedIdentity, TestbedNode, ip};
+use crate::namespaces::{TestNamespaces, namespace_inode};
+use crate::process::eventually;
+
+/// A node's number is the last byte of its address, and the harness uses .253 and .254.
+pub const MAXIMUM_NODES: usize = 250;
+
+/// The source address of clients. The harness's other connections also use it by default.
+pub const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
+
+/// The source address for observing nodes. Faults on client links do not affect it.
+pub const OBSERVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 253);
+
+/// Nothing listens on this port, so "connection refused" proves that packets flow both ways.
+const DISCARD_PORT: u16 = 9;
+
+/// Time for a new network to become fully connected. It normally takes milliseconds.
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) const NOT_INSIDE: &str = "refusing to configure a network outside the test's namespaces";
+
+impl TestbedNode {
+    fn namespace(&self) -> PathBuf {
+        Path::new("/run/netns").join(&self.name)
+    }
+}
+
+/// The serializable description of a testbed, from which another process in the same namespaces can recreate its hosts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetnsTestbedConfig {
+    /// The testbed's identity.
+    pub identity: TestbedIdentity,
+    /// The nodes, `n1` first.
+    pub nodes: Vec<TestbedNode>,
+    /// Whether the nodes are machines of the deterministic supervisor. They then have the same addresses, but no namespaces.
+    #[serde(default)]
+    pub is_supervised: bool,
+}
+
+/// Nodes in network namespaces on this machine.
+#[derive(Clone, Debug)]
+pub struct NetnsTestbed {
+    config: NetnsTestbedConfig,
+    hosts: Vec<LocalHost>,
+}
+
+impl NetnsTestbed {
+    /// Builds `count` nodes with the directories `nodes_directory/n1` and so on, and waits until the network is fully
+    /// connected. After an error, the kernel removes partial state along with the namespaces.
+    pub fn build(namespaces: &TestNamespaces, count: usize, nodes_directory: &Path) -> Result<NetnsTestbed> {
+        let here = inode(Path::new("/proc/self/ns/net"))?;
+        ensure!(here != namespaces.outside().network && here == namespaces.inside().network, NOT_INSIDE);
+        let is_possible = (1..=MAXIMUM_NODES).contains(&count);
+        ensure!(is_possible, "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}");
+        // The path must be absolute, because daemons have their own working directories.
+        let nodes_directory = std::path::absolute(nodes_directory).context("the directory of the nodes")?;
+        let nodes = nodes_of(count, &nodes_directory);
+        disable_ipv6();
+        ip::build_switch(&[HARNESS_ADDRESS, OBSERVER_ADDRESS], &nodes)?;
+
+        let identity = identity_of(&nodes)?;
+        let config = NetnsTestbedConfig { identity, nodes, is_supervised: false };
+        let hosts = local_hosts(&config)?;
+        hosts.iter().try_for_each(|host| host.in_network(disable_ipv6))?;
+        ip::set_nodes_up(&config.nodes)?;
+        let testbed = NetnsTestbed { config, hosts };
+        testbed.wait_until_reachable()?;
+        Ok(testbed)
+    }
+
+    /// Like [`NetnsTestbed::build`], with the supervisor's machines in place of namespaces. Fails outside the supervisor.
+    pub fn supervised(count: usize, nodes_directory: &Path) -> Result<NetnsTestbed> {
+        request(&Request::Join(HARNESS_ADDRESS)).context("this process does not run under the supervisor")?;
+        ensure!(
+            (1..=MAXIMUM_NODES).contains(&count),
+            "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}"
+        );
+        let nodes = nodes_of(count, nodes_directory);
+        let config = NetnsTestbedConfig { identity: identity_of(&[])?, nodes, is_supervised: true };
+        Ok(NetnsTestbed { hosts: local_hosts(&config)?, config })
+    }
+
+    /// Returns the serializable description.
+    pub fn config(&self) -> &NetnsTestbedConfig {
+        &self.config
+    }
+
+    /// Returns the hosts, in node order.
+    pub fn hosts(&self) -> Vec<Arc<dyn Host>> {
+        self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
+    }
+
+    /// Waits until the harness and every node can reach every other node. Otherwise packets lost during startup would count as an
+    /// effect of the first fault.
+    fn wait_until_reachable(&self) -> Result<()> {
+        let reach_all = |from: &str| -> Result<()> {
+            self.config.nodes.iter().filter(|node| node.name != from).try_for_each(|node| reach(from, node))
+        };
+        reach_all("the harness")?;
+        self.hosts.iter().try_for_each(|host| host.in_network(|| reach_all(host.name()))?)
+    }
+}
+
+/// Recreates the hosts of a testbed in another process inside it, such as the nemesis.
+///
+/// Returns the nodes' hosts, and a host named [`CLIENTS`] for faults on client links. All of them run commands at high
+/// priority.
+pub fn hosts_from(config: &NetnsTestbedConfig) -> Result<Vec<Arc<dyn Host>>> {
+    let mismatch = "this configuration belongs to a different testbed";
+    let is_ours = identity_of(if config.is_supervised { &[] } else { &config.nodes }).context(mismatch)?
+        == config.identity;
+    ensure!(is_ours, "{mismatch}: the boot ID, PID namespace or network namespaces do not match");
+    let mut hosts = local_hosts(config)?;
+    hosts.push(clients_host(config)?);
+    Ok(hosts.into_iter().map(|host| Arc::new(host.with_urgent_commands()) as Arc<dyn Host>).collect())
+}
+
+/// Returns the identity of the current testbed.
+fn identity_of(nodes: &[TestbedNode]) -> Result<TestbedIdentity> {
+    let inodes = nodes.iter().map(|node| inode(&node.namespace())).collect::<Result<Vec<u64>, _>>()?;
+    TestbedIdentity::of_this_testbed(&inodes).context("/proc")
+}
+
+/// Returns the host for the harness's own network namespace. Its directory stays empty, because no daemon runs there.
+fn clients_host(config: &NetnsTestbedConfig) -> Result<LocalHost> {
+    let nodes = config.nodes.first().and_then(|node| node.directory.parent()).unwrap_or(Path::new("."));
+    let directory = nodes.with_file_name(CLIENTS);
+    if config.is_supervised {
+        return Ok(LocalHost::supervised(CLIENTS, HARNESS_ADDRESS.into(), &directory)?);
+    }
+    Ok(LocalHost::new(CLIENTS, HARNESS_ADDRESS.into(), Path::new("/proc/self/ns/net"), &directory)?)
+}
+
+fn local_hosts(config: &NetnsTestbedConfig) -> Result<Vec<LocalHost>> {
+    let host = |node: &TestbedNode| {
+        if config.is_supervised {
+            LocalHost::supervised(&node.name, node.address, &node.directory)
+        } else {
+            LocalHost::new(&node.name, node.address, &node.namespace(), &node.directory)
+        }
+    };
+    Ok(config.nodes.iter().map(host).collect::<Result<_, HostError>>()?)
+}
+
+pub(crate) fn nodes_of(count: usize, nodes_directory: &Path) -> Vec<TestbedNode> {
+    let numbers = (1..=u8::MAX).take(count.min(MAXIMUM_NODES));
+    let node = |number: u8| {
+        let name = format!("n{number}");
+        let directory = nodes_directory.join(&name);
+        TestbedNode { name, address: IpAddr::from([10, 0, 0, number]), directory }
+    };
+    numbers.map(node).collect()
+}
+
+/// Retries until `node` responds: new links take a moment to come up.
+fn reach(from: &str, node: &TestbedNode) -> Result<()> {
+    const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
+    let target = SocketAddr::from((node.address, DISCARD_PORT));
+    let mut detail = String::new();
+    let reached =
+        eventually(REACHABILITY_TIMEOUT, || match TcpStream::connect_timeout(&target, ATTEMPT_TIMEOUT) {
+            Err(error) if error.kind() != ErrorKind::ConnectionRefused => {
+                detail = error.to_string();
+                false
+            }
+            _ => true,
+        });
+    ensure!(reached, "{from} cannot reach {} after {REACHABILITY_TIMEOUT:?}: {detail}", node.name);
+    Ok(())
+}
+
+/// Disables IPv6 in the current namespace, because neighbour discovery would distort the packet counts of faults. The
+/// files are absent on a kernel without IPv6.
+fn disable_ipv6() {
+    let _ = std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
+    let _ = std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
+}
+
+fn inode(path: &Path) -> Result<u64> {
+    namespace_inode(path).with_context(|| path.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_numbers_start_at_one_and_match_addresses() {
+        let nodes = nodes_of(3, Path::new("/tmp/run/nodes"));
+        let (name, directory) = ("n3".to_owned(), "/tmp/run/nodes/n3".into());
+        assert_eq!(nodes.len(), 3);
+        assert_eq!(nodes[2], TestbedNode { name, address: [10, 0, 0, 3].into(), directory });
+    }
+}

@@ -1,0 +1,92 @@
+//! Requests from a program inside to the supervisor.
+//!
+//! A request is `readlink` of [`PREFIX`] followed by the request as JSON, and the reply is the link's target, a decimal number. That is one
+//! ordinary system call, which any language can make, and it takes effect at a point that the seed determines.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The start of the paths that are requests.
+pub const PREFIX: &str = "/labrys-simulator/";
+
+/// A request to the supervisor. The reply is 0, unless the variant says otherwise.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[allow(missing_docs, reason = "the variants document their fields")]
+pub enum Request {
+    /// Moves the calling thread to the machine with this address, which is created if it is new. Threads and processes start on the machine
+    /// of their creator. Each machine has its own ports, clock and random numbers. Replies with the bits of the address of the
+    /// thread's former machine.
+    Join(Ipv4Addr),
+    /// Impairs the traffic from each address in `from` to each in `to`. Replaces an earlier rule of the same name.
+    Impair { name: String, from: Vec<Ipv4Addr>, to: Vec<Ipv4Addr>, impairment: Impairment },
+    /// Replies with the number of segments that the rule has affected. Fails with `ENOENT` if there is no such rule.
+    Affected(String),
+    /// Removes the rule, if it exists.
+    Repair(String),
+    /// Sets the wall clock of a machine to the true time plus `offset_ns`. From now on, all its clocks gain `drift_ppm` microseconds a
+    /// second, which must be more than -1,000,000.
+    SetClock { machine: Ipv4Addr, offset_ns: i64, drift_ppm: i64 },
+    /// Replies with the wall clock of a machine minus the true time, in nanoseconds.
+    ClockOffset(Ipv4Addr),
+    /// Replies with the exit code of a process that has ended, or 128 plus the signal that killed it. Fails with `ENOENT` if it has not.
+    ExitOf(i32),
+    /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or has ended.
+    StartDevice { command: Vec<String>, output: PathBuf },
+    /// Gives all devices a tick now.
+    Tick,
+    /// Makes the present the origin of the times of [probes](crate::probe).
+    Origin,
+    /// Replies with the number at this position in the note of the run's [branch](crate::probe::Branch). Fails with `ENOENT` if there is
+    /// none, as before the branch.
+    Note(usize),
+}
+
+/// What a rule does to segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Impairment {
+    /// Nothing arrives until the rule is removed. TCP retransmits, so it loses no byte.
+    Cut,
+    /// Like `Cut`, but connections can still be opened.
+    CutData,
+    /// Segments arrive late, or not at all.
+    Degrade(Degradation),
+}
+
+/// How a link is degraded. The bytes of a TCP connection stay in order and arrive once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Degradation {
+    /// The least that is added to the latency.
+    pub least_us: u64,
+    /// The most that is added to the latency.
+    pub most_us: u64,
+    /// The time over which the added latency grows from nothing.
+    pub growth_us: u64,
+    /// The bandwidth, or 0 for no limit.
+    pub kbit_per_s: u64,
+    /// How often a segment is lost. TCP sends it again.
+    pub loss_permille: u16,
+    /// How often a segment is duplicated.
+    pub duplicate_permille: u16,
+    /// How often a TCP segment resets its connection.
+    pub reset_permille: u16,
+}
+
+/// Returns whether this process runs under the supervisor.
+pub fn is_inside() -> bool {
+    request(&Request::Repair(String::new())).is_ok()
+}
+
+/// Sends a request and returns the reply.
+///
+/// # Errors
+/// Fails with `ENOENT` outside the supervisor, and with `EINVAL` if the request names an unknown machine or an impossible drift.
+pub fn request(request: &Request) -> io::Result<i64> {
+    let reply = std::fs::read_link(format!("{PREFIX}{}", serde_json::to_string(request)?))?;
+    reply.to_string_lossy().parse().map_err(io::Error::other)
+}

@@ -1,0 +1,141 @@
+//! Runs the programs in `programs/` under the supervisor.
+#![cfg(target_arch = "x86_64")]
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use labrys_prerequisites::requires;
+use labrys_simulator::trace::first_difference;
+use labrys_simulator::{Error, OUTPUT, Summary};
+use tempfile::TempDir;
+
+/// Debian's build, because a version manager's shim may need a writable home directory.
+const PYTHON: &str = "/usr/bin/python3";
+
+fn programs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs")
+}
+
+struct Run {
+    directory: TempDir,
+    result: Result<Summary, Error>,
+}
+
+impl Run {
+    fn new(seed: u64, arguments: &[&str]) -> Run {
+        let directory = TempDir::new().unwrap();
+        let work = directory.path().join("work");
+        std::fs::create_dir(&work).unwrap();
+        for name in ["inside.py", arguments[0]] {
+            std::fs::copy(programs().join(name), work.join(name)).unwrap();
+        }
+        let mut command = Command::new(env!("CARGO_BIN_EXE_supervise"));
+        let output =
+            command.arg(seed.to_string()).arg(work).args([PYTHON, "-SB"]).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        Run { directory, result: serde_json::from_slice(&output.stdout).unwrap() }
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.directory.path().join("work").join(name)).unwrap()
+    }
+
+    fn trace(&self) -> PathBuf {
+        self.directory.path().join("work.trace")
+    }
+
+    /// Returns the output of a program that must have succeeded.
+    fn output(&self) -> String {
+        let output = self.read(OUTPUT);
+        assert_eq!(self.result.as_ref().map(|summary| summary.exit_code), Ok(0), "{output}");
+        output
+    }
+}
+
+fn on_the_real_kernel(arguments: &[&str]) -> String {
+    let directory = TempDir::new().unwrap();
+    let mut command = Command::new(PYTHON);
+    command
+        .arg("-SB")
+        .arg(programs().join("calls.py"))
+        .args(arguments)
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin");
+    let output = command.current_dir(&directory).output().unwrap();
+    assert!(output.status.success() && !output.stdout.is_empty(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn emulated_calls_behave_as_on_the_real_kernel() {
+    for (seed, case) in (0..).zip(on_the_real_kernel(&[]).split_whitespace()) {
+        assert_eq!(Run::new(seed, &["calls.py", case]).output(), on_the_real_kernel(&[case]), "{case}");
+    }
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn requests_have_their_effects() {
+    for case in [
+        "a_cut_holds_bytes_in_one_direction",
+        "a_delay_keeps_the_order",
+        "a_loss_costs_a_retransmission",
+        "a_cut_of_data_lets_connections_through",
+        "a_reset_breaks_both_ends",
+        "datagrams_are_lost_and_duplicated",
+        "a_link_can_be_narrow_or_grow_slower",
+        "machines_have_their_own_ports",
+        "machines_have_their_own_clocks",
+        "the_machine_is_read_only",
+    ] {
+        assert_eq!(Run::new(1, &["effects.py", case]).output(), "", "{case}");
+    }
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn the_seed_decides_everything_that_varies() {
+    let [first, again, other] = [1, 1, 2].map(|seed| Run::new(seed, &["effects.py", "print_what_varies"]));
+    assert_eq!(first.output(), again.output());
+    assert_eq!(first.result, again.result);
+    assert_eq!(first_difference(&first.trace(), &again.trace()).unwrap(), None);
+
+    // The order of the threads, and the random numbers.
+    for (ours, theirs) in first.output().lines().zip(other.output().lines()).take(2) {
+        assert_ne!(ours, theirs);
+    }
+    let difference = first_difference(&first.trace(), &other.trace()).unwrap().unwrap();
+    assert!(difference.index > 0 && difference.to_string().contains(" on 10.0.0.254 at "), "{difference}");
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn what_cannot_be_run_ends_the_run_with_its_name() {
+    let error = |case| Run::new(1, &["effects.py", case]).result.unwrap_err();
+    let thread = "python3 (thread 2 on 10.0.0.254)".to_owned();
+    assert_eq!(
+        error("call_something_unknown"),
+        Error::Refused { thread: thread.clone(), call: "msgget".to_owned() }
+    );
+    assert_eq!(error("block_in_the_kernel"), Error::Blocked { thread, call: "openat2".to_owned() });
+    assert!(matches!(error("spin"), Error::Spinning { .. }));
+    assert!(matches!(error("spin_between_calls"), Error::Spinning { .. }));
+    assert_eq!(error("wait_for_ever"), Error::Deadlock);
+}
+
+#[test]
+#[requires("/usr/bin/python3", "etcd")]
+fn a_cluster_of_etcd_replays_under_faults() {
+    let [first, again] = [7, 7].map(|seed| Run::new(seed, &["etcd.py"]));
+    assert_eq!(first.output(), again.output());
+    assert_eq!(first.result, again.result);
+    for log in ["10.0.0.1.log", "10.0.0.2.log", "10.0.0.3.log"] {
+        assert_eq!(first.read(log), again.read(log));
+    }
+    // Go reads the clock through the vDSO. The third member's is a day ahead.
+    assert!(
+        first.read("10.0.0.3.log").contains("\"2030-03-18T")
+            && !first.read("10.0.0.1.log").contains("2030-03-18")
+    );
+}

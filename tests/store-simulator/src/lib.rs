@@ -1,0 +1,39 @@
+//! Deterministic simulation of the reference store. Network, disks and clocks are simulated in one thread from one seed, so a run
+//! is a function of its [`TestConfig`](labrys_harness::config::TestConfig): it produces a byte-identical history on any machine.
+//!
+//! The logic under test is not reimplemented. The replica, the log, the snapshot files, the client logic, the generators, fault targeting
+//! and the checkers are those of real runs.
+//!
+//! - `run`: the phases of a run, and its result.
+//! - `world`: the event loop. `event_queue` orders its events.
+//! - `node`: a machine and its process. `clock`, `network` and `environment` model its surroundings.
+//! - `interpreter`, `watches`: generators and clients.
+//! - `faults`: the nemesis. `members`: membership changes.
+//! - [`scenario`]: scripted runs, without generators or random faults.
+//! - [`explore`]: exhaustive model checking of a tiny cluster.
+//! - [`oracles`]: safety invariants, checked at every step.
+//! - `liveness`: progress checks after all faults are undone.
+//! - [`failure`]: how a run failed. [`defects`]: the store's known bugs, and the test configuration that exposes each.
+//! - [`trace`]: the messages between nodes, for diagrams.
+
+mod clock;
+pub mod defects;
+mod environment;
+mod event_queue;
+pub mod explore;
+pub mod failure;
+mod faults;
+mod interpreter;
+mod liveness;
+mod members;
+mod network;
+mod node;
+pub mod oracles;
+mod run;
+pub mod scenario;
+pub mod trace;
+mod watches;
+mod world;
+
+pub use node::is_in_store;
+pub use run::{Ended, Simulated, run, simulate};

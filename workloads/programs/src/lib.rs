@@ -1,0 +1,34 @@
+//! Models, checkers and workloads that are external programs. They speak the JSON Lines protocol of `docs/protocol.md`.
+//!
+//! A [`Program`] is an executable, a Python file, or a Unix socket on which a test serves its model. For a Python file, `python3`
+//! runs an embedded copy of `sdk/python/labrys/program.py`, which loads the file and speaks the protocol on its behalf. A program's first
+//! response says what it provides:
+//!
+//! - `step`: a model. The search for a linearization stays in `labrys-checker`, and asks the program for transitions.
+//! - `check`: a checker of whole histories.
+//! - `generate`: a workload.
+//!
+//! A program that fails in any way causes a [`ProgramError`], never a verdict.
+
+mod checker;
+mod model;
+mod process;
+mod schedule;
+mod transitions;
+mod wire;
+mod worker;
+mod workload;
+
+pub use checker::Model;
+pub use labrys_checker::is_path;
+pub use process::{Program, ProgramError};
+pub use workload::Session;
+
+/// The files of the Python package `labrys`, for client programs on machines without the wheel.
+pub const PYTHON_PACKAGE: [(&str, &str); 5] = [
+    ("__init__.py", include_str!("../../../sdk/python/labrys/__init__.py")),
+    ("checking.py", include_str!("../../../sdk/python/labrys/checking.py")),
+    ("clients.py", include_str!("../../../sdk/python/labrys/clients.py")),
+    ("program.py", process::PYTHON_HOST),
+    ("recorder.py", include_str!("../../../sdk/python/labrys/recorder.py")),
+];
