@@ -2,6 +2,9 @@
 //!
 //! A request is `readlink` of [`PREFIX`] followed by the request as JSON, and the reply is the link's target, a decimal number. That is one
 //! ordinary system call, which any language can make, and it takes effect at a point that the seed determines.
+//!
+//! Only the first process and its descendants may send requests. A process loses that right for good, also for its future children, when
+//! it executes another file than the first program, executes anything on another machine, or asks for a mount namespace.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -77,7 +80,7 @@ pub struct Degradation {
     pub reset_permille: u16,
 }
 
-/// Returns whether this process runs under the supervisor.
+/// Returns whether this process runs under the supervisor, and may send requests.
 pub fn is_inside() -> bool {
     request(&Request::Repair(String::new())).is_ok()
 }
@@ -85,7 +88,8 @@ pub fn is_inside() -> bool {
 /// Sends a request and returns the reply.
 ///
 /// # Errors
-/// Fails with `ENOENT` outside the supervisor, and with `EINVAL` if the request names an unknown machine or an impossible drift.
+/// Fails with `ENOENT` outside the supervisor, with `EPERM` if this process may not send requests, and with `EINVAL` if the request names
+/// an unknown machine or an impossible drift.
 pub fn request(request: &Request) -> io::Result<i64> {
     let reply = std::fs::read_link(format!("{PREFIX}{}", serde_json::to_string(request)?))?;
     reply.to_string_lossy().parse().map_err(io::Error::other)

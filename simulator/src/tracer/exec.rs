@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use super::memory::Memory;
 use super::sys::{self, CLOCK_PAGE, Event, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
-use super::world::World;
+use super::world::{Trust, World, identity};
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Error};
 
@@ -15,9 +15,14 @@ const PREPARING: &str = "preparing a new program";
 /// The `syscall` instruction.
 const SYSCALL: u64 = 0x050f;
 
-/// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes.
+/// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes, and lowers its [`Trust`].
 pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
-    world.programs.insert(std::fs::read_link(format!("/proc/{tid}/exe")).doing(PREPARING)?);
+    let program = format!("/proc/{tid}/exe");
+    if (world.thread(tid).machine, identity(&program).doing(PREPARING)?) != world.controller {
+        let process = world.process_of(tid);
+        process.trust = process.trust.min(Trust::Program);
+    }
+    world.programs.insert(std::fs::read_link(program).doing(PREPARING)?);
     let registers = sys::registers(tid).doing(PREPARING)?;
     let code = Memory(tid).word(registers.rip).doing(PREPARING)?;
     let mask = sys::swap_signal_mask(tid, u64::MAX).doing(PREPARING)?;

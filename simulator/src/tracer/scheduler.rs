@@ -274,9 +274,9 @@ impl Scheduler {
         let is_thread = sys::kill(process, Some(child), 0).is_ok();
         self.world.adopt(child, if is_thread { process } else { child }, machine)?;
         let inherited = self.world.process_of(parent);
-        let inherited = (inherited.session, inherited.signal_files.clone());
+        let inherited = (inherited.trust, inherited.session, inherited.signal_files.clone());
         let own = self.world.process_of(child);
-        (own.session, own.signal_files) = inherited;
+        (own.trust, own.session, own.signal_files) = inherited;
         Ok(child)
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_seed::{Rng, Seed};
@@ -32,7 +32,19 @@ pub struct Machine {
     pub random: Rng,
 }
 
+/// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trust {
+    /// It has asked for a mount namespace, so even the first program may load a stranger's libraries.
+    Container,
+    /// It has executed another program than the first, or on another machine.
+    Program,
+    /// It may send [requests](crate::control).
+    Controller,
+}
+
 pub struct Process {
+    pub trust: Trust,
     pub pidfd: OwnedFd,
     /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees the signal.
     pub is_stopped: bool,
@@ -176,6 +188,8 @@ pub struct World {
     /// The exit codes of the processes that have ended.
     pub exit_codes: BTreeMap<Tid, u8>,
     pub first: Tid,
+    /// The machine and the [`identity`] of the first program.
+    pub controller: (Ipv4Addr, (u64, u64)),
     /// The probes that are still to come.
     pub probes: Probes,
     /// The true time from which they count, once a program has set it.
@@ -194,6 +208,9 @@ pub struct World {
 impl World {
     /// Creates the world of a process that has just been started.
     pub fn new(config: &Config, first: Tid, page: ClockPage, trace: trace::Writer) -> Result<World, Error> {
+        let machine =
+            config.addresses.first().copied().ok_or("it has no address").doing("creating the machine")?;
+        let program = identity(format!("/proc/{first}/exe")).doing("identifying the program")?;
         let mut world = World {
             now_ns: 0,
             threads: BTreeMap::new(),
@@ -213,6 +230,7 @@ impl World {
             trace,
             exit_codes: BTreeMap::new(),
             first,
+            controller: (machine, program),
             probes: config.probes.clone(),
             origin_ns: None,
             note: Vec::new(),
@@ -222,11 +240,10 @@ impl World {
             newborn: BTreeSet::new(),
             spin_limit: config.spin_limit,
         };
-        let machine =
-            config.addresses.first().copied().ok_or("it has no address").doing("creating the machine")?;
         world.network.machines.extend(config.addresses.iter().map(|&address| (address, machine)));
         world.machine_at(machine);
         world.adopt(first, first, machine)?;
+        world.process_of(first).trust = Trust::Controller;
         Ok(world)
     }
 
@@ -299,9 +316,10 @@ impl World {
             let pid = Pid::from_raw(tid).expect("the kernel has chosen the ID");
             let pidfd = pidfd_open(pid, PidfdFlags::empty()).doing("opening a pidfd")?;
             let (timers, signal_files) = Default::default();
+            let trust = Trust::Container;
             self.processes.insert(
                 tid,
-                Process { pidfd, is_stopped: false, cpu_ns: 0, timers, signal_files, session: tid },
+                Process { trust, pidfd, is_stopped: false, cpu_ns: 0, timers, signal_files, session: tid },
             );
         }
         let may_have_signal =
@@ -488,6 +506,11 @@ impl World {
             }
         }
     }
+}
+
+/// Returns the real device and inode numbers of a file.
+pub fn identity(path: impl AsRef<Path>) -> Result<(u64, u64), Errno> {
+    rustix::fs::stat(path.as_ref()).map(|file| (file.st_dev, file.st_ino))
 }
 
 fn seed_of(machine: Ipv4Addr, seed: Seed) -> Seed {

@@ -8,7 +8,7 @@ use super::signals::clear_child_times;
 use super::system::RUSAGE_BYTES;
 use crate::error::Doing;
 use crate::tracer::sys::{self, Until};
-use crate::tracer::world::{Stat, State, Wait};
+use crate::tracer::world::{Stat, State, Trust, Wait};
 
 /// Checks the flags of clone(2) or unshare(2).
 pub fn clone(call: &mut Call<'_>) -> Outcome {
@@ -19,6 +19,9 @@ pub fn clone(call: &mut Call<'_>) -> Outcome {
     }
     if has(libc::CLONE_UNTRACED) || (has(libc::CLONE_THREAD) && !has(libc::CLONE_FILES)) {
         return Err(call.refuse(&format!("clone with the flags {flags:#x}")));
+    }
+    if has(libc::CLONE_NEWNS) {
+        call.world.process_of(call.tid).trust = Trust::Container;
     }
     Ok(Step::Pass)
 }

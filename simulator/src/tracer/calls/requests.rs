@@ -7,9 +7,13 @@ use crate::control::Request;
 use crate::device::Notice;
 use crate::tracer::clock::{EPOCH_NS, Scale};
 use crate::tracer::network::Rule;
+use crate::tracer::world::Trust;
 
 /// Returns the reply to a request in JSON.
 pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<i64, Errno> {
+    if call.world.process_of(call.tid).trust != Trust::Controller {
+        return Err(Errno::PERM);
+    }
     let (world, request) = (&mut *call.world, serde_json::from_slice(json).map_err(|_| Errno::INVAL)?);
     let now_ns = world.now_ns;
     match request {
