@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::CLOCK_FILE;
 
 /// The offsets of two words in [`CLOCK_FILE`], in nanoseconds since the start of the run.
-const NOW: u64 = 4096 + 24;
+const NOW: u64 = 24;
 const HELD_UNTIL: u64 = NOW + 8;
 
 /// A device gets a tick at least this often.

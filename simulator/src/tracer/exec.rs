@@ -45,11 +45,15 @@ fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Err
     let mut call =
         |number, arguments| inject(world, tid, registers, number, arguments)?.doing("mapping the vDSO");
     let file = call(libc::SYS_open, [path_at, libc::O_RDWR as u64, 0, 0, 0, 0])?;
+    let writable = (libc::PROT_READ | libc::PROT_WRITE) as u64;
     let shared = (libc::MAP_SHARED | libc::MAP_FIXED) as u64;
-    for (address, access) in [(vdso::ADDRESS, libc::PROT_EXEC), (CLOCK_PAGE, libc::PROT_WRITE)] {
-        let access = (libc::PROT_READ | access) as u64;
-        call(libc::SYS_mmap, [address, PAGE_BYTES, access, shared, file, address - vdso::ADDRESS])?;
-    }
+    call(libc::SYS_mmap, [CLOCK_PAGE, PAGE_BYTES, writable, shared, file, 0])?;
+    // Each program gets its own copy of the code. Through a shared one, a container could run code in every process.
+    let private = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED) as u64;
+    call(libc::SYS_mmap, [vdso::ADDRESS, PAGE_BYTES, writable, private, u64::MAX, 0])?;
+    Memory(tid).write(vdso::ADDRESS, &vdso::image()).doing(PREPARING)?;
+    let executable = (libc::PROT_READ | libc::PROT_EXEC) as u64;
+    call(libc::SYS_mprotect, [vdso::ADDRESS, PAGE_BYTES, executable, 0, 0, 0])?;
     call(libc::SYS_close, [file, 0, 0, 0, 0, 0]).map(drop)
 }
 

@@ -54,9 +54,9 @@ pub fn supervise(
     started: SystemTime,
     await_visit: &dyn Fn() -> std::io::Result<()>,
 ) -> Result<Summary, Error> {
-    std::fs::write(CLOCK_FILE, vdso::image()).doing("writing the vDSO")?;
-    let image = File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the vDSO")?;
-    let page = ClockPage::map(&image, vdso::PAGE_BYTES).doing("mapping the clock page")?;
+    std::fs::write(CLOCK_FILE, [0; vdso::PAGE_BYTES as usize]).doing("creating the clock page")?;
+    let clock = File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the clock page")?;
+    let page = ClockPage::map(&clock).doing("mapping the clock page")?;
     let first = start(config).doing(&format!("starting {}", config.program.display()))?;
     sys::start_ticks().doing("starting the watchdog")?;
     let mut world = World::new(config, first, page, trace::Writer::new(trace))?;

@@ -312,12 +312,11 @@ pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io
 pub struct ClockPage(&'static [AtomicI64; 5]);
 
 impl ClockPage {
-    /// Maps the page at `offset` of `file` for the rest of this process's life.
-    pub fn map(file: &File, offset: u64) -> io::Result<ClockPage> {
+    /// Maps the first page of `file` for the rest of this process's life.
+    pub fn map(file: &File) -> io::Result<ClockPage> {
         let (access, fd) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
         // SAFETY: a new mapping overlaps nothing.
-        let page =
-            unsafe { libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, fd, offset as i64) };
+        let page = unsafe { libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, fd, 0) };
         checked(page as c_long)?;
         // SAFETY: the page is aligned and never unmapped, and any bytes are valid for atomics, whoever writes them.
         Ok(ClockPage(unsafe { &*page.cast() }))

@@ -6,7 +6,7 @@ use super::sys::{CLOCK_PAGE, VDSO_FUNCTION_BYTES, VDSO_FUNCTIONS, vdso_code};
 
 pub const PAGE_BYTES: u64 = 4096;
 
-/// The address at which tracees map the image. The clock page follows it, in memory as in [`CLOCK_FILE`](crate::CLOCK_FILE).
+/// The address at which tracees map the image. The clock page follows it.
 pub const ADDRESS: u64 = CLOCK_PAGE - PAGE_BYTES;
 
 const DYNAMIC: u64 = 0x100;
@@ -25,9 +25,9 @@ const NAMES: &[u8] = b"\0linux-vdso.so.1\0LINUX_2.6\0";
 /// The index of the version. 0 and 1 are reserved.
 const VERSION_INDEX: u64 = 2;
 
-/// Returns the content of [`CLOCK_FILE`](crate::CLOCK_FILE).
+/// Returns the shared object, which fills one page.
 pub fn image() -> Vec<u8> {
-    let mut image = vec![0; 2 * PAGE_BYTES as usize];
+    let mut image = vec![0; PAGE_BYTES as usize];
     let (symbols, strings) = symbols_and_strings();
     let parts: [(u64, &[u8]); 8] = [
         (0, &headers()),
