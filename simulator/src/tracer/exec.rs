@@ -22,7 +22,7 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
         let process = world.process_of(tid);
         process.trust = process.trust.min(Trust::Program);
     }
-    world.programs.insert(std::fs::read_link(program).doing(PREPARING)?);
+    world.note_program(program.as_ref());
     let registers = sys::registers(tid).doing(PREPARING)?;
     let code = Memory(tid).word(registers.rip).doing(PREPARING)?;
     let mask = sys::swap_signal_mask(tid, u64::MAX).doing(PREPARING)?;

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 
@@ -183,7 +184,10 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             Ok(()) | Err(_) => {}
         }
         if entry.file_type().is_file() {
-            std::fs::copy(entry.path(), &target)?;
+            // A container must not leave a setuid program on the machine.
+            let mode = entry.metadata()?.mode() & 0o777;
+            let mut copy = File::options().write(true).create_new(true).mode(mode).open(&target)?;
+            io::copy(&mut File::open(entry.path())?, &mut copy)?;
         } else if entry.file_type().is_symlink() {
             std::os::unix::fs::symlink(std::fs::read_link(entry.path())?, &target)?;
         }

@@ -303,6 +303,16 @@ impl World {
         self.threads.iter().filter(|(_, thread)| thread.process == process).map(|(&tid, _)| tid).collect()
     }
 
+    /// Adds the file behind a link in `/proc` to the programs, unless its path means another file outside its container.
+    pub fn note_program(&mut self, link: &Path) {
+        if let Ok(path) = std::fs::read_link(link)
+            && !self.programs.contains(&path)
+            && identity(&path).is_ok_and(|file| identity(link) == Ok(file))
+        {
+            self.programs.insert(path);
+        }
+    }
+
     /// Returns a thread's name for messages.
     pub fn describe(&self, tid: Tid) -> String {
         let Some(thread) = self.threads.get(&tid) else { return format!("thread {tid}") };

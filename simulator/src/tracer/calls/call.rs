@@ -99,7 +99,12 @@ impl Descriptor {
 
     /// Returns the path of the file, or a description such as `pipe:[12]`.
     pub fn path(&self) -> Option<PathBuf> {
-        std::fs::read_link(format!("/proc/self/fd/{}", self.file.as_raw_fd())).ok()
+        std::fs::read_link(self.link()).ok()
+    }
+
+    /// Returns the descriptor's link in `/proc`.
+    pub fn link(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
     }
 
     pub fn is_blocking(&self) -> Result<bool, Errno> {

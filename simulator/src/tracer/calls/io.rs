@@ -14,7 +14,7 @@ use rustix::net::{SendFlags, SocketType, send};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
-use super::{interfaces, proc, signal_files};
+use super::{interfaces, proc, signal_files, sockets};
 use crate::tracer::memory::{Buffer, internet_address};
 use crate::tracer::network::{Protocol, Socket, next_sender};
 use crate::tracer::sys;
@@ -263,6 +263,9 @@ pub fn sendmmsg(call: &mut Call<'_>) -> Outcome {
 
 /// `is_plain` says that the call has neither an address nor control messages.
 fn write_from(call: &mut Call<'_>, buffers: &[Buffer], flags: i32, name: Name, is_plain: bool) -> Outcome {
+    if let Some((address, length)) = name {
+        sockets::check_name(call, address, length)?;
+    }
     let descriptor = call.descriptor(call.int(0))?;
     if call.pending.is_first_attempt {
         call.pending.output.0 = call.memory.gather(buffers)?;

@@ -1,7 +1,5 @@
 //! The content of `/proc` (proc(5)). A file that is not listed here cannot be read, as in a hardened container.
 
-use std::os::fd::AsRawFd;
-
 use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
@@ -12,6 +10,7 @@ use crate::tracer::clock::{EPOCH_NS, SECOND, Scale, UPTIME_NS};
 use crate::tracer::memory::Buffer;
 use crate::tracer::sys::Tid;
 use crate::tracer::vdso::{self, PAGE_BYTES};
+use crate::tracer::world::identity;
 
 /// The lines of `status` that are deterministic.
 const STATUS_FIELDS: [&str; 21] = [
@@ -48,7 +47,7 @@ pub fn read(
     offset: Option<u64>,
 ) -> Outcome {
     let path = path_of(descriptor)?;
-    let content = match content(call, &path) {
+    let content = match content(call, descriptor, &path) {
         Err(Errno::ACCESS) => {
             let parts = path.split('/').map(|part| if part.parse::<Tid>().is_ok() { "PID" } else { part });
             return Err(call.deny(&parts.collect::<Vec<_>>().join("/"), Errno::ACCESS));
@@ -76,15 +75,19 @@ pub fn write(descriptor: &Descriptor) -> Outcome {
 }
 
 fn path_of(descriptor: &Descriptor) -> Result<String, Errno> {
-    let path = rustix::fs::readlink(format!("/proc/self/fd/{}", descriptor.file.as_raw_fd()), Vec::new())?;
+    let path = rustix::fs::readlink(descriptor.link(), Vec::new())?;
     Ok(path.to_string_lossy().into_owned())
 }
 
 /// Returns the content of a file, or `None` if the real one is deterministic.
-fn content(call: &mut Call<'_>, path: &str) -> Result<Option<Vec<u8>>, Errno> {
+fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<Option<Vec<u8>>, Errno> {
     let parts: Vec<&str> = path.split('/').skip(2).collect();
     match parts[..] {
         [pid, name] | [_, "task", pid, name] if pid.parse::<Tid>().is_ok() => {
+            // A container can mount one file at the path of another, which the supervisor would then read for it.
+            if identity(path).map_err(|_| Errno::SRCH)? != (descriptor.file_system, descriptor.inode) {
+                return Err(Errno::ACCESS);
+            }
             of_process(call, pid.parse().map_err(|_| Errno::SRCH)?, name, path)
         }
         ["sys", "kernel", "random", "boot_id"] => Ok(Some(uuid(call.machine.to_bits().into()))),

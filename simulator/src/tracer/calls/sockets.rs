@@ -51,7 +51,16 @@ fn socket_of(call: &mut Call<'_>) -> Result<(Descriptor, Option<SocketId>), Fail
     Ok((descriptor, call.world.network.sockets.contains_key(&id).then_some(id)))
 }
 
+/// Fails if a socket address is one of the abstract names from which the [`Network`] is built.
+pub fn check_name(call: &Call<'_>, address: u64, length: u64) -> Result<(), Errno> {
+    // `AF_UNIX`, and the zero that starts an abstract name.
+    const RESERVED: [u8; 10] = *b"\x01\0\0labrys-";
+    let is_reserved = length >= RESERVED.len() as u64 && call.memory.array(address)? == RESERVED;
+    if is_reserved { Err(Errno::PERM) } else { Ok(()) }
+}
+
 pub fn bind(call: &mut Call<'_>) -> Outcome {
+    check_name(call, call.arguments[1], call.arguments[2])?;
     let (descriptor, Some(id)) = socket_of(call)? else { return Ok(Step::Pass) };
     let socket = &call.world.network.sockets[&id];
     if socket.protocol == Protocol::Netlink {
@@ -75,6 +84,7 @@ pub fn listen(call: &mut Call<'_>) -> Outcome {
 }
 
 pub fn connect(call: &mut Call<'_>) -> Outcome {
+    check_name(call, call.arguments[1], call.arguments[2])?;
     let (descriptor, id) = socket_of(call)?;
     let Some(id) = id else { return connect_unix(call, &descriptor) };
     match call.world.network.sockets[&id].protocol {

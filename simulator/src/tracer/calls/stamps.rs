@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, fstat, fstatfs, openat, utimensat};
@@ -59,13 +59,8 @@ impl Stamps {
     }
 
     /// Notes that the current call may add or remove this name. [`Stamps::settle`] must follow the call.
-    pub fn expect_change(&mut self, path: &Path) {
-        let directory = path
-            .parent()
-            .map(|parent| rustix::fs::open(parent, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()));
-        if let (Some(Ok(directory)), Some(name)) = (directory, path.file_name()) {
-            self.changing.push((directory, name.into()));
-        }
+    pub fn expect_change(&mut self, directory: OwnedFd, name: PathBuf) {
+        self.changing.push((directory, name));
     }
 
     /// Stamps what the last call has changed.
