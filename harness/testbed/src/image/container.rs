@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use walkdir::WalkDir;
 
 use super::User;
+use super::launch::make_read_only;
 use super::root::{Root, open_path, path_of};
 use super::source::run;
 use crate::namespaces::test_namespaces;
@@ -130,12 +131,13 @@ impl Container {
     pub fn install(&self, mounts: OwnMounts) -> Result<()> {
         if self.launcher != Launcher::Exec {
             self.mount_layer(mounts).context("mounting the image; without root, this needs Linux 5.11")?;
+            self.mount_interpreter().context("mounting the program of Labrys")?;
             // The container can create setuid files in its volumes, so keep the machine's other users out of the node's directory.
             fs::set_permissions(&self.directory, Permissions::from_mode(0o700))?;
             self.create_volumes()?;
         }
         let (path, json) = (self.launcher.path(&self.node), serde_json::to_string(self)?);
-        fs::write(&path, format!("#!/proc/{}/exe {CONTAINER_PROCESS}\n{json}\n", std::process::id()))?;
+        fs::write(&path, format!("#!{} {CONTAINER_PROCESS}\n{json}\n", self.state("labrys").display()))?;
         Ok(fs::set_permissions(&path, Permissions::from_mode(0o700))?)
     }
 
@@ -147,6 +149,20 @@ impl Container {
     /// Returns the path of the file or directory `name` in the directory of the container's writable layer.
     pub(super) fn state(&self, name: &str) -> PathBuf {
         self.launcher.layer(&self.node).join(name)
+    }
+
+    /// Mounts this program read-only for the launchers. An image whose entrypoint is `/proc/self/exe` gets hold of that file, as in
+    /// runc's CVE-2019-5736.
+    fn mount_interpreter(&self) -> Result<()> {
+        let path = self.state("labrys");
+        let bind = |source: &Path| mount(Some(source), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>);
+        fs::write(&path, "")?;
+        if bind(&std::env::current_exe()?).is_err() {
+            // The program has been replaced, or its directory is closed to this user.
+            fs::copy("/proc/self/exe", &path)?;
+            bind(&path)?;
+        }
+        Ok(make_read_only(&path)?)
     }
 
     fn mount_layer(&self, mounts: OwnMounts) -> Result<()> {

@@ -74,6 +74,7 @@ fn enter(container: &Container, arguments: &[OsString]) -> Result<Command> {
     std::env::set_current_dir(Path::new("/").join(&container.working_directory))
         .context("the working directory")?;
     become_user(container, &process).context("creating a user namespace")?;
+    close_inherited_files().context("closing inherited descriptors; this needs Linux 5.11")?;
     if FileType::from_raw_mode(fstat(io::stdin())?.st_mode) == FileType::CharacterDevice {
         // Replace the inherited descriptor: through it, root in the container could change the permissions of the machine's device.
         command.stdin(File::open("/dev/null")?);
@@ -137,23 +138,28 @@ fn bind(
     target: &Path,
     is_writable: bool,
 ) -> Result<()> {
-    const KEPT: [(FsFlags, MsFlags); 3] = [
-        (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
-        (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
-        (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
-    ];
     let is_directory = path_of(source).is_dir();
     let target = below(root, root.create(target, is_directory)?)?;
     let staged = container.state(if is_directory { "staged-directory" } else { "staged-file" });
     mount(Some(&path_of(source)), &staged, NONE, MsFlags::MS_BIND, NONE)?;
     if !is_writable {
-        // Keep the flags in `KEPT`, because a remount in a user namespace is not allowed to clear them.
-        let old = statvfs(&staged)?.flags();
-        let kept = KEPT.into_iter().filter(|(flag, _)| old.contains(*flag)).map(|(_, flag)| flag);
-        let flags = kept.collect::<MsFlags>() | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
-        mount(NONE, &staged, NONE, flags, NONE)?;
+        make_read_only(&staged)?;
     }
     Ok(mount(Some(&staged), &path_of(&target), NONE, MsFlags::MS_MOVE, NONE)?)
+}
+
+/// Makes a bind mount read-only.
+pub(super) fn make_read_only(path: &Path) -> nix::Result<()> {
+    const KEPT: [(FsFlags, MsFlags); 3] = [
+        (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
+        (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
+        (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
+    ];
+    // Keep the flags in `KEPT`, because a remount in a user namespace is not allowed to clear them.
+    let old = statvfs(path)?.flags();
+    let kept = KEPT.into_iter().filter(|(flag, _)| old.contains(*flag)).map(|(_, flag)| flag);
+    let flags = kept.collect::<MsFlags>() | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+    mount(NONE, path, NONE, flags, NONE)
 }
 
 /// Returns `target`, or an error if it is the container's root directory, which must not be used as a mount point.
@@ -175,6 +181,14 @@ fn become_user(container: &Container, process: &OwnedFd) -> io::Result<()> {
         let file = openat(process, *name, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())?;
         fs::File::from(file).write_all(content.as_bytes())
     })
+}
+
+/// Closes all descriptors but the standard ones at the next exec. Whoever started Labrys may have left some open.
+#[allow(unsafe_code, reason = "close_range(2) has no safe wrapper")]
+fn close_inherited_files() -> nix::Result<()> {
+    use nix::libc::{CLOSE_RANGE_CLOEXEC, SYS_close_range, syscall};
+    // SAFETY: the call touches no memory, and closes nothing yet.
+    nix::errno::Errno::result(unsafe { syscall(SYS_close_range, 3, u32::MAX, CLOSE_RANGE_CLOEXEC) }).map(drop)
 }
 
 #[allow(unsafe_code, reason = "the safe wrappers need a feature of nix or rustix for this one call")]
