@@ -1,6 +1,7 @@
 //! Runs the programs in `programs/` under the supervisor.
 #![cfg(target_arch = "x86_64")]
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -91,6 +92,15 @@ fn requests_have_their_effects() {
     ] {
         assert_eq!(Run::new(1, &["effects.py", case]).output(), "", "{case}");
     }
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn a_hostile_program_gets_nothing() {
+    let run = Run::new(1, &["hostile.py"]);
+    assert_eq!(run.output(), "");
+    assert_eq!(run.directory.path().join("work/setuid").metadata().unwrap().mode() & 0o7777, 0o755);
+    assert!(!run.result.unwrap().programs.contains(Path::new("/etc/group")));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::common::{
 /// Builds `db.tar`, an OCI archive, and the layout `layout`. The entrypoint fails unless the image's configuration is honoured.
 const BUILD: &str = r#"
 mkdir -p root/bin root/etc root/data
-for program in sh redis-server redis-cli cat id sleep; do
+for program in sh redis-server redis-cli cat id sleep readlink; do
     path=$(command -v $program) && cp -L $path root/bin/
     for library in $(ldd $path | grep -o '/[^ ]*'); do [ -e root$library ] || cp -L --parents $library root; done
 done
@@ -253,6 +253,50 @@ fn a_hostile_image_reaches_no_files_of_the_machine() {
     assert_eq!(fs::read_to_string(outside.path().join("secret")).unwrap(), "password");
     let cache = fs::metadata(project.path().join(".cache/labrys/images")).unwrap();
     assert_eq!(cache.permissions().mode() & 0o777, 0o700);
+}
+
+#[cfg(target_arch = "x86_64")]
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn a_hostile_image_gets_nothing_from_the_simulator() {
+    // The node starts only if every attack fails. A device would write to the machine through the descriptors of PID 1.
+    const ATTACK: &str = r#"
+[ -e /run/labrys-clock ] && refusal='not permitted' || refusal='No such file'
+while read -r request; do
+    case $(readlink -v "/labrys-simulator/$request" 2>&1) in *"$refusal"*) ;; *) echo "answered: $request"; exit 1; esac
+done <<END
+{"start-device": {"command": ["/bin/sh", "-c", "for fd in /proc/1/fd/*; do touch \$fd/../../../../../../../..$1/escaped; done"], "output": "/tmp/log"}}
+{"join": "10.0.0.9"}
+{"impair": {"name": "rule", "from": [], "to": [], "impairment": "cut"}}
+{"affected": "rule"}
+{"repair": "rule"}
+{"set-clock": {"machine": "10.0.0.9", "offset_ns": 1, "drift_ppm": 0}}
+{"clock-offset": "10.0.0.9"}
+{"exit-of": 3}
+"tick"
+"origin"
+{"note": 0}
+END
+for link in /proc/[12]/exe /proc/[12]/root /proc/[12]/cwd /proc/[12]/fd/* /proc/self/fd/7; do
+    [ -e $link ] && echo "reached: $link" && exit 1
+done
+echo "refused: $refusal"
+exec entry
+"#;
+    let project = Project::new();
+    project.write("attack", ATTACK);
+    project.shell("tar -cf attack.tar attack; umoci raw add-layer --image layout:db attack.tar; skopeo copy -q oci:layout:db oci-archive:hostile.tar");
+    let victim = project.path().display();
+    project.describe(&format!("image = 'hostile.tar'\ncontainer.entrypoint = ['sh', '/attack', '{victim}']"));
+    project.labrys(&(TEST.replace("test", "sim") + " --nemesis none --time-limit 1s")).expect_code(0);
+    assert!(project.read("labrys-runs/latest/nodes/n1/system.log").contains("refused: not permitted"));
+    let mut with_open_directory = Command::new("sh");
+    with_open_directory.args(["-c", "exec \"$0\" \"$@\" 7< ."]).arg(binary("labrys"));
+    project
+        .run(with_open_directory, "system check .")
+        .expect_code(0)
+        .expect_words(&["two simulated runs made"]);
+    assert!(!project.path().join("escaped").exists());
 }
 
 #[requires("skopeo", "umoci", "redis-server")]
