@@ -306,6 +306,7 @@ impl World {
     /// Adds the file behind a link in `/proc` to the programs, unless its path means another file outside its container.
     pub fn note_program(&mut self, link: &Path) {
         if let Ok(path) = std::fs::read_link(link)
+            && !path.starts_with("/proc")
             && !self.programs.contains(&path)
             && identity(&path).is_ok_and(|file| identity(link) == Ok(file))
         {
