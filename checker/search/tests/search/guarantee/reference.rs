@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::models::{INITIAL, Timed, step};
+use super::models::{INITIAL, Timed, step};
 
 /// Returns the number of completions that the best order gets past, and the number of steps. Returns `None` after `limit` steps.
 pub fn search(history: &[Timed], limit: u64) -> Option<(usize, u64)> {
