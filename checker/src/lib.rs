@@ -22,65 +22,34 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The modules form layers. Each one imports only from its own row and those above it, and there are no cycles.
-//!
-//! | modules | role |
-//! | --- | --- |
-//! | `persistent`, `sort`, `spans`, `json`, [`delta`] | data structures, delta debugging |
-//! | [`spec`], [`initial`], `anomaly`, `account`, [`verdict`], [`access`], [`class`], [`model`], `interval` | the input, the output, and the [`Model`] trait |
-//! | `checker`, [`observer`] | the [`Checker`] trait; the events that are not client operations |
-//! | `failure`, `polynomial`, [`removal`], [`linearizable`] | linearizability for any model, also [`online`] |
-//! | [`declaration`], [`inference`] | what a built-in model declares; finding an unknown initial state |
-//! | [`invariants`], [`statistics`], [`coverage`] | the checkers that need no model |
-//! | [`models`], [`transactions`], [`workload_checkers`] | the built-in models, each with its declaration |
-//! | [`catalog`] | the table of all declarations |
-//! | `check` | choosing the checkers for a [`CheckSpec`], and running them |
+//! The source has six layers, and each imports only from those before it: `support`, `types`, `linearizable`,
+//! `run`, `builtin` and `check`. `ARCHITECTURE.md` describes them. The re-exports below are for other crates.
 
 #![warn(missing_docs)]
 
-pub mod access;
-mod account;
-mod anomaly;
-pub mod catalog;
+mod builtin;
 mod check;
-mod checker;
-pub mod class;
-pub mod coverage;
-pub mod declaration;
-pub mod delta;
-mod failure;
-pub mod inference;
-pub mod initial;
-mod interval;
-pub mod invariants;
-mod json;
 pub mod linearizable;
-pub mod model;
-pub mod models;
-pub mod observer;
-mod persistent;
-mod polynomial;
-pub mod removal;
-mod sort;
-mod spans;
-pub mod spec;
-pub mod statistics;
-pub mod transactions;
-pub mod verdict;
-pub mod workload_checkers;
+mod run;
+mod support;
+mod types;
 
-use labrys_search::budget;
+pub use builtin::{catalog, declaration, inference, models, transactions, workload_checkers};
+pub use linearizable::{online, removal};
+pub use run::{coverage, invariants, statistics};
+pub use support::delta;
+pub use types::{access, class, initial, model, observer, spec, verdict};
 
-pub use budget::Budget;
-pub use catalog::ModelId;
+pub use builtin::catalog::ModelId;
+pub use builtin::transactions::Isolation;
 pub use check::{
     CheckConfig, check, check_with, checker_names, consistency_names, detect, fields_of, inside_of,
     is_only_vacuous, is_path, isolation, joined_or_separate, model_names, models_with_field, notes,
 };
-pub use checker::{CheckError, Checker, Context};
-pub use class::{Class, Role};
-pub use linearizable::{Linearizable, online};
-pub use model::{Meaning, Model, ModelError};
-pub use removal::Removal;
-pub use spec::CheckSpec;
-pub use transactions::Isolation;
+pub use labrys_search::budget::Budget;
+pub use linearizable::Linearizable;
+pub use linearizable::removal::Removal;
+pub use types::checker::{CheckError, Checker, Context};
+pub use types::class::{Class, Role};
+pub use types::model::{Meaning, Model, ModelError};
+pub use types::spec::CheckSpec;

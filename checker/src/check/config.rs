@@ -3,21 +3,21 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::History;
+use labrys_search::budget::Budget;
 
-use crate::budget::Budget;
-use crate::catalog;
-use crate::checker::{CheckError, Checker, Context, bug_report};
-use crate::declaration::{Declaration, Property, Time};
-use crate::inference::FromInitial;
-use crate::initial::Initial;
-use crate::invariants::{
+use crate::builtin::catalog;
+use crate::builtin::declaration::{Declaration, Property, Time};
+use crate::builtin::inference::FromInitial;
+use crate::builtin::transactions::Isolation;
+use crate::run::invariants::{
     Available, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
     RecordedFinding,
 };
-use crate::model::ModelChoiceError;
-use crate::observer::{Observation, observations};
-use crate::transactions::Isolation;
-use crate::verdict::{CheckVerdict, Validity, Verdict};
+use crate::types::checker::{CheckError, Checker, Context, bug_report};
+use crate::types::initial::Initial;
+use crate::types::model::ModelChoiceError;
+use crate::types::observer::{Observation, observations};
+use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 
 /// The checkers to run, in order, and their context.
 #[derive(Default)]

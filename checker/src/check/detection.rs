@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use labrys_history::{Operation, Value};
 
-use crate::catalog::{ModelId, declarations};
-use crate::declaration::{Declaration, Detection, Property};
-use crate::model::{ModelChoiceError, ModelError};
+use crate::builtin::catalog::{ModelId, declarations};
+use crate::builtin::declaration::{Declaration, Detection, Property};
+use crate::types::model::{ModelChoiceError, ModelError};
 
 /// The number of operations per function that a model must be able to interpret.
 const SAMPLED: usize = 1_000;

@@ -5,10 +5,12 @@ use labrys_history::{Completion, EventKind, History, Operation, Outcome, Process
 
 use super::detection::Sample;
 use super::{CheckSpec, is_run, usage};
-use crate::catalog::declarations;
-use crate::checker::CheckError;
-use crate::declaration::{Argument, Declaration, Detection, Function, Keys, Property, Returns, Time};
-use crate::invariants::Available;
+use crate::builtin::catalog::declarations;
+use crate::builtin::declaration::{
+    Argument, Declaration, Detection, Function, Keys, Property, Returns, Time,
+};
+use crate::run::invariants::Available;
+use crate::types::checker::CheckError;
 
 pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration) -> Result<(), CheckError> {
     let (untimed, name) = (history.source().untimed, model.name);

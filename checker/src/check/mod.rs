@@ -26,14 +26,14 @@ use std::time::Duration;
 
 use labrys_history::{Event, History, Operation, Process};
 
-use crate::checker::{CheckError, Context};
-use crate::coverage;
-use crate::invariants::Available;
-use crate::model::ModelError;
-use crate::spec::{Availability, CheckSpec, Compare, NilRead};
-use crate::statistics::Statistics;
-use crate::transactions::Isolation;
-use crate::verdict::{CheckVerdict, Validity, Verdict};
+use crate::builtin::transactions::Isolation;
+use crate::run::coverage;
+use crate::run::invariants::Available;
+use crate::run::statistics::Statistics;
+use crate::types::checker::{CheckError, Context};
+use crate::types::model::ModelError;
+use crate::types::spec::{Availability, CheckSpec, Compare, NilRead};
+use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 pub use config::{CheckConfig, inside_of};
 pub use notes::{is_only_vacuous, notes};
 pub use own::check_with;

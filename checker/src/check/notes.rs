@@ -1,18 +1,18 @@
 //! Notes on the consistency levels that were not requested: which ones hold, and which ones do not.
 
 use labrys_history::{EventKind, History};
+use labrys_search::budget::{Budget, Meter};
 
-use crate::budget::{Budget, Meter};
-use crate::catalog::{self, ModelId};
-use crate::checker::Context;
-use crate::declaration::{self, DataModel, Declaration, Property};
+use crate::builtin::catalog::{self, ModelId};
+use crate::builtin::declaration::{self, DataModel, Declaration, Property};
+use crate::builtin::transactions::Isolation;
+use crate::builtin::transactions::consistency::{Level, Levels};
+use crate::builtin::transactions::sessions::{Guarantee, Sessions};
 use crate::linearizable::Linearizable;
-use crate::spec::CheckSpec;
-use crate::statistics::Statistics;
-use crate::transactions::Isolation;
-use crate::transactions::consistency::{Level, Levels};
-use crate::transactions::sessions::{Guarantee, Sessions};
-use crate::verdict::{Anomaly, CheckVerdict, Evidence, LevelsVerdict, Validity, Verdict};
+use crate::run::statistics::Statistics;
+use crate::types::checker::Context;
+use crate::types::spec::CheckSpec;
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, LevelsVerdict, Validity, Verdict};
 
 /// For a history with more events, the note on which isolation levels hold is omitted: it needs one check per level, which would take too
 /// long.

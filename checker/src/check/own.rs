@@ -6,8 +6,8 @@ use labrys_history::History;
 
 use super::question::{Judge, Question};
 use super::{CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage};
-use crate::checker::{CheckError, Checker, Context};
-use crate::verdict::{CheckVerdict, Verdict};
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::verdict::{CheckVerdict, Verdict};
 
 /// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model` is only the name under which
 /// they are reported. If `own` is empty or `spec.model` is unset, this is the same as `check`.

@@ -7,16 +7,18 @@ use labrys_history::{History, Operation, Step, Value, argument, read_value};
 use rustc_hash::FxHashMap;
 
 use super::{CheckConfig, CheckSpec, detection, is_run, usage};
-use crate::catalog::{ModelId, declarations};
-use crate::checker::{CheckError, Checker, Context};
-use crate::declaration::{self, DataModel, Declaration, Inference, InitialValue, Keys, Levels, Time};
-use crate::inference::EarlierState;
-use crate::initial::Initial;
-use crate::model::ModelChoiceError;
-use crate::transactions::consistency::Level;
-use crate::transactions::sessions::{Guarantee, Sessions};
-use crate::transactions::{AnomaliesFirst, Assumption, Isolation};
-use crate::verdict::Verdict;
+use crate::builtin::catalog::{ModelId, declarations};
+use crate::builtin::declaration::{
+    self, DataModel, Declaration, Inference, InitialValue, Keys, Levels, Time,
+};
+use crate::builtin::inference::EarlierState;
+use crate::builtin::transactions::consistency::Level;
+use crate::builtin::transactions::sessions::{Guarantee, Sessions};
+use crate::builtin::transactions::{AnomaliesFirst, Assumption, Isolation};
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::initial::Initial;
+use crate::types::model::ModelChoiceError;
+use crate::types::verdict::Verdict;
 
 /// The default consistency level for operations that are not transactions.
 const LINEARIZABLE: &str = "linearizable";
@@ -262,7 +264,8 @@ fn built_in(name: &str) -> Result<&'static Declaration, CheckError> {
             argument("model", name)
         ));
     }
-    crate::catalog::declaration(name).or_else(|error| usage(format!("{error}, or a file (docs/models.md)")))
+    crate::builtin::catalog::declaration(name)
+        .or_else(|error| usage(format!("{error}, or a file (docs/models.md)")))
 }
 
 /// Returns whether `model` is a map of registers, whose transactions the isolation checker can judge too.

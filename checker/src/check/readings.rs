@@ -20,10 +20,10 @@ use labrys_history::{Format, History, Notation, OrderBy, Value};
 use super::CheckConfig;
 use super::question::Question;
 use super::{CheckSpec, Compare, NilRead, rewrite};
-use crate::checker::{CheckError, Context};
-use crate::inference::EarlierState;
-use crate::initial::Initial;
-use crate::verdict::{CheckVerdict, Reading, Validity, Verdict};
+use crate::builtin::inference::EarlierState;
+use crate::types::checker::{CheckError, Context};
+use crate::types::initial::Initial;
+use crate::types::verdict::{CheckVerdict, Reading, Validity, Verdict};
 
 /// Checks one history under all readings that share an event order and a way of comparing keys.
 struct Readings<'a> {

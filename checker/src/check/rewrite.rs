@@ -4,8 +4,8 @@ use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read};
 use rustc_hash::FxHashSet;
 
 use super::question::{Question, keys_in_argument};
-use crate::initial::Initial;
-use crate::models::elements;
+use crate::builtin::models::elements;
+use crate::types::initial::Initial;
 
 fn client_events(history: &History) -> impl Iterator<Item = &Event> {
     history.events().iter().filter(|event| event.process.is_client())

@@ -6,12 +6,12 @@ use labrys_history::{Completion, FOUND, History, Operation, Process, Value, code
 
 use super::question::{Judge, Property, Question};
 use super::{CheckSpec, Compare, NilRead, models_with_field};
-use crate::Checker as _;
-use crate::declaration::{DataModel, InitialValue, Time};
-use crate::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
-use crate::transactions::Isolation;
-use crate::transactions::consistency::Level;
-use crate::verdict::{Validity, Verdict};
+use crate::builtin::declaration::{DataModel, InitialValue, Time};
+use crate::builtin::transactions::Isolation;
+use crate::builtin::transactions::consistency::Level;
+use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
+use crate::types::checker::Checker as _;
+use crate::types::verdict::{Validity, Verdict};
 
 /// Maximum number of keys or errors that a sentence lists.
 const LISTED: usize = 3;

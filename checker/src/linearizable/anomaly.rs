@@ -7,10 +7,10 @@
 use labrys_history::Value;
 
 use super::erased::{Call, Erased};
-use crate::class::{Class, Role};
-use crate::interval::Interval;
-use crate::model::Model;
-use crate::verdict::Anomaly;
+use crate::types::class::{Class, Role};
+use crate::types::interval::Interval;
+use crate::types::model::Model;
+use crate::types::verdict::Anomaly;
 
 /// An operation that was invoked before the offending one completed.
 struct Earlier<'c> {

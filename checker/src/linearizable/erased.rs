@@ -9,15 +9,15 @@ use std::hash::BuildHasher;
 use hashbrown::HashTable;
 use labrys_history::{Operation, Value};
 use labrys_search::Influence;
+use labrys_search::budget::{Exhausted, Pace};
 pub(crate) use labrys_search::{Call, State};
 use rustc_hash::FxBuildHasher;
 
-use crate::access::Access;
-use crate::budget::{Exhausted, Pace};
-use crate::class::{Class, Role};
-use crate::interval::{Interval, interval_of};
-use crate::model::{Meaning, Model, ModelError};
-use crate::polynomial::RoleInterval;
+use super::polynomial::RoleInterval;
+use crate::types::access::Access;
+use crate::types::class::{Class, Role};
+use crate::types::interval::{Interval, interval_of};
+use crate::types::model::{Meaning, Model, ModelError};
 
 /// The object-safe methods of [`Model`] that take no call.
 pub(crate) trait AnyModel: Send + Sync {

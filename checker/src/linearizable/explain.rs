@@ -1,9 +1,9 @@
 //! Builds the evidence for a non-linearizable partition, whichever algorithm decided it.
 //!
-//! The verdict is settled before this module runs ([`Failure`]). Each piece of evidence may run out of budget or fail
+//! The verdict is settled before this module runs ([`Impasse`]). Each piece of evidence may run out of budget or fail
 //! independently; the omission is then recorded as a [`CutShort`](crate::verdict::CutShort).
 //!
-//! - [`Explainer::explain_order`] replays the order before the failure and lists the candidates for the next step.
+//! - [`Explainer::explain_order`] replays the order before the impasse and lists the candidates for the next step.
 //! - [`super::surviving`] finds the last surviving configurations.
 //! - [`super::minimal`] finds a minimal counterexample, and [`super::reason`] puts it into words.
 
@@ -11,36 +11,38 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::{Completion, Operation, Value};
+use labrys_search::budget::{Budget, Exhausted, Meter, Pace};
 use labrys_search::differing;
 use rustc_hash::FxHashSet;
 
 use super::anomaly;
 use super::erased::{Call, Erased, Operations, State};
 use super::finding::{Finding, Origin, Writes};
+use super::impasse::{Impasse, Order, guarded};
 use super::minimal::Prefix;
 use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
-use crate::budget::{Budget, Exhausted, Meter, Pace};
-use crate::failure::{Failure, Order, guarded};
-use crate::interval::{Completed, Interval};
-use crate::model::Model;
-use crate::sort::sort_by_numbers;
-use crate::verdict::{Anomaly, Candidate, ExplanationPart, MinimalHistory, NonLinearizable, Step, Surviving};
+use crate::support::sort::sort_by_numbers;
+use crate::types::interval::{Completed, Interval};
+use crate::types::model::Model;
+use crate::types::verdict::{
+    Anomaly, Candidate, ExplanationPart, MinimalHistory, NonLinearizable, Step, Surviving,
+};
 
 /// Maximum number of steps of the longest linearization in the evidence. The last ones are kept.
 pub const STEPS_LIMIT: usize = 1_000;
 /// Maximum number of candidates in the evidence.
 pub const CANDIDATES_LIMIT: usize = 200;
 
-/// Returns the evidence for a failure of the partition with `key`. Pieces that fail are omitted and listed in `cut_short`.
+/// Returns the evidence for an impasse of the partition with `key`. Pieces that fail are omitted and listed in `cut_short`.
 pub(crate) fn explain(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
     key: Option<&Value>,
-    failure: Failure,
+    impasse: Impasse,
     meter: &Meter<'_>,
 ) -> NonLinearizable {
-    let Failure { blocked, order, cut_short } = failure;
+    let Impasse { blocked, order, cut_short } = impasse;
     let ending = Ending::of(intervals, blocked);
     let mut evidence = NonLinearizable { cut_short, ..unexplained(&ending) };
     let call = &intervals[blocked as usize].call;
@@ -250,7 +252,7 @@ struct Explained {
     state: String,
     candidates: Vec<Candidate>,
     /// The configuration at the end of the order.
-    own: crate::verdict::Configuration,
+    own: crate::types::verdict::Configuration,
     /// The points in the order from which `surviving` searches, each with the state at that point.
     states: Vec<(Cut, State)>,
 }

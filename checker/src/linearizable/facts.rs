@@ -1,6 +1,7 @@
 //! Presents a [`Model`] to the searches, with the facts that follow from its [`Class`].
 
 use labrys_history::Value;
+use labrys_search::budget::{Exhausted, Meter};
 use labrys_search::compiled::CallId;
 use labrys_search::domain::{Domain, REFUSED, furthest_level_in};
 use labrys_search::problem::Problem;
@@ -8,9 +9,8 @@ use labrys_search::{Call, Influence, State};
 use rustc_hash::FxHashMap;
 
 use super::erased::Erased;
-use crate::budget::{Exhausted, Meter};
-use crate::class::{Class, Role};
-use crate::model::Model;
+use crate::types::class::{Class, Role};
+use crate::types::model::Model;
 
 /// Maximum number of set elements that are analyzed individually.
 const MEMBERS_LIMIT: usize = 256;

@@ -12,9 +12,9 @@ use labrys_history::Value;
 use rustc_hash::FxHashSet;
 
 use super::erased::{Call, Erased};
-use crate::access::{Effect, Keys};
-use crate::interval::Interval;
-use crate::model::Model;
+use crate::types::access::{Effect, Keys};
+use crate::types::interval::Interval;
+use crate::types::model::Model;
 
 /// The cost of looking at a key, in units of looking at a write.
 const LOOKUP_WORK: usize = 32;

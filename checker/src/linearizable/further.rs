@@ -7,16 +7,16 @@
 use std::collections::BTreeSet;
 
 use labrys_history::Value;
+use labrys_search::budget::Meter;
 
 use super::erased::Operations;
 use super::explain::{Ending, explain_finding};
 use super::finding::Writes;
 use super::minimal::Prefix;
 use super::{Algorithm, Outcome, Turn, anomaly, answer, explained, reason};
-use crate::budget::Meter;
-use crate::class::Role;
-use crate::model::Model;
-use crate::verdict::{Anomaly, NonLinearizable};
+use crate::types::class::Role;
+use crate::types::model::Model;
+use crate::types::verdict::{Anomaly, NonLinearizable};
 
 /// Maximum number of writes that are looked at, summed over all observations.
 const WORK_LIMIT: usize = 50_000_000;
@@ -66,12 +66,12 @@ pub(super) fn further(
             .filter(|interval| !(wrong.contains(&interval.operation) && model.is_pure(&interval.call)));
         let rest = Operations::of(&model, rest.cloned());
         let turn = Turn::of(STEPS);
-        let Outcome::NonLinearizable(failure) = answer(&rest, Algorithm::Auto, meter, turn).outcome else {
+        let Outcome::NonLinearizable(impasse) = answer(&rest, Algorithm::Auto, meter, turn).outcome else {
             break;
         };
-        blocked = rest.intervals[failure.blocked as usize].operation;
+        blocked = rest.intervals[impasse.blocked as usize].operation;
         if wrong.insert(blocked) {
-            let evidence = explained(&rest, key, failure, meter);
+            let evidence = explained(&rest, key, impasse, meter);
             found.extend(seen.insert(evidence.anomaly).then_some(evidence));
         }
     }
@@ -100,10 +100,10 @@ fn totals_out_of_bounds(
         searches += 1;
         let rest = intervals.iter().filter(|it| it.operation == read.operation || !model.is_pure(&it.call));
         let rest = Operations::of(&model, rest.cloned());
-        if let Outcome::NonLinearizable(failure) =
+        if let Outcome::NonLinearizable(impasse) =
             answer(&rest, Algorithm::Auto, meter, Turn::of(STEPS)).outcome
         {
-            let evidence = explained(&rest, key, failure, meter);
+            let evidence = explained(&rest, key, impasse, meter);
             found.extend(seen.insert(evidence.anomaly).then_some(evidence));
         }
     }

@@ -8,8 +8,8 @@ use labrys_history::{Operation, Value};
 pub(super) use labrys_search::order::{Link, Touching, is_kept, linked};
 
 use super::erased::{Erased, State};
-use crate::access::Access;
-use crate::model::{Meaning, Model, ModelError};
+use crate::types::access::Access;
+use crate::types::model::{Meaning, Model, ModelError};
 
 /// A model that also enforces program order.
 pub(super) struct InSequence<'m>(pub Erased<'m>);

@@ -5,11 +5,12 @@
 //! a bug in an algorithm nor a wrong declaration by a model, such as its class or its pure calls, can cause a false `valid`. O(n) steps
 //! of the model.
 
+use labrys_search::budget::{Exhausted, Meter, Pace};
+
 use thiserror::Error;
 
 use super::erased::Operations;
-use crate::budget::{Exhausted, Meter, Pace};
-use crate::checker::bug_report;
+use crate::types::checker::bug_report;
 
 /// Why an order does not give the verdict `valid`.
 #[derive(Debug, Error)]
@@ -44,8 +45,8 @@ mod tests {
     use labrys_history::Value;
 
     use super::*;
-    use crate::interval::{Completed, Interval};
-    use crate::models::{Register, RegisterCall};
+    use crate::builtin::models::{Register, RegisterCall};
+    use crate::types::interval::{Completed, Interval};
 
     #[test]
     fn only_a_linearization_passes() {
@@ -60,12 +61,15 @@ mod tests {
         };
         let model = Register::new(Value::Nil);
         let operations = Operations::of(&model, (0..).zip(calls).map(interval));
-        let problem =
-            |order: &[u32]| match verify(&operations, order, &Meter::new(crate::Budget::unlimited())) {
-                Ok(()) => String::new(),
-                Err(Unverified::Wrong(problem)) => problem,
-                Err(Unverified::Exhausted(exhausted)) => panic!("{exhausted}"),
-            };
+        let problem = |order: &[u32]| match verify(
+            &operations,
+            order,
+            &Meter::new(labrys_search::budget::Budget::unlimited()),
+        ) {
+            Ok(()) => String::new(),
+            Err(Unverified::Wrong(problem)) => problem,
+            Err(Unverified::Exhausted(exhausted)) => panic!("{exhausted}"),
+        };
         assert_eq!(problem(&[0, 2, 1]), "");
         assert_eq!(problem(&[0, 2, 1, 3]), "");
         assert_eq!(problem(&[0, 2]), "operation 1 is missing from the linearization");

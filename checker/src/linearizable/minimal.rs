@@ -19,6 +19,7 @@
 use std::cell::Cell;
 
 use labrys_history::Value;
+use labrys_search::budget::{Account, Exhausted, Meter};
 use labrys_search::counterexample::{self, Violation};
 use rustc_hash::FxHashSet;
 
@@ -26,14 +27,13 @@ use super::erased::{Call, Erased, State};
 use super::explain::Ending;
 use super::finding::{Finding, Origin};
 use super::is_non_linearizable;
-use crate::access::Effect;
-use crate::budget::{Account, Exhausted, Meter};
-use crate::class::Role;
-use crate::interval::Interval;
-use crate::model::Model;
-use crate::polynomial::{self, Answer};
-use crate::removal::Removal;
-use crate::sort::sort_by_numbers;
+use super::polynomial::{self, Answer};
+use super::removal::Removal;
+use crate::support::sort::sort_by_numbers;
+use crate::types::access::Effect;
+use crate::types::class::Role;
+use crate::types::interval::Interval;
+use crate::types::model::Model;
 
 /// [`with_fewer_pure`] leaves prefixes with fewer operations unchanged.
 const MIN_OPERATIONS_TO_DROP_PURE: usize = 1_000;

@@ -6,10 +6,11 @@
 //!
 //! - `parts` splits a history and combines the verdicts.
 //! - `erased` erases the model's types, and `facts` presents it to the searches, which are in [`labrys_search`].
+//! - `polynomial` decides well-known data types without a search. Either kind of algorithm ends with an order or an `impasse`.
 //! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
 //! - `linearization` replays every order found before the verdict is `valid`.
 //! - `explain`, `surviving`, `finding`, `minimal`, `anomaly` and `reason` build the evidence for an invalid partition; `further` looks for
-//!   other anomalies in it.
+//!   other anomalies in it. [`removal`] says which operations a counterexample can do without.
 //! - [`online`] and `resumable` check a history while it grows.
 
 mod anomaly;
@@ -18,34 +19,37 @@ mod explain;
 mod facts;
 mod finding;
 mod further;
+mod impasse;
 mod in_sequence;
 mod linearization;
 pub(crate) mod minimal;
 pub mod online;
 mod parts;
+mod polynomial;
 mod reason;
+pub mod removal;
 mod resumable;
 mod surviving;
 
 use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation, Value};
+use labrys_search::budget::{Budget, Exhausted, Meter};
 use labrys_search::{breadth, compiled, crashed, frontier, path, problem, race, search, solve};
 
-pub use crate::checker::Algorithm;
-pub use crate::interval::{Completed, Interval, interval_of};
+pub use crate::types::checker::Algorithm;
+pub use crate::types::interval::{Completed, Interval, interval_of};
 pub(crate) use erased::{AnyModel, Call, Erased, Operations};
 pub use explain::{CANDIDATES_LIMIT, STEPS_LIMIT};
 pub use surviving::CONFIGURATIONS_LIMIT;
 
-use crate::budget::{Budget, Exhausted, Meter};
-use crate::checker::{CheckError, Checker, Context};
-use crate::failure::{Failure, Order};
-use crate::model::{Model, ModelError};
-use crate::polynomial::{self, Checked};
-use crate::verdict::{CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics};
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::model::{Model, ModelError};
+use crate::types::verdict::{CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics};
+use impasse::{Impasse, Order};
 use online::Online;
 pub(crate) use parts::combine;
+use polynomial::Checked;
 use problem::Problem;
 pub(crate) use race::Turn;
 use search::Found;
@@ -155,8 +159,8 @@ pub(crate) fn decide_erased(operations: &Operations<'_>, context: &Context<'_>) 
             Ok(()) => Decision::Linearizable(operations.names(&order)),
             Err(problem) => Decision::Unknown(problem.to_string()),
         },
-        Outcome::NonLinearizable(failure) => {
-            Decision::NonLinearizable(Box::new(explained(operations, None, failure, &meter)))
+        Outcome::NonLinearizable(impasse) => {
+            Decision::NonLinearizable(Box::new(explained(operations, None, impasse, &meter)))
         }
         Outcome::Unknown(reason) => Decision::Unknown(reason),
         Outcome::TurnIsOver => Decision::Unknown(Exhausted::Steps.to_string()),
@@ -173,7 +177,7 @@ pub(crate) struct AlgorithmResult {
 pub(crate) enum Outcome {
     /// A linearization, as positions.
     Linearizable(Vec<u32>),
-    NonLinearizable(Failure),
+    NonLinearizable(Impasse),
     Unknown(String),
     /// Undecided within this turn's steps.
     TurnIsOver,
@@ -227,7 +231,7 @@ fn search(
     ]);
     let outcome = match solved.found {
         Found::Linearization(path) => Outcome::Linearizable(problem.order(&path)),
-        Found::Nothing { level, longest } => Outcome::NonLinearizable(Failure {
+        Found::Nothing { level, longest } => Outcome::NonLinearizable(Impasse {
             blocked: problem.completes_at(level),
             order: Some(Order { positions: problem.order(&longest), is_longest: true }),
             cut_short: Vec::new(),
@@ -241,7 +245,7 @@ fn search(
             let parts = [ExplanationPart::ShortestPrefix, ExplanationPart::LongestLinearization];
             let cut_short = parts.map(|part| CutShort { part, reason: exhausted.to_string() });
             let blocked = problem.completes_at(level);
-            Outcome::NonLinearizable(Failure { blocked, order: None, cut_short: cut_short.into() })
+            Outcome::NonLinearizable(Impasse { blocked, order: None, cut_short: cut_short.into() })
         }
         Found::GivenUp(Exhausted::Steps) => Outcome::TurnIsOver,
         Found::GivenUp(exhausted) => Outcome::Unknown(format!(
@@ -263,15 +267,15 @@ pub(crate) fn has_finding(operations: &Operations<'_>) -> bool {
     (0..intervals.len() as u32).any(|position| writes.findings(position).next().is_some())
 }
 
-/// Returns the evidence for a failure of the partition with `key`.
+/// Returns the evidence for an impasse of the partition with `key`.
 fn explained(
     operations: &Operations<'_>,
     key: Option<&Value>,
-    failure: Failure,
+    impasse: Impasse,
     meter: &Meter<'_>,
 ) -> NonLinearizable {
     let (model, intervals) = operations.erased();
-    explain::explain(model, &intervals, key, failure, meter)
+    explain::explain(model, &intervals, key, impasse, meter)
 }
 
 impl AlgorithmResult {
@@ -280,7 +284,7 @@ impl AlgorithmResult {
         let intervals = &operations.intervals;
         let outcome = match checked.outcome {
             Ok(order) => Outcome::Linearizable(order),
-            Err(failure) => Outcome::NonLinearizable(failure),
+            Err(impasse) => Outcome::NonLinearizable(impasse),
         };
         let completed = intervals.iter().filter(|interval| interval.completed.is_some()).count();
         let is_crashed = |&(position, interval): &(u32, &Interval<()>)| {

@@ -12,12 +12,12 @@
 //! operations, which may take effect at any later time. It does not hold the history.
 
 use labrys_history::{Event, EventKind, Operation, OrderBy, Value};
+use labrys_search::budget::{Budget, Meter};
 use rustc_hash::FxHashMap;
 
 use super::erased::AnyModel;
 use super::resumable::Resumable;
-use crate::budget::{Budget, Meter};
-use crate::model::ModelError;
+use crate::types::model::ModelError;
 
 /// The first completion that cannot be linearized.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::{Notation, Operation, OrderBy, Process, Value};
+use labrys_search::budget::Meter;
 use labrys_search::turns::Turns;
 use rustc_hash::FxHashMap;
 
@@ -13,11 +14,10 @@ use super::further::further;
 use super::in_sequence::{self, InSequence, Touching};
 use super::race::Turn;
 use super::{ALGORITHM, AlgorithmResult, Linearizable, Outcome, answer, explained, linearization};
-use crate::budget::Meter;
-use crate::checker::{Context, bug_report};
-use crate::json::to_json;
-use crate::model::ModelError;
-use crate::verdict::{Anomaly, CheckVerdict, Evidence, PartitionVerdict, Validity};
+use crate::support::json::to_json;
+use crate::types::checker::{Context, bug_report};
+use crate::types::model::ModelError;
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, PartitionVerdict, Validity};
 
 /// Returns the verdict, and the number of partitions.
 pub(super) fn check_operations(
@@ -208,7 +208,7 @@ impl Part<'_> {
         self.conclude(&self.operations, result, context, meter)
     }
 
-    /// Turns the answer for `operations` into a verdict: verifies a linearization, or explains a failure.
+    /// Turns the answer for `operations` into a verdict: verifies a linearization, or explains an impasse.
     fn conclude(
         &self,
         operations: &Operations<'_>,
@@ -228,8 +228,8 @@ impl Part<'_> {
                 }
                 Err(problem) => self.verdict(Validity::Unknown, problem.to_string()),
             },
-            Outcome::NonLinearizable(failure) => {
-                let first = explained(operations, self.key.as_ref(), failure, meter);
+            Outcome::NonLinearizable(impasse) => {
+                let first = explained(operations, self.key.as_ref(), impasse, meter);
                 let further = || further(operations, self.key.as_ref(), &first, meter);
                 let others = if context.all {
                     catch_unwind(AssertUnwindSafe(further)).unwrap_or_default()

@@ -9,11 +9,11 @@ use labrys_search::differing;
 use super::erased::{Call, State};
 use super::finding::{Finding, Origin, Writes, is_explained_by};
 use super::minimal::{Minimal, Prefix};
-use crate::access::Effect;
-use crate::class::Class;
-use crate::interval::Interval;
-use crate::model::Model;
-use crate::verdict::{Anomaly, MinimalHistory, MinimalOperation, Step};
+use crate::types::access::Effect;
+use crate::types::class::Class;
+use crate::types::interval::Interval;
+use crate::types::model::Model;
+use crate::types::verdict::{Anomaly, MinimalHistory, MinimalOperation, Step};
 
 /// Maximum number of possible values to list.
 const VALUES_LIMIT: usize = 4;

@@ -4,6 +4,7 @@
 //! over to the next search. The uses of all crashed operations are counted, so the answer is exact without the module `refine`.
 
 use labrys_history::Operation;
+use labrys_search::budget::{Account, Meter};
 
 use super::breadth::Breadth;
 use super::compiled::Compiled;
@@ -12,9 +13,8 @@ use super::erased::{AnyModel, Call, Erased, Operations, State};
 use super::frontier::{Bits, Configuration, has};
 use super::path::Paths;
 use super::problem::{Group, Problem};
-use crate::budget::{Account, Meter};
-use crate::interval::{Completed, Interval};
-use crate::model::ModelError;
+use crate::types::interval::{Completed, Interval};
+use crate::types::model::ModelError;
 
 /// A configuration carried between two searches. Its lists of operation IDs are sorted.
 struct Carried {

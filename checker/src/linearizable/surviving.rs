@@ -3,11 +3,13 @@
 //! A configuration is a model state, together with the pending operations that were linearized to reach it. Whichever algorithm
 //! gave the verdict, a breadth-first search finds the configurations, and each is then replayed through the model. Searching the
 //! whole prefix could cost more than a polynomial verdict did. So the search uses a narrow beam, and starts from a point in
-//! the *known order*, the linearization that was found for the operations before the failure. That point is 100 completions
-//! before the failure or, if that is too expensive, 20 or 4. Shorter histories are searched from the start, which finds all
+//! the *known order*, the linearization that was found for the operations before the impasse. That point is 100 completions
+//! before the impasse or, if that is too expensive, 20 or 4. Shorter histories are searched from the start, which finds all
 //! configurations unless the beam was too narrow.
 
 use std::cmp::Reverse;
+
+use labrys_search::budget::{Account, Exhausted, Meter, Pace};
 
 use super::breadth::Breadth;
 use super::compiled::Compiled;
@@ -18,10 +20,9 @@ use super::frontier::{self, Bits};
 use super::path::Paths;
 use super::problem::Problem;
 use super::search::{Found, Taken};
-use crate::budget::{Account, Exhausted, Meter, Pace};
-use crate::interval::Interval;
-use crate::model::Model;
-use crate::verdict::{Configuration, Surviving};
+use crate::types::interval::Interval;
+use crate::types::model::Model;
+use crate::types::verdict::{Configuration, Surviving};
 
 /// Maximum number of configurations in the evidence.
 pub const CONFIGURATIONS_LIMIT: usize = 8;

@@ -1,0 +1,320 @@
+//! Checks linearizability from any [`Initial`] state, including an unknown one.
+//!
+//! With an unknown initial state, a partition (usually one key) is valid if some initial state *explains* it, that is, if it is
+//! linearizable when starting from that state. This is decided in two steps, from the model's [`Inference`].
+//!
+//! 1. The model is started from nil, and then from each of its [`Candidates`]. This uses the fast algorithms, and finds a value to show.
+//! 2. If none explains the partition and the candidates are incomplete, the search runs on the model's *open* variant (`open`), whose
+//!    state is whatever the results so far allow. Without such a variant, the verdict is unknown.
+//!
+//! So a partition is invalid only if no initial state explains it. The evidence comes from the start that explains the longest prefix,
+//! so the prefix that ends with the reported operation is non-linearizable from every start.
+
+mod open;
+pub(crate) mod preexisting;
+
+use std::collections::BTreeMap;
+
+use labrys_history::{History, Operation, Value};
+
+pub(crate) use open::{Belief, Open, open};
+
+use crate::builtin::declaration::{Declaration, Inference, Property};
+use crate::linearizable::{Linearizable, combine};
+use crate::support::json::to_json;
+use crate::support::sort::sort_by_numbers;
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::initial::{Candidates, Initial, is_never_observed};
+use crate::types::model::ModelChoiceError;
+use crate::types::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity, Verdict};
+
+/// The `linearizable` checker for any [`Initial`].
+pub(crate) struct FromInitial {
+    pub model: &'static Declaration,
+    /// The model's [`Property::Linearizable::start`].
+    pub start: fn(&Value) -> Result<Linearizable, ModelChoiceError>,
+    pub initial: Initial,
+}
+
+/// The check of one partition from one start.
+struct Attempt {
+    /// The initial value; nil for the open variant too.
+    initial: Value,
+    verdict: CheckVerdict,
+}
+
+impl Attempt {
+    /// Returns a key that is greater for the attempt that explains more: valid, then unknown, then invalid by length of the prefix.
+    fn progress(&self) -> (std::cmp::Reverse<Validity>, Option<u64>) {
+        let ends = self.verdict.all_evidence().filter_map(|evidence| {
+            if let Evidence::NonLinearizable(proof) = evidence { Some(proof.prefix_end) } else { None }
+        });
+        (std::cmp::Reverse(self.verdict.validity), ends.min())
+    }
+
+    /// Returns the attempt that explains more, or `self` if both explain the same.
+    fn or_better(self, other: Attempt) -> Attempt {
+        if other.progress() > self.progress() { other } else { self }
+    }
+
+    /// Makes the evidence say which initial value it starts from. The same operations may be legal from another.
+    fn with_stated_start(mut self) -> Attempt {
+        let start = match &self.initial {
+            Value::Nil => "an empty initial state".to_owned(),
+            value if is_never_observed(value) => "an initial value that nothing observed".to_owned(),
+            value => format!("the initial value {value}"),
+        };
+        let remark = format!(" This assumes {start}, but no other start explains all results either.");
+        for partition in &mut self.verdict.partitions {
+            if partition.validity == Validity::Invalid {
+                partition.reason.push_str(&remark);
+            }
+            for evidence in &mut partition.evidence {
+                let Evidence::NonLinearizable(proof) = evidence else { continue };
+                proof.what.push_str(&remark);
+                if let Some(minimal) = &mut proof.minimal {
+                    minimal.start.get_or_insert_with(|| start.clone());
+                }
+            }
+        }
+        self
+    }
+
+    /// Describes the initial value of each partition, unless it is nil.
+    fn held_before(&self) -> Vec<String> {
+        let value = match &self.initial {
+            Value::Nil => return Vec::new(),
+            value if is_never_observed(value) => "an unknown value".to_owned(),
+            value => value.to_string(),
+        };
+        let describe = |partition: &PartitionVerdict| {
+            if partition.key.is_null() {
+                format!("it held {value}")
+            } else {
+                format!("key {} held {value}", partition.key)
+            }
+        };
+        self.verdict.partitions.iter().map(describe).collect()
+    }
+}
+
+impl FromInitial {
+    fn attempt(
+        &self,
+        initial: Value,
+        operations: &[Operation<'_>],
+        context: &Context<'_>,
+    ) -> Result<Attempt, CheckError> {
+        let verdict = (self.start)(&initial)?.check_operations(operations, context)?;
+        Ok(Attempt { initial, verdict })
+    }
+
+    /// Tries nil and then `candidates` until one explains the partition. Returns the attempt that explains the most.
+    fn best(
+        &self,
+        candidates: Vec<Value>,
+        operations: &[Operation<'_>],
+        context: &Context<'_>,
+    ) -> Result<Attempt, CheckError> {
+        let mut best = self.attempt(Value::Nil, operations, context)?;
+        for candidate in candidates {
+            if best.verdict.validity == Validity::Valid {
+                break;
+            }
+            best = best.or_better(self.attempt(candidate, operations, context)?);
+        }
+        Ok(best)
+    }
+
+    /// Decides whether some initial state explains a partition.
+    fn infer(&self, operations: &[Operation<'_>], context: &Context<'_>) -> Result<Attempt, CheckError> {
+        let Inference::Candidates { candidates, open, .. } = self.model.inference else {
+            return self.attempt(Value::Nil, operations, context);
+        };
+        let Candidates { values, is_complete } = candidates(operations);
+        if is_complete {
+            return self.best(values, operations, context).map(Attempt::with_stated_start);
+        }
+        // A wrong guess can be hard to refute, so leave time for the search that decides.
+        let mut first_half = *context;
+        first_half.budget.time = context.budget.time.map(|(clock, limit)| (clock, limit / 2));
+        let mut best = self.best(values, operations, &first_half)?;
+        if best.verdict.validity == Validity::Valid {
+            return Ok(best);
+        }
+        let Some(open) = open else {
+            for partition in &mut best.verdict.partitions {
+                (partition.validity, partition.evidence) = (Validity::Unknown, Vec::new());
+                "there are too many possible initial values to try. Give the right one with --initial"
+                    .clone_into(&mut partition.reason);
+            }
+            best.verdict.validity = Validity::Unknown;
+            return Ok(best);
+        };
+        let open =
+            Attempt { initial: Value::Nil, verdict: open(operations).check_operations(operations, context)? };
+        // If a guess fails at the same operation, its evidence is more concrete.
+        let fail_alike = open.verdict.validity == Validity::Invalid && open.progress() == best.progress();
+        Ok(if fail_alike { best.with_stated_start() } else { open })
+    }
+
+    /// Splits the operations into the model's partitions, sorted by key.
+    fn partitions<'h>(
+        &self,
+        history: &'h History,
+    ) -> Result<BTreeMap<Option<Value>, Vec<Operation<'h>>>, CheckError> {
+        let (empty, operations) = ((self.start)(&Value::Nil)?.model, history.operations());
+        let prepared = empty.prepared(&operations);
+        let model = prepared.as_deref().unwrap_or(&*empty);
+        let mut partitions: BTreeMap<Option<Value>, Vec<Operation<'h>>> = BTreeMap::new();
+        for operation in &operations {
+            partitions.entry(model.partition(operation)).or_default().push(*operation);
+        }
+        Ok(partitions)
+    }
+
+    /// Checks the partitions one after the other.
+    fn check_unknown(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let parts = self.partitions(history)?;
+        // Report an operation that the model cannot interpret, even if an earlier partition is invalid.
+        let empty = (self.start)(&Value::Nil)?;
+        parts.values().try_for_each(|operations| empty.knows(operations))?;
+        let (mut partitions, mut held_before, mut left) = (Vec::new(), Vec::new(), parts.len());
+        for operations in parts.values() {
+            let attempt = self.infer(operations, context)?;
+            let is_invalid = attempt.verdict.validity == Validity::Invalid;
+            held_before.extend(attempt.held_before());
+            partitions.extend(attempt.verdict.partitions);
+            left -= 1;
+            if is_invalid && !context.all {
+                break;
+            }
+        }
+        let total = partitions.len() + left;
+        Ok(CheckVerdict { held_before, ..combine(partitions, total) })
+    }
+
+    /// Checks the independent keys, grouped by initial value.
+    fn check_by_key(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let mut groups: BTreeMap<Value, Vec<Operation<'_>>> = BTreeMap::new();
+        for (key, operations) in history.by_key() {
+            groups.entry(self.initial.of(key)).or_default().extend(operations);
+        }
+        let mut partitions = Vec::new();
+        for (initial, mut operations) in groups {
+            sort_by_numbers(&mut operations, |operation| (operation.invoke_index(), 0));
+            partitions.extend(self.attempt(initial, &operations, context)?.verdict.partitions);
+        }
+        let keys = self.partitions(history)?.into_keys();
+        let positions: BTreeMap<String, u64> =
+            keys.map(|key| json_of(key.as_ref()).to_string()).zip(0..).collect();
+        sort_by_numbers(&mut partitions, |partition| {
+            (positions.get(&partition.key.to_string()).copied().unwrap_or(u64::MAX), 0)
+        });
+        let total = positions.len().max(partitions.len());
+        Ok(combine(partitions, total))
+    }
+
+    /// Returns the plausible initial values that cast doubt on `invalid`, the verdict from an empty state: one for each partition that
+    /// has any.
+    fn doubts(
+        &self,
+        history: &History,
+        invalid: &Verdict,
+        context: &Context<'_>,
+    ) -> Result<Vec<Value>, CheckError> {
+        let Inference::Candidates { candidates, is_plausible, .. } = self.model.inference else {
+            return Ok(Vec::new());
+        };
+        let checked = invalid.checks.iter().flat_map(|check| &check.partitions);
+        let violated: Vec<&PartitionVerdict> =
+            checked.filter(|partition| partition.validity == Validity::Invalid).collect();
+        let mut doubts = Vec::new();
+        for (key, operations) in self.partitions(history)? {
+            let Candidates { mut values, is_complete } = candidates(&operations);
+            values.retain(|value| is_plausible(&operations, value));
+            let Some(likeliest) = values.first().cloned() else { continue };
+            let key = json_of(key.as_ref());
+            if !is_complete {
+                doubts.push(likeliest);
+            } else if violated.is_empty() || violated.iter().any(|partition| partition.key == key) {
+                let best = self.best(values, &operations, context)?;
+                if !best.initial.is_nil() {
+                    doubts.push(best.initial);
+                } else if best.verdict.validity == Validity::Unknown {
+                    doubts.push(likeliest);
+                }
+            }
+        }
+        Ok(doubts)
+    }
+}
+
+fn json_of(key: Option<&Value>) -> serde_json::Value {
+    key.map_or(serde_json::Value::Null, to_json)
+}
+
+impl Checker for FromInitial {
+    fn name(&self) -> &str {
+        Linearizable::NAME
+    }
+
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let mut verdict = match &self.initial {
+            Initial::Value(value) => return (self.start)(value)?.check(history, context),
+            Initial::ByKey(_) => self.check_by_key(history, context)?,
+            Initial::Unknown => self.check_unknown(history, context)?,
+        };
+        verdict.statistics.insert("model".to_owned(), self.model.name.into());
+        Ok(verdict)
+    }
+}
+
+/// Whether the results of a history suggest that it did not begin with an empty state.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum EarlierState {
+    /// They do not.
+    NotShown,
+    /// They do.
+    Shown,
+    /// They do, and all point to this initial value.
+    Evident(Value),
+}
+
+impl EarlierState {
+    pub fn shown_if(is_shown: bool) -> EarlierState {
+        if is_shown { EarlierState::Shown } else { EarlierState::NotShown }
+    }
+
+    /// Examines a history whose verdict from an empty state is `invalid`.
+    pub fn of(
+        model: &'static Declaration,
+        history: &History,
+        invalid: &Verdict,
+        context: &Context<'_>,
+    ) -> Result<EarlierState, CheckError> {
+        let values = match (model.inference, model.property) {
+            (Inference::Refused, _) => Vec::new(),
+            (Inference::ByChecker { shows_earlier_state }, _) => {
+                let is_shown = history.by_key().iter().any(|(_, operations)| shows_earlier_state(operations));
+                return Ok(EarlierState::shown_if(is_shown));
+            }
+            (Inference::Candidates { .. }, Property::Linearizable { start, .. }) => {
+                FromInitial { model, start, initial: Initial::Unknown }.doubts(history, invalid, context)?
+            }
+            (Inference::Candidates { candidates, is_plausible, .. }, _) => {
+                let likeliest = |(_, operations): (_, Vec<Operation<'_>>)| {
+                    candidates(&operations).values.into_iter().find(|value| is_plausible(&operations, value))
+                };
+                history.by_key().into_iter().filter_map(likeliest).collect()
+            }
+        };
+        Ok(match values.split_first() {
+            None => EarlierState::NotShown,
+            Some((first, rest)) if !is_never_observed(first) && rest.iter().all(|value| value == first) => {
+                EarlierState::Evident(first.clone())
+            }
+            Some(_) => EarlierState::Shown,
+        })
+    }
+}

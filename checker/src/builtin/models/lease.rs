@@ -1,0 +1,439 @@
+//! A key that lives as long as the lease it is attached to.
+//!
+//! | operation | completion | meaning |
+//! | --- | --- | --- |
+//! | `grant ttl` | `ok [lease ttl]` | creates a lease with a new ID |
+//! | `grant ttl` | `fail`, `info` | ignored: no client knows the ID |
+//! | `put [lease value]` | `ok` | the lease was live; the key holds the value until the lease ends |
+//! | `put [lease value]` | `info` | may take effect at any later time while the lease is live |
+//! | `keep-alive lease` | `ok` | the lease was live |
+//! | `keep-alive lease` | `info` | ignored |
+//! | `revoke lease` | `ok` | the lease was live, and ends |
+//! | `revoke lease` | `info` | may take effect at any later time |
+//! | `put`, `keep-alive`, `revoke` | `fail` with the error `lease-unknown` | the lease was not live |
+//! | `read` | `ok v` | the key held `v`; nil if it did not exist |
+//! | any | any other `fail` | no effect |
+//!
+//! Values cannot be nil. Initially there are no leases, unless the initial state is unknown.
+//!
+//! A lease may expire at any moment, which deletes its key. A sequential specification has no notion of time, so a separate
+//! checker, [`super::LeaseTtl`], detects leases that expire too early. This model checks that expired leases and
+//! deleted keys never return, and that reads return only written values.
+//!
+//! # Expiry needs no search
+//!
+//! The model expires a lease at the first call that observes its absence: a read that returns nil while the key is attached to
+//! that lease, or an operation that fails with `lease-unknown`. (A grant observes nothing, since IDs are never reused.) To see
+//! that this loses no legal order, take one that includes the actual expiries. No call between an expiry and its first
+//! observation depends on that lease: a call that needs it would be illegal, and a crashed put can be dropped. So the expiry can
+//! move to just before the observation. Conversely, every order that the model allows is legal, because a lease may expire at any
+//! moment.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+
+use labrys_history::{Completion, Operation, Value};
+
+use super::lease_ttl::LeaseTtl;
+use super::register::REGISTER;
+use super::{ModelChoiceError, shape};
+use crate::builtin::declaration::{
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+};
+use crate::builtin::inference::{self, Belief, Open};
+use crate::linearizable::Linearizable;
+use crate::types::initial::Candidates;
+use crate::types::model::{Meaning, Model, ModelError};
+
+pub(crate) static LEASE: Declaration = Declaration {
+    name: "lease",
+    description: "a key attached to a lease: grant, put, keep-alive, revoke, read; also checks TTLs",
+    functions: &[
+        Function::call(&["grant"]),
+        Function::update(&["put"]),
+        Function::update(&["keep-alive"]),
+        Function::update(&["revoke"]),
+        Function::query(&["read"]),
+    ],
+    fields: &[],
+    keys: Keys::Independent,
+    initial: InitialValue::None,
+    inference: Inference::Candidates {
+        candidates: |_| Candidates::guesses([]),
+        is_plausible: |_, _| false,
+        open: Some(open_lease),
+    },
+    time: Time::Durations(|| Box::new(LeaseTtl)),
+    detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
+    property: Property::Linearizable {
+        start: |initial| Lease::with_initial(initial).map(Linearizable::new),
+        levels: Levels::None,
+    },
+    not_checked: &[],
+};
+
+/// The error of an operation on a lease that is not live.
+const LEASE_UNKNOWN: &str = "lease-unknown";
+
+/// Stands for the lease of a value that the key held before the history began.
+const EARLIER_LEASE: i64 = i64::MIN;
+
+/// A call on the leases or the key, with its result.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum LeaseCall {
+    Grant(i64),
+    /// The lease and the value.
+    Put(i64, Value),
+    KeepAlive(i64),
+    Revoke(i64),
+    Unknown(i64),
+    /// The value that was read; `None` if the key did not exist.
+    Read(Option<Value>),
+}
+
+/// The state of the model `lease`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Leased {
+    /// All granted leases, sorted by ID, each with whether it is live, i.e. not yet observed to have ended.
+    pub leases: Vec<(i64, bool)>,
+    /// The key's value and lease; `None` if the key does not exist.
+    pub key: Option<(Value, i64)>,
+}
+
+impl Leased {
+    /// Returns the position of a lease, or its insertion point.
+    fn position(&self, lease: i64) -> Result<usize, usize> {
+        self.leases.binary_search_by_key(&lease, |&(lease, _)| lease)
+    }
+
+    fn without(&self, lease: i64) -> Leased {
+        let mut after = self.clone();
+        if let Ok(position) = self.position(lease) {
+            after.leases[position].1 = false;
+        }
+        after.key = after.key.filter(|(_, owner)| *owner != lease);
+        after
+    }
+}
+
+/// The model `lease`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lease;
+
+impl Lease {
+    /// Parses `--initial`.
+    ///
+    /// # Errors
+    /// Fails unless it is nil: this model has no initial value.
+    pub fn with_initial(initial: &Value) -> Result<Lease, ModelChoiceError> {
+        match initial {
+            Value::Nil => Ok(Lease),
+            _ => Err(shape::wrong_initial(LEASE.name, "none: no key exists before it is put", initial)),
+        }
+    }
+}
+
+/// Parses the result of a grant into the lease and its TTL in milliseconds.
+pub(crate) fn granted(value: &Value) -> Option<(i64, i64)> {
+    match value.as_sequence()? {
+        [lease, ttl_ms] => Some((lease.as_int()?, ttl_ms.as_int()?)),
+        _ => None,
+    }
+}
+
+/// Returns the lease in the argument of a `put`, `keep-alive` or `revoke`.
+pub(crate) fn lease_of(operation: &Operation) -> Option<i64> {
+    match operation.f() {
+        "put" => match operation.value().as_sequence()? {
+            [lease, _] => lease.as_int(),
+            _ => None,
+        },
+        "keep-alive" | "revoke" => operation.value().as_int(),
+        _ => None,
+    }
+}
+
+/// Returns whether the operation failed with `lease-unknown`.
+pub(crate) fn is_unknown(completion: &Completion) -> bool {
+    matches!(completion, Completion::Fail { error, .. } if shape::is_text(*error, LEASE_UNKNOWN))
+}
+
+fn grant_meaning(operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
+    match operation.completion() {
+        Completion::Ok { value, .. } => match granted(value) {
+            Some((lease, _)) => Ok(Meaning::Completed(LeaseCall::Grant(lease))),
+            None => Err(shape::wrong_result(LEASE.name, operation, "[lease ttl], two numbers", value)),
+        },
+        Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
+    }
+}
+
+/// Interprets an operation on `lease`. `call` is what the operation means if it succeeds.
+fn with_lease(operation: &Operation, lease: i64, call: LeaseCall) -> Meaning<LeaseCall> {
+    match operation.completion() {
+        completion if is_unknown(&completion) => Meaning::Completed(LeaseCall::Unknown(lease)),
+        Completion::Info { .. } if matches!(call, LeaseCall::KeepAlive(_)) => Meaning::Nothing,
+        completion => shape::of_update(completion, call),
+    }
+}
+
+impl Model for Lease {
+    type State = Leased;
+    type Call = LeaseCall;
+
+    fn name(&self) -> &str {
+        LEASE.name
+    }
+
+    fn init(&self) -> Leased {
+        Leased::default()
+    }
+
+    fn meaning(&self, operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
+        let wrong = |expected| shape::wrong_argument(LEASE.name, operation, expected);
+        match operation.f() {
+            "grant" => grant_meaning(operation),
+            "put" => match operation.value().as_sequence() {
+                Some([Value::Int(lease), value]) if !value.is_nil() => {
+                    let call = LeaseCall::Put(*lease, value.clone());
+                    Ok(with_lease(operation, *lease, call))
+                }
+                _ => Err(wrong("[lease value], a number and a value that is not nil")),
+            },
+            f @ ("keep-alive" | "revoke") => {
+                let lease = operation.value().as_int().ok_or_else(|| wrong("a lease, which is a number"))?;
+                let call = if f == "revoke" { LeaseCall::Revoke(lease) } else { LeaseCall::KeepAlive(lease) };
+                Ok(with_lease(operation, lease, call))
+            }
+            "read" => Ok(match operation.completion() {
+                Completion::Ok { value, .. } => {
+                    Meaning::Completed(LeaseCall::Read(Some(value.clone()).filter(|value| !value.is_nil())))
+                }
+                Completion::Fail { .. } | Completion::Info { .. } => Meaning::Nothing,
+            }),
+            _ => Err(LEASE.unknown_function(operation)),
+        }
+    }
+
+    fn step(&self, state: &Leased, call: &LeaseCall) -> Option<Leased> {
+        let is_live = |lease: &i64| state.position(*lease).is_ok_and(|position| state.leases[position].1);
+        match call {
+            LeaseCall::Grant(lease) => {
+                let position = state.position(*lease).err()?;
+                let mut after = state.clone();
+                after.leases.insert(position, (*lease, true));
+                Some(after)
+            }
+            LeaseCall::Put(lease, value) => is_live(lease)
+                .then(|| Leased { leases: state.leases.clone(), key: Some((value.clone(), *lease)) }),
+            LeaseCall::KeepAlive(lease) => is_live(lease).then(|| state.clone()),
+            LeaseCall::Revoke(lease) => is_live(lease).then(|| state.without(*lease)),
+            LeaseCall::Unknown(lease) => Some(state.without(*lease)),
+            LeaseCall::Read(read) => match (read, &state.key) {
+                (Some(read), Some((current, _))) if read == current => Some(state.clone()),
+                (Some(_), _) => None,
+                // The key disappears only when its lease ends.
+                (None, Some((_, lease))) => Some(state.without(*lease)),
+                (None, None) => Some(state.clone()),
+            },
+        }
+    }
+
+    fn refusal(&self, state: &Leased, call: &LeaseCall) -> String {
+        match (call, &state.key) {
+            (LeaseCall::Grant(lease), _) => format!("granted lease {lease}, which was granted before"),
+            (LeaseCall::Read(Some(read)), Some((current, _))) => {
+                format!("read {read}, but the key holds {current}")
+            }
+            (LeaseCall::Read(read), _) => {
+                format!("read {}, but the key does not exist", read.as_ref().unwrap_or(&Value::Nil))
+            }
+            (
+                LeaseCall::Put(lease, _)
+                | LeaseCall::KeepAlive(lease)
+                | LeaseCall::Revoke(lease)
+                | LeaseCall::Unknown(lease),
+                _,
+            ) => format!("lease {lease} has ended or was never granted"),
+        }
+    }
+
+    fn is_pure(&self, call: &LeaseCall) -> bool {
+        matches!(call, LeaseCall::KeepAlive(_) | LeaseCall::Read(Some(_)))
+    }
+
+    fn heap_bytes(&self, state: &Leased) -> usize {
+        state.leases.len() * size_of::<(i64, bool)>()
+    }
+
+    fn describe_call(&self, call: &LeaseCall) -> String {
+        match call {
+            LeaseCall::Grant(lease) => format!("grant → lease {lease}"),
+            LeaseCall::Put(lease, value) => format!("put {value} with lease {lease}"),
+            LeaseCall::KeepAlive(lease) => format!("keep lease {lease} alive"),
+            LeaseCall::Revoke(lease) => format!("revoke lease {lease}"),
+            LeaseCall::Unknown(lease) => format!("lease {lease} → unknown"),
+            LeaseCall::Read(Some(value)) => format!("read → {value}"),
+            LeaseCall::Read(None) => "read → nothing".to_owned(),
+        }
+    }
+
+    fn describe_state(&self, state: &Leased) -> String {
+        let live: Vec<i64> =
+            state.leases.iter().filter(|(_, is_live)| *is_live).map(|(lease, _)| *lease).collect();
+        let leases = if live.is_empty() {
+            "no lease".to_owned()
+        } else {
+            format!("leases {}", shape::format_list(&live))
+        };
+        match &state.key {
+            Some((value, EARLIER_LEASE)) => format!("{leases}, the key still holds {value}"),
+            Some((value, lease)) => format!("{leases}, the key holds {value} with lease {lease}"),
+            None => format!("{leases}, the key does not exist"),
+        }
+    }
+}
+
+/// Returns the checker for a key that may hold any value at first, with leases that were granted before the history began. A lease may
+/// expire at any moment, so nothing is lost if all of those start live, and the key has a lease of its own.
+fn open_lease(operations: &[Operation<'_>]) -> Linearizable {
+    let results = |f: &'static str| {
+        operations.iter().filter_map(move |operation| match operation.completion() {
+            Completion::Ok { value, .. } if operation.f() == f && !value.is_nil() => Some(value),
+            _ => None,
+        })
+    };
+    let new: BTreeSet<i64> = results("grant").filter_map(granted).map(|(lease, _)| lease).collect();
+    let used: BTreeSet<i64> = operations.iter().filter_map(lease_of).collect();
+    let leases: Vec<(i64, bool)> = used.difference(&new).map(|&lease| (lease, true)).collect();
+    let values: BTreeSet<&Value> = results("read").collect();
+    let keys = values.into_iter().map(|value| Some((value.clone(), EARLIER_LEASE))).chain([None]);
+    inference::open(Lease, keys.map(|key| Belief::Exact(Leased { leases: leases.clone(), key })).collect())
+}
+
+impl Open for Lease {
+    /// The possible states can all be listed.
+    type Partial = Infallible;
+
+    fn learn(&self, partial: &Infallible, _: &LeaseCall) -> Vec<Belief<Leased, Infallible>> {
+        match *partial {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use labrys_history::Value;
+    use labrys_seed::Rng;
+    use rand::Rng as _;
+
+    use crate::builtin::catalog::find;
+    use crate::builtin::models::testing::{Answer, Called, Object, agrees_with_brute_force};
+
+    /// Leases that may expire before any call.
+    struct Leases;
+
+    const UNKNOWN: Answer = Answer::Fail("lease-unknown");
+    /// Lease IDs are in `1..=MAX_LEASE`.
+    const MAX_LEASE: i64 = 2;
+
+    /// The live leases, the key's value and lease, and all leases ever granted.
+    type State = (BTreeSet<i64>, Option<(i64, i64)>, BTreeSet<i64>);
+
+    fn without((leases, key, granted): &State, lease: i64) -> State {
+        let mut leases = leases.clone();
+        leases.remove(&lease);
+        (leases, key.filter(|(_, owner)| *owner != lease), granted.clone())
+    }
+
+    /// Returns the states after any subset of the leases has expired.
+    fn after_expiries(state: &State) -> Vec<State> {
+        let mut states = vec![state.clone()];
+        for lease in &state.0 {
+            let ended: Vec<State> = states.iter().map(|state| without(state, *lease)).collect();
+            states.extend(ended);
+        }
+        states
+    }
+
+    /// Returns the possible responses if no lease expires.
+    fn answer(state: &State, call: &Called) -> Vec<(Answer, State)> {
+        let (leases, key, granted) = state;
+        let ok = |answer: Value, after: State| vec![(Answer::Ok(answer), after)];
+        let same = call.argument.clone();
+        match (call.f, call.argument.as_sequence()) {
+            ("grant", _) => {
+                let new = (1..=MAX_LEASE).filter(|lease| !granted.contains(lease));
+                let with = |set: &BTreeSet<i64>, lease| set.iter().copied().chain([lease]).collect();
+                let grant = |lease: i64| {
+                    let after = (with(leases, lease), *key, with(granted, lease));
+                    (Answer::Ok(Value::vector(vec![lease.into(), same.clone()])), after)
+                };
+                // Prefer lease 1.
+                new.flat_map(|lease| [lease].repeat(if lease == 1 { 4 } else { 1 })).map(grant).collect()
+            }
+            ("put", Some([Value::Int(lease), Value::Int(value)])) => {
+                if leases.contains(lease) {
+                    ok(same, (leases.clone(), Some((*value, *lease)), granted.clone()))
+                } else {
+                    vec![(UNKNOWN, state.clone())]
+                }
+            }
+            ("read", _) => ok(key.map_or(Value::Nil, |(value, _)| value.into()), state.clone()),
+            (f, _) => match call.argument.as_int().filter(|lease| leases.contains(lease)) {
+                Some(lease) if f == "revoke" => ok(same, without(state, lease)),
+                Some(_) => ok(same, state.clone()),
+                None => vec![(UNKNOWN, state.clone())],
+            },
+        }
+    }
+
+    impl Object for Leases {
+        type State = State;
+        const NAME: &'static str = "lease";
+
+        fn start(_: &mut Rng) -> (Value, State) {
+            (Value::Nil, State::default())
+        }
+
+        fn call(rng: &mut Rng, process: u64) -> Called {
+            let lease = Value::Int(if rng.random_bool(0.8) { 1 } else { rng.random_range(1..=MAX_LEASE) });
+            let value = Value::Int(rng.random_range(0..2));
+            let (f, argument) = match rng.random_range(0..12) {
+                0..4 => ("grant", Value::Int(1000)),
+                4..6 => ("put", Value::vector(vec![lease, value])),
+                6..9 => ("keep-alive", lease),
+                9 => ("revoke", lease),
+                _ => ("read", Value::Nil),
+            };
+            Called { process, key: None, f, argument }
+        }
+
+        fn answers(state: &State, call: &Called) -> Vec<(Answer, State)> {
+            // Prefer that no lease expires.
+            let at_once = std::iter::repeat_n(state.clone(), 2);
+            at_once.chain(after_expiries(state)).flat_map(|state| answer(&state, call)).collect()
+        }
+
+        /// A grant with an unknown ID has no effect.
+        fn effects(state: &State, call: &Called) -> Vec<State> {
+            match call.f {
+                "grant" => vec![state.clone()],
+                _ => Self::answers(state, call).into_iter().map(|(_, after)| after).collect(),
+            }
+        }
+    }
+
+    #[test]
+    fn the_model_agrees_with_brute_force() {
+        let outcomes = "grant, keep-alive, keep-alive lease-unknown, put, put lease-unknown, read, revoke, revoke lease-unknown";
+        agrees_with_brute_force::<Leases>(outcomes);
+    }
+
+    #[test]
+    fn an_initial_value_is_refused() {
+        let error = find("lease", Some(Value::Int(1))).err().expect("the model takes no initial value");
+        assert!(error.to_string().contains("none: no key exists before it is put"), "{error}");
+    }
+}

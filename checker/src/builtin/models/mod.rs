@@ -1,0 +1,49 @@
+//! The models that are checked for linearizability. Each file has its [`Declaration`](crate::declaration::Declaration) and its tests.
+
+pub(crate) mod accounts;
+mod container;
+pub(crate) mod counter;
+pub(crate) mod disciplines;
+pub(crate) mod fenced_register;
+pub(crate) mod lease;
+mod lease_ttl;
+pub(crate) mod list;
+pub(crate) mod locks;
+mod locks_exclude;
+pub(crate) mod log;
+pub(crate) mod map;
+pub(crate) mod ordered_map;
+pub(crate) mod register;
+mod register_call;
+mod register_initial;
+pub(crate) mod session_register;
+pub(crate) mod set;
+mod shape;
+#[cfg(test)]
+mod testing;
+pub(crate) mod versioned_register;
+
+pub use accounts::Accounts;
+pub(crate) use accounts::{account, balances, without_balance};
+pub(crate) use container::ContainerCall;
+pub use counter::Counter;
+pub(crate) use counter::CounterCall;
+pub use disciplines::{Bag, PriorityQueue, Queue, Stack};
+pub use fenced_register::FencedRegister;
+pub use lease::Lease;
+pub use lease_ttl::{DRIFT_PERCENT, EXPIRY_GRACE, LeaseTtl, MIN_READ_GAP};
+pub use list::List;
+pub use locks_exclude::LocksExclude;
+pub use log::Log;
+pub use map::Map;
+pub(crate) use map::MapStep;
+pub use ordered_map::OrderedMap;
+pub use register::{PRECONDITION_FAILED, Register};
+pub use register_call::RegisterCall;
+pub use session_register::SessionRegister;
+pub use set::Set;
+pub(crate) use shape::{wrong_argument, wrong_initial, wrong_result};
+pub use versioned_register::VersionedRegister;
+
+pub use crate::types::model::ModelChoiceError;
+pub(crate) use crate::types::model::elements;

@@ -1,0 +1,525 @@
+//! The model `versioned-register`: one value for each key, with conditional writes.
+//!
+//! The functions are `get` (or `read`), `put` (or `write`), `create` (put if absent), `cas [expected new]` and `delete`.
+//! A missing key reads as nil. Extra fields of an operation carry conditions and versions; their names are matched ignoring case,
+//! `-` and `_`.
+//!
+//! | scheme | condition of a write or delete | in a result | rule |
+//! | --- | --- | --- | --- |
+//! | counter | `version`, `if_version` | `version` of a read, `new_version` of a write | 0 while the key is missing; each write adds 1 |
+//! | opaque | `if_match`, `if_none_match` | `etag` | an ETag identifies one value of its key; `*` matches any value |
+//! | increasing | `if_revision` | `revision` | each change gets a greater revision; 0 stands for a missing key |
+//! | existence | `if_absent` or `nx`, `if_present` or `xx` | `delete` may return a boolean, 0 or 1 | |
+//!
+//! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. Such a
+//! rejection counts as an observation of the state, and so does the error `not-found`. If a write with an unknown outcome takes
+//! effect, the key's ETag and revision are unknown until a later operation returns them.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use labrys_history::{Completion, Operation, Value};
+use rustc_hash::FxHashMap;
+
+use super::map::KV;
+use super::register::{CAS_REGISTER, PRECONDITION_FAILED, REGISTER};
+use super::register_initial;
+use super::shape::{self, field};
+use crate::builtin::declaration::{
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+};
+use crate::builtin::inference::{self, Belief, Open};
+use crate::linearizable::Linearizable;
+use crate::types::access::{Access, Effect};
+use crate::types::initial::{Candidates, never_observed};
+use crate::types::model::{Meaning, Model, ModelError};
+
+pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
+    name: "versioned-register",
+    description: "get, put, cas, delete with conditions on `version`, `etag` or `revision`; --initial VALUE (default: nil)",
+    functions: &[
+        Function::query(&["get", "read"]),
+        Function::call(&["put", "write"]),
+        Function::call(&["create"]),
+        Function::call(&["cas"]),
+        Function::query(&["delete"]),
+    ],
+    fields: &[
+        "etag",
+        "if_absent",
+        "if_match",
+        "if_none_match",
+        "if_present",
+        "if_revision",
+        "if_version",
+        "new_version",
+        "nx",
+        "revision",
+        "version",
+        "xx",
+    ],
+    keys: Keys::Independent,
+    initial: InitialValue::Plain,
+    inference: Inference::Candidates {
+        candidates: guesses,
+        is_plausible: register_initial::is_plausible,
+        open: Some(open),
+    },
+    time: Time::Order,
+    detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&KV, &CAS_REGISTER, &REGISTER] },
+    property: Property::Linearizable {
+        start: |initial| Ok(Linearizable::new(VersionedRegister::new(initial))),
+        levels: Levels::None,
+    },
+    not_checked: &[],
+};
+
+/// The model `versioned-register`.
+#[derive(Clone, Debug)]
+pub struct VersionedRegister {
+    initial: Value,
+    /// For each key and ETag, the first value that was returned with that ETag.
+    tagged: Arc<FxHashMap<(Option<Value>, Value), Value>>,
+}
+
+/// The state of one key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Versioned {
+    value: Value,
+    version: i64,
+    etag: Option<Value>,
+    /// The revision if it is known, and otherwise a lower bound.
+    revision: i64,
+    is_revision_known: bool,
+}
+
+/// A statement about a [`Versioned`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Fact {
+    Value(Value),
+    Exists(bool),
+    Version(i64),
+    /// The key has this ETag. The second field is the value that the ETag identifies, if the history reveals it.
+    Etag(Value, Option<Value>),
+    OtherEtag(Value),
+    Revision(i64),
+}
+
+/// An operation on a [`VersionedRegister`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct VersionedCall {
+    f: &'static str,
+    /// The conditions of a write.
+    conditions: Vec<Fact>,
+    /// Whether some condition was false. Nothing is written then.
+    is_rejected: bool,
+    /// Facts that the result implies about the state before the call.
+    before: Vec<Fact>,
+    /// The new value; nil for a delete.
+    written: Option<Value>,
+    /// Facts that the result implies about the state after the call.
+    after: Vec<Fact>,
+}
+
+impl Versioned {
+    /// Returns this state updated with the ETag or revision that `fact` reveals, or `None` if `fact` is false.
+    fn assume(self, fact: &Fact) -> Option<Versioned> {
+        let exists = !self.value.is_nil();
+        match fact {
+            Fact::Value(value) => (*value == self.value).then_some(self),
+            Fact::Exists(expected) => (*expected == exists).then_some(self),
+            Fact::Version(version) => (*version == self.version).then_some(self),
+            Fact::Etag(etag, value) => {
+                let fits = self.etag.as_ref().is_none_or(|own| own == etag)
+                    && value.as_ref().is_none_or(|value| *value == self.value);
+                (exists && fits).then(|| Versioned { etag: Some(etag.clone()), ..self })
+            }
+            Fact::OtherEtag(etag) => (self.etag.as_ref() != Some(etag)).then_some(self),
+            Fact::Revision(0) if !exists => Some(self),
+            &Fact::Revision(revision) => {
+                let fits = revision == self.revision || (revision > self.revision && !self.is_revision_known);
+                fits.then_some(Versioned { revision, is_revision_known: true, ..self })
+            }
+        }
+    }
+
+    fn may_contradict(&self, fact: &Fact) -> bool {
+        let exists = !self.value.is_nil();
+        match fact {
+            Fact::Etag(..) | Fact::OtherEtag(_) if exists && self.etag.is_none() => true,
+            Fact::Revision(revision) if !self.is_revision_known && (exists || *revision != 0) => true,
+            _ => self.clone().assume(fact).is_none(),
+        }
+    }
+
+    fn write(self, value: &Value) -> Versioned {
+        if value.is_nil() && self.value.is_nil() {
+            // Some systems assign a revision even to the delete of a missing key.
+            return Versioned { is_revision_known: false, ..self };
+        }
+        let version = if value.is_nil() { 0 } else { self.version + 1 };
+        let revision = self.revision.saturating_add(1);
+        Versioned { value: value.clone(), version, etag: None, revision, is_revision_known: false }
+    }
+}
+
+impl Fact {
+    /// Returns the value that the key holds if this is true, if that follows.
+    fn value(&self) -> Option<&Value> {
+        match self {
+            Fact::Value(value) | Fact::Etag(_, Some(value)) => Some(value),
+            Fact::Exists(false) => Some(&Value::Nil),
+            Fact::Exists(true)
+            | Fact::Version(_)
+            | Fact::Etag(_, None)
+            | Fact::OtherEtag(_)
+            | Fact::Revision(_) => None,
+        }
+    }
+}
+
+impl std::fmt::Display for Fact {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Fact::Value(value) => write!(formatter, "{value}"),
+            Fact::Exists(exists) => formatter.write_str(if *exists { "present" } else { "absent" }),
+            Fact::Version(version) => write!(formatter, "version {version}"),
+            Fact::Etag(etag, _) => write!(formatter, "ETag {etag}"),
+            Fact::OtherEtag(etag) => write!(formatter, "not ETag {etag}"),
+            Fact::Revision(revision) => write!(formatter, "revision {revision}"),
+        }
+    }
+}
+
+impl VersionedRegister {
+    /// Creates a register that holds `initial` at version 0.
+    #[must_use]
+    pub fn new(initial: &Value) -> VersionedRegister {
+        VersionedRegister { initial: initial.clone(), tagged: Arc::default() }
+    }
+
+    fn etag(&self, operation: &Operation, etag: &Value) -> Fact {
+        Fact::Etag(etag.clone(), self.tagged.get(&(operation.key().cloned(), etag.clone())).cloned())
+    }
+
+    fn conditions(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
+        let is_any = |etag: &Value| etag.as_text() == Some("*");
+        let mut facts = Vec::new();
+        for name in ["version", "if_version"] {
+            facts.extend(integer(operation, name)?.map(Fact::Version));
+        }
+        facts.extend(integer(operation, "if_revision")?.map(Fact::Revision));
+        let matches = |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
+        facts.extend(field(operation, "if_match").map(matches));
+        let differs =
+            |etag: &Value| if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) };
+        facts.extend(field(operation, "if_none_match").map(differs));
+        for (name, exists) in [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)] {
+            facts.extend(
+                shape::flag(VERSIONED_REGISTER.name, operation, name)?.then_some(Fact::Exists(exists)),
+            );
+        }
+        Ok(facts)
+    }
+
+    /// Returns the facts in the fields of a result. `version` is the name of the field that holds the version counter.
+    fn returned(&self, operation: &Operation, version: &str) -> Result<Vec<Fact>, ModelError> {
+        let mut facts = Vec::from_iter(integer(operation, version)?.map(Fact::Version));
+        facts.extend(field(operation, "etag").map(|etag| self.etag(operation, etag)));
+        facts.extend(integer(operation, "revision")?.map(Fact::Revision));
+        Ok(facts)
+    }
+
+    fn read(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
+        let after = match operation.completion() {
+            Completion::Ok { value, .. } => {
+                let mut facts = vec![Fact::Value(value.clone())];
+                // Use only the version in the completion: Go programs record a version of 0 in the invocation of a read.
+                let version = shape::field_in(operation.result_fields(), "version");
+                facts.extend(
+                    version.map(|version| as_integer(operation, version)).transpose()?.map(Fact::Version),
+                );
+                facts.extend(self.returned(operation, "new_version")?);
+                facts
+            }
+            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => vec![Fact::Exists(false)],
+            _ => return Ok(Meaning::Nothing),
+        };
+        Ok(Meaning::Completed(VersionedCall { f: "get", after, ..VersionedCall::default() }))
+    }
+
+    fn update(
+        &self,
+        operation: &Operation,
+        mut call: VersionedCall,
+    ) -> Result<Meaning<VersionedCall>, ModelError> {
+        call.conditions.extend(self.conditions(operation)?);
+        match operation.completion() {
+            Completion::Info { .. } => return Ok(Meaning::Crashed(call)),
+            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => {
+                let before = vec![Fact::Exists(false)];
+                call = VersionedCall { f: call.f, before, ..VersionedCall::default() };
+            }
+            Completion::Fail { error, .. } => {
+                if call.conditions.is_empty() || !shape::is_text(error, PRECONDITION_FAILED) {
+                    return Ok(Meaning::Nothing);
+                }
+                call.is_rejected = true;
+            }
+            Completion::Ok { value, .. } => {
+                let answer = if value == operation.value() { None } else { shape::as_yes_or_no(value) };
+                match answer {
+                    Some(false) if !call.conditions.is_empty() => call.is_rejected = true,
+                    Some(existed) if call.f == "delete" => call.before.push(Fact::Exists(existed)),
+                    Some(true) => {}
+                    None if value.is_nil() || value == operation.value() => {}
+                    Some(false) | None => {
+                        let expected = "nothing, or whether its condition held";
+                        return Err(shape::wrong_result(VERSIONED_REGISTER.name, operation, expected, value));
+                    }
+                }
+                if !call.is_rejected {
+                    call.after = self.returned(operation, "new_version")?;
+                    call.after.extend(created_version(operation)?.map(Fact::Version));
+                }
+            }
+        }
+        Ok(Meaning::Completed(call))
+    }
+}
+
+/// Returns the `version` of a write's completion if it differs from the `version` of its invocation. A version of 0 counts as
+/// missing, because Go records 0 for a field that was not set.
+fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
+    let returned = shape::field_in(operation.result_fields(), "version");
+    let created = returned.filter(|&returned| Some(returned) != field(operation, "version"));
+    Ok(created.map(|version| as_integer(operation, version)).transpose()?.filter(|&version| version != 0))
+}
+
+fn integer(operation: &Operation, name: &str) -> Result<Option<i64>, ModelError> {
+    field(operation, name).map(|value| as_integer(operation, value)).transpose()
+}
+
+fn as_integer(operation: &Operation, value: &Value) -> Result<i64, ModelError> {
+    let wrong =
+        || shape::wrong_field(VERSIONED_REGISTER.name, operation, "an integer version or revision", value);
+    value.as_int().ok_or_else(wrong)
+}
+
+/// Returns the key's value after a successful read or write.
+fn value_after<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
+    let Completion::Ok { value: result, .. } = operation.completion() else { return None };
+    match operation.f() {
+        "get" | "read" => Some(result),
+        _ if shape::as_yes_or_no(result) == Some(false) => None,
+        "put" | "write" | "create" => Some(operation.value()),
+        "cas" => operation.value().as_sequence()?.get(1),
+        _ => None,
+    }
+}
+
+impl Model for VersionedRegister {
+    type State = Versioned;
+    type Call = VersionedCall;
+
+    fn name(&self) -> &str {
+        VERSIONED_REGISTER.name
+    }
+
+    fn init(&self) -> Versioned {
+        // The first write may get revision 0.
+        let is_revision_known = self.initial.is_nil();
+        Versioned { value: self.initial.clone(), version: 0, etag: None, revision: -1, is_revision_known }
+    }
+
+    fn prepared(&self, operations: &[Operation]) -> Option<VersionedRegister> {
+        let mut tagged = FxHashMap::default();
+        for operation in operations {
+            if let Some((etag, value)) = field(operation, "etag").zip(value_after(operation)) {
+                tagged.entry((operation.key().cloned(), etag.clone())).or_insert_with(|| value.clone());
+            }
+        }
+        Some(VersionedRegister { tagged: Arc::new(tagged), ..self.clone() })
+    }
+
+    fn meaning(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
+        let write = |f, value: &Value, conditions| {
+            let call = VersionedCall { f, conditions, written: Some(value.clone()), ..Default::default() };
+            self.update(operation, call)
+        };
+        match (operation.f(), operation.value().as_sequence()) {
+            ("get" | "read", _) => self.read(operation),
+            ("put" | "write", _) => write("put", operation.value(), Vec::new()),
+            ("create", _) => write("put", operation.value(), vec![Fact::Exists(false)]),
+            ("delete", _) => write("delete", &Value::Nil, Vec::new()),
+            ("cas", Some([expected, new])) => write("put", new, vec![Fact::Value(expected.clone())]),
+            ("cas", _) => {
+                Err(shape::wrong_argument(VERSIONED_REGISTER.name, operation, "a pair [expected new]"))
+            }
+            _ => Err(VERSIONED_REGISTER.unknown_function(operation)),
+        }
+    }
+
+    fn step(&self, state: &Versioned, call: &VersionedCall) -> Option<Versioned> {
+        if call.is_rejected {
+            return call.conditions.iter().any(|fact| state.may_contradict(fact)).then(|| state.clone());
+        }
+        let before = call.conditions.iter().chain(&call.before).try_fold(state.clone(), Versioned::assume)?;
+        let after = match &call.written {
+            Some(value) => before.write(value),
+            None => before,
+        };
+        call.after.iter().try_fold(after, Versioned::assume)
+    }
+
+    fn refusal(&self, state: &Versioned, call: &VersionedCall) -> String {
+        format!("{} is impossible with {}", self.describe_call(call), self.describe_state(state))
+    }
+
+    /// A read that reveals an ETag or a revision is not pure, because the state records them.
+    fn is_pure(&self, call: &VersionedCall) -> bool {
+        let reveals = |fact: &Fact| matches!(fact, Fact::Etag(..) | Fact::Revision(_));
+        call.is_rejected || (call.written.is_none() && !call.after.iter().any(reveals))
+    }
+
+    fn accesses<'c>(&'c self, call: &'c VersionedCall) -> Vec<Access<'c>> {
+        let found = |fact: &'c Fact| {
+            fact.value().map(Effect::Found).or((*fact == Fact::Exists(true)).then_some(Effect::FoundAny))
+        };
+        let effects: Vec<Effect<'c>> = match (&call.written, &call.conditions[..]) {
+            (_, [Fact::Exists(true)]) if call.is_rejected => vec![Effect::Found(&Value::Nil)],
+            (_, [Fact::Exists(false)]) if call.is_rejected => vec![Effect::FoundAny],
+            _ if call.is_rejected => Vec::new(),
+            (None, _) => call.before.iter().chain(call.after.first()).filter_map(found).collect(),
+            (Some(value), conditions) => {
+                let expected = conditions.iter().filter_map(Fact::value).map(Effect::Expected);
+                expected.chain(call.before.iter().filter_map(found)).chain([Effect::Wrote(value)]).collect()
+            }
+        };
+        effects.into_iter().map(|effect| Access::of(&Value::Nil, effect)).collect()
+    }
+
+    fn initial_value(&self, _: &Value) -> &Value {
+        &self.initial
+    }
+
+    fn describe_call(&self, call: &VersionedCall) -> String {
+        let listed = |intro: &str, facts: Vec<&Fact>| match facts.as_slice() {
+            [] => String::new(),
+            facts => {
+                format!(" {intro} {}", facts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+            }
+        };
+        let value = call.written.iter().filter(|value| !value.is_nil()).map(|value| format!(" {value}"));
+        let result = if call.is_rejected {
+            " → rejected".to_owned()
+        } else {
+            listed("→", call.before.iter().chain(&call.after).collect())
+        };
+        let conditions = listed("if", call.conditions.iter().collect());
+        format!("{}{}{conditions}{result}", call.f, value.collect::<String>())
+    }
+
+    fn describe_state(&self, state: &Versioned) -> String {
+        let etag = state.etag.as_ref().map(|etag| format!(", ETag {etag}")).unwrap_or_default();
+        let is_shown = state.is_revision_known && state.revision >= 0;
+        let revision = if is_shown { format!(", revision {}", state.revision) } else { String::new() };
+        format!("register = {} (version {}{etag}{revision})", state.value, state.version)
+    }
+}
+
+impl VersionedCall {
+    /// Returns the facts about the state before the call, followed by those about the state after it.
+    fn facts(&self) -> impl Iterator<Item = &Fact> {
+        self.conditions.iter().chain(&self.before).chain(&self.after)
+    }
+
+    /// Returns the value that the register must hold for the call to be legal, as far as the call shows it.
+    fn found(&self) -> Option<Value> {
+        if self.is_rejected {
+            return matches!(*self.conditions, [Fact::Exists(false) | Fact::Version(0)]).then(never_observed);
+        }
+        let of_read = if self.written.is_none() { self.after.as_slice() } else { &[] };
+        self.conditions.iter().chain(&self.before).chain(of_read).find_map(|fact| match fact {
+            Fact::Value(value) => Some(value.clone()),
+            Fact::Exists(false) | Fact::Version(0) | Fact::Revision(0) => Some(Value::Nil),
+            Fact::Exists(true) | Fact::Version(_) | Fact::Etag(..) | Fact::Revision(_) => {
+                Some(never_observed())
+            }
+            Fact::OtherEtag(_) => None,
+        })
+    }
+}
+
+/// Returns the model for `operations`, and their calls with the times of invocation and completion.
+fn calls_of(operations: &[Operation<'_>]) -> (VersionedRegister, Vec<(u64, u64, VersionedCall)>) {
+    let empty = VersionedRegister::new(&Value::Nil);
+    let model = empty.prepared(operations).unwrap_or(empty);
+    let timed = |operation: &Operation<'_>| {
+        let (is_completed, call) = model.meaning(operation).ok()?.call()?;
+        Some((operation.invoked_at(), if is_completed { operation.completed_at()? } else { u64::MAX }, call))
+    };
+    let calls = operations.iter().filter_map(timed).collect();
+    (model, calls)
+}
+
+/// Guesses the value that the first call found, unless another call may have written it by then.
+fn guesses(operations: &[Operation<'_>]) -> Candidates {
+    let (_, calls) = calls_of(operations);
+    let writes = || calls.iter().filter(|(.., call)| call.written.is_some() && !call.is_rejected);
+    let first_ended = writes().map(|(_, ended, _)| *ended).min().unwrap_or(u64::MAX);
+    let early = calls.iter().filter(|(began, ended, _)| *began <= first_ended && *ended < u64::MAX);
+    Candidates::guesses(early.filter_map(|timed @ (_, ended, call)| {
+        let found = call.found()?;
+        let may_be_source = |write: &(u64, u64, VersionedCall)| {
+            let (began, _, other) = write;
+            !std::ptr::eq(write, timed)
+                && began <= ended
+                && (found == never_observed() || other.written.as_ref() == Some(&found))
+        };
+        (!writes().any(may_be_source)).then_some(found)
+    }))
+}
+
+/// Returns the checker for a register that starts with any value, at any version.
+fn open(operations: &[Operation<'_>]) -> Linearizable {
+    let (model, calls) = calls_of(operations);
+    let accepted = || calls.iter().filter(|(.., call)| !call.is_rejected);
+    let first_end = |test: fn(&VersionedCall) -> bool| {
+        accepted().filter(|(.., call)| test(call)).map(|(_, ended, _)| *ended).min().unwrap_or(u64::MAX)
+    };
+    // After a write, the initial value no longer matters; after a result that shows the version, the initial version does not.
+    let overwritten_at = first_end(|call| call.written.is_some());
+    let version_known_at = first_end(|call| call.facts().any(|fact| matches!(fact, Fact::Version(_))));
+    let writes = accepted()
+        .filter(|(began, _, call)| *began <= version_known_at && call.written.is_some())
+        .count() as i64;
+    // Each of these first elements stands for all that no result shows.
+    let (mut values, mut versions) = (BTreeSet::from([never_observed()]), BTreeSet::from([i64::MAX / 2]));
+    for (began, _, call) in accepted() {
+        for fact in call.facts() {
+            if let (Fact::Value(value) | Fact::Etag(_, Some(value)), true) = (fact, *began <= overwritten_at)
+            {
+                values.insert(value.clone());
+            } else if let (Fact::Version(version), true) = (fact, *began <= version_known_at) {
+                versions.extend(version.saturating_sub(writes).max(0)..=(*version).min(i64::MAX / 2));
+            }
+        }
+    }
+    values.remove(&Value::Nil);
+    let present = values.iter().flat_map(|value| {
+        versions.iter().map(|&version| Versioned { version, ..VersionedRegister::new(value).init() })
+    });
+    let starts = present.chain([model.init()]).map(Belief::Exact).collect();
+    inference::open(model, starts)
+}
+
+impl Open for VersionedRegister {
+    /// The states that results can tell apart are all listed.
+    type Partial = Infallible;
+
+    fn learn(&self, partial: &Infallible, _: &VersionedCall) -> Vec<Belief<Versioned, Infallible>> {
+        match *partial {}
+    }
+}

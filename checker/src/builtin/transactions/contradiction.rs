@@ -1,0 +1,313 @@
+//! Finds and explains a cycle among the visibility [`relations`] and the write-order constraints.
+//!
+//! Detection takes O(nodes + edges). To find a short cycle, breadth-first searches then start from a limited number of writes in
+//! one strongly connected component.
+
+use labrys_search::budget::{Exhausted, Meter};
+use rustc_hash::FxHashMap;
+
+use labrys_history::Value;
+
+use super::accesses::{Accesses, Read};
+use super::cycles::Link;
+use super::explain;
+use super::graph::{Dependency, Graph};
+use super::history::{INITIAL, NONE};
+use super::seen::{Constraint, SessionOrders, operation_of, read_of, relations, write_of};
+use crate::support::json::to_json;
+use crate::types::verdict::{Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency};
+
+/// Maximum number of writes from which to search for a short cycle.
+const STARTS: usize = 64;
+/// Maximum number of operations that an explanation lists to show how a write became visible to a read.
+const NAMED_BETWEEN: usize = 4;
+
+/// A cycle of operations, each of which must precede the next.
+#[derive(Debug)]
+pub(super) struct Contradiction {
+    /// Each operation, with the kind of its edge to the next.
+    links: Vec<Link>,
+    /// The constraints on the cycle.
+    constraints: Vec<Constraint>,
+    /// Whether no shorter cycle exists in its component.
+    is_shortest: bool,
+}
+
+/// Whether all sessions must agree on the order of writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Orders {
+    One,
+    OnePerSession,
+}
+
+/// Returns a cycle, if any, formed by `constraints` and by the visibility that the session guarantees in `kept` require.
+/// `constraints` must be grouped by session.
+///
+/// # Errors
+/// Returns the limit that was reached.
+pub(super) fn find(
+    accesses: &Accesses,
+    kept: SessionOrders,
+    constraints: &[Constraint],
+    orders: Orders,
+    meter: &Meter<'_>,
+) -> Result<Option<Contradiction>, Exhausted> {
+    if let Some(constraint) = constraints.iter().find(|constraint| constraint.after == INITIAL) {
+        return Ok(Some(missed_write(accesses, kept, *constraint)));
+    }
+    let graph = order(accesses, kept, constraints, meter)?;
+    let parts = graph.cyclic_parts();
+    let Some(part) = parts.first() else { return Ok(None) };
+    if orders == Orders::One || constraints.is_empty() {
+        return Ok(Some(shortest(&graph, part, constraints)));
+    }
+    // A session can contradict itself only if one of its constraints lies within a component.
+    let mut part_of = vec![NONE; graph.nodes() as usize];
+    for (number, part) in (0..).zip(&parts) {
+        part.iter().for_each(|node| part_of[*node as usize] = number);
+    }
+    let is_in_part = |constraint: &Constraint| {
+        let [before, after] =
+            [constraint.before, constraint.after].map(|operation| part_of[write_of(operation) as usize]);
+        before == after && before != NONE
+    };
+    let session_of = |constraint: &Constraint| accesses.session_of(constraint.reader);
+    let by_session = constraints.chunk_by(|a, b| session_of(a) == session_of(b));
+    for of_session in by_session.filter(|of_session| of_session.iter().any(is_in_part)) {
+        let found = find(accesses, kept, of_session, Orders::One, meter)?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    // The visibility relation may be cyclic by itself.
+    find(accesses, kept, &[], Orders::One, meter)
+}
+
+/// Returns the known order of the writes. Each edge points from a node to an earlier one.
+fn order(
+    accesses: &Accesses,
+    kept: SessionOrders,
+    constraints: &[Constraint],
+    meter: &Meter<'_>,
+) -> Result<Graph, Exhausted> {
+    meter.check_time()?;
+    let mut edges = relations(accesses, kept);
+    for constraint in constraints {
+        edges.add(write_of(constraint.after), write_of(constraint.before), Dependency::WriteWrite);
+    }
+    // A read-modify-write follows the write that it read, under every guarantee.
+    for operation in 0..accesses.operation_count() {
+        for source in replaced(accesses, operation) {
+            edges.add(write_of(operation), write_of(source.writer), Dependency::WriteRead);
+        }
+    }
+    meter.check_memory(edges.bytes())?;
+    Ok(edges.into_graph())
+}
+
+/// Returns an operation's reads of keys that it also writes.
+fn replaced(accesses: &Accesses, operation: u32) -> impl Iterator<Item = &Read> {
+    let writes = accesses.writes(operation);
+    let reads = accesses.reads(operation).iter();
+    reads.filter(move |read| read.writer != INITIAL && writes.contains(&read.key))
+}
+
+/// Returns the contradiction for a read that misses a visible write.
+fn missed_write(accesses: &Accesses, kept: SessionOrders, constraint: Constraint) -> Contradiction {
+    let graph = relations(accesses, kept).into_graph();
+    let (reader, before) = (read_of(constraint.reader), write_of(constraint.before));
+    let mut steps = path(&graph, reader, before, None).unwrap_or_default();
+    steps.push((before, Dependency::ReadWrite));
+    Contradiction { links: links(&steps), constraints: vec![constraint], is_shortest: true }
+}
+
+/// Returns a short cycle in a strongly connected component.
+fn shortest(graph: &Graph, part: &[u32], constraints: &[Constraint]) -> Contradiction {
+    let writes = || part.iter().filter(|node| operation_of(**node).map(write_of) == Some(**node));
+    let cycles = writes().take(STARTS).filter_map(|start| path(graph, *start, *start, Some(part)));
+    let links = links(&cycles.min_by_key(|steps| links(steps).len()).unwrap_or_default());
+    let next = links.iter().cycle().skip(1);
+    let pairs: Vec<(u32, u32)> =
+        links.iter().zip(next).map(|(link, next)| (link.transaction, next.transaction)).collect();
+    let is_used = |constraint: &&Constraint| pairs.contains(&(constraint.before, constraint.after));
+    let constraints = constraints.iter().filter(is_used).copied().collect();
+    Contradiction { links, constraints, is_shortest: writes().count() <= STARTS }
+}
+
+/// Returns the path from `from` to `to` that passes through the fewest operations. Each entry is a node and the label of the edge
+/// that leaves it. If `part` is given, the path stays within those nodes.
+fn path(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u32, Dependency)>> {
+    let mut came_from: FxHashMap<u32, (u32, Dependency)> = FxHashMap::default();
+    // The current and the next BFS level.
+    let (mut level, mut next) = (vec![from], Vec::new());
+    loop {
+        let mut position = 0;
+        while let Some(&node) = level.get(position) {
+            position += 1;
+            for edge in graph.edges_of(node) {
+                if edge.to == to {
+                    return Some(steps(&came_from, from, (node, edge.label)));
+                }
+                let is_outside = part.is_some_and(|part| part.binary_search(&edge.to).is_err());
+                if edge.to == from || is_outside || came_from.contains_key(&edge.to) {
+                    continue;
+                }
+                came_from.insert(edge.to, (node, edge.label));
+                if operation_of(edge.to).is_some() { next.push(edge.to) } else { level.push(edge.to) }
+            }
+        }
+        if next.is_empty() {
+            return None;
+        }
+        level = std::mem::take(&mut next);
+    }
+}
+
+/// Reconstructs the path from `from` to `last`.
+fn steps(
+    came_from: &FxHashMap<u32, (u32, Dependency)>,
+    from: u32,
+    last: (u32, Dependency),
+) -> Vec<(u32, Dependency)> {
+    let mut steps = vec![last];
+    let mut node = last.0;
+    while node != from {
+        let before = came_from[&node];
+        steps.push(before);
+        node = before.0;
+    }
+    steps.reverse();
+    steps
+}
+
+/// Converts a cycle of backward edges into its operations in forward order.
+fn links(steps: &[(u32, Dependency)]) -> Vec<Link> {
+    let of_operation = |(node, label): &(u32, Dependency)| Some((operation_of(*node)?, *label));
+    let back: Vec<(u32, Dependency)> = steps.iter().filter_map(of_operation).collect();
+    let labels = back.iter().cycle().skip(back.len().saturating_sub(1)).map(|(_, label)| *label);
+    let mut links: Vec<Link> =
+        back.iter().zip(labels).map(|(&(transaction, _), label)| Link { transaction, label }).collect();
+    links.reverse();
+    links
+}
+
+/// Describes the operations of a history for explanations.
+pub(super) trait Describe {
+    /// Describes an operation: `write 3`.
+    fn operation(&self, operation: u32) -> InvolvedTransaction;
+    /// Names the process that executed an operation.
+    fn process(&self, operation: u32) -> String;
+    /// Returns a key; nil if the history has a single register.
+    fn key(&self, key: u32) -> &Value;
+    /// Returns the value that `operation` wrote to `key`.
+    fn value(&self, operation: u32, key: u32) -> Option<&Value>;
+}
+
+impl Contradiction {
+    /// Names the anomaly: `G1c-process` if operations saw each other's effects, `stale-read` if one session missed a write, and
+    /// `incompatible-order` if sessions disagree on the order of writes.
+    fn name(&self, accesses: &Accesses) -> Anomaly {
+        let mut sessions = self.constraints.iter().map(|constraint| accesses.chain(constraint.reader));
+        let Some(first) = sessions.next() else { return Anomaly::G1cProcess };
+        if sessions.all(|session| session == first) { Anomaly::StaleRead } else { Anomaly::IncompatibleOrder }
+    }
+
+    /// Converts the contradiction to evidence.
+    pub fn evidence(
+        &self,
+        accesses: &Accesses,
+        kept: SessionOrders,
+        violates: &str,
+        describer: &dyn Describe,
+    ) -> IsolationAnomaly {
+        let graph = relations(accesses, kept).into_graph();
+        IsolationAnomaly {
+            violates: vec![violates.to_owned()],
+            is_shortest: self.is_shortest,
+            ..explain::contradiction(
+                self.name(accesses),
+                &self.links,
+                |operation| describer.operation(operation),
+                |link, later, names| self.dependency(accesses, &graph, link, later, names, describer),
+            )
+        }
+    }
+
+    /// Explains why the operation of `link` precedes `later`.
+    fn dependency(
+        &self,
+        accesses: &Accesses,
+        graph: &Graph,
+        link: Link,
+        later: u32,
+        [first, second]: [&str; 2],
+        describer: &dyn Describe,
+    ) -> TransactionDependency {
+        let earlier = link.transaction;
+        let because = |reason| TransactionDependency::new(link.label.kind(), reason);
+        // `sentence` receives the written value and the key as text.
+        let of_write = |writer: u32, key: u32, sentence: &dyn Fn(&Value, &str) -> String| {
+            let (value, key) = (describer.value(writer, key).unwrap_or(&Value::Nil), describer.key(key));
+            let place = if key.is_nil() { "the register".to_owned() } else { format!("key {key}") };
+            TransactionDependency {
+                key: to_json(key),
+                value: to_json(value),
+                ..because(sentence(value, &place))
+            }
+        };
+        let between = |constraint: &&Constraint| (constraint.before, constraint.after) == (earlier, later);
+        match (link.label, self.constraints.iter().find(between)) {
+            (Dependency::WriteRead, _) => {
+                let shows = |read: &&Read| accesses.shown(read).contains(&earlier);
+                let key = accesses.reads(later).iter().find(shows).map_or(0, |read| read.key);
+                of_write(earlier, key, &|value, key| {
+                    format!("{second} read {value} from {key}, which {first} wrote")
+                })
+            }
+            (Dependency::WriteWrite, Some(Constraint { after, reader, key, .. })) if reader == after => {
+                of_write(later, *key, &|value, key| {
+                    format!("{second} wrote {value} to {key} after {first}, by the per-key order of --assume")
+                })
+            }
+            (Dependency::WriteWrite, Some(constraint)) => {
+                let reader = describer.operation(constraint.reader).operation;
+                let (between, mut context) = through(graph, *constraint, describer);
+                context.push(reader);
+                let sentence = |value: &Value, key: &str| {
+                    format!("#{reader} read {value} from {key}, but must have seen {first}{between}")
+                };
+                TransactionDependency { context, ..of_write(later, constraint.key, &sentence) }
+            }
+            (Dependency::ReadWrite, _) => {
+                let key = self.constraints.first().map_or(0, |constraint| constraint.key);
+                of_write(later, key, &|value, key| {
+                    format!("{first} did not see {value}, which {second} wrote to {key}")
+                })
+            }
+            (Dependency::Realtime, _) => because(format!("{first} ended before {second} began")),
+            (Dependency::Process | Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite, _) => {
+                because(format!("process {} executed {first} before {second}", describer.process(earlier)))
+            }
+        }
+    }
+}
+
+/// Returns a phrase about the operations through which a write is visible to a read, and the operations that it names.
+fn through(graph: &Graph, constraint: Constraint, describer: &dyn Describe) -> (String, Vec<u64>) {
+    let steps = path(graph, read_of(constraint.reader), write_of(constraint.before), None);
+    let between: Vec<u64> = steps
+        .unwrap_or_default()
+        .iter()
+        .skip(1)
+        .filter_map(|(node, _)| operation_of(*node))
+        .map(|operation| describer.operation(operation).operation)
+        .collect();
+    match between.len() {
+        0 => (String::new(), between),
+        1..=NAMED_BETWEEN => {
+            let names: Vec<String> = between.iter().map(|index| format!("#{index}")).collect();
+            (format!(" through {}", names.join(" and ")), between)
+        }
+        more => (format!(" through {more} other operations"), Vec::new()),
+    }
+}

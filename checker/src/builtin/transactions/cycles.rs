@@ -1,0 +1,362 @@
+//! Finds cycles in the dependency graph, most severe first.
+//!
+//! Each strongly connected component is searched for each shape of cycle (G0, G1c and so on) in order of severity. A shape is
+//! skipped if the cycles already found in that component violate every level that it would violate. So the report shows each
+//! component's worst cycles rather than all their consequences. A cycle that needs process or real-time edges is weaker evidence,
+//! and is reported only if it violates a level that nothing else does.
+//!
+//! # Existence
+//!
+//! A cycle of a given shape is a cycle in a product graph, whose nodes also record whether they were entered by an anti-dependency.
+//! Whether that graph has a cycle is decided in O(nodes + edges). For [`Shape::GNonadjacent`], a node entered by an anti-dependency
+//! has no outgoing anti-dependency; this is also the criterion for snapshot isolation (Cerone and Gotsman, "Analysing snapshot
+//! isolation", J. ACM 2018). [`Shape::GSingle`] has no such criterion, and is decided by a bounded search.
+//!
+//! # Shortest cycles
+//!
+//! A breadth-first search starts from each transaction that has an outgoing edge of the kind that defines the shape, e.g. an
+//! anti-dependency for G2. It stops at the length of the shortest cycle found so far. That is O(transactions · edges) at worst, so
+//! the number of edges visited is limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
+//! shortest. The limit always suffices to find one cycle if any exists, except for G-single.
+
+use labrys_search::budget::{Exhausted, Meter, Pace};
+
+use super::anomalies::{Order, Phenomenon, Shape};
+use super::consistency::{Level, Levels};
+use super::graph::{Dependency, Edge, Graph, strongly_connected};
+use super::history::NONE;
+
+/// The number of edges that the search for one shape in one component may visit. Very large components get more.
+const EDGES_PER_SEARCH: usize = 1 << 26;
+
+/// A transaction on a cycle, and the kind of its edge to the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Link {
+    pub transaction: u32,
+    pub label: Dependency,
+}
+
+/// A dependency cycle.
+#[derive(Debug)]
+pub(super) struct Cycle {
+    pub anomaly: Phenomenon,
+    pub links: Vec<Link>,
+    /// Whether the component has no shorter cycle of this shape.
+    pub is_shortest: bool,
+}
+
+/// The result of [`find`].
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub cycles: Vec<Cycle>,
+    /// Levels that an undiscovered cycle may violate.
+    pub undecided: Levels,
+    /// The search that was cut short, and why.
+    pub given_up: Option<(Phenomenon, Exhausted)>,
+}
+
+/// Finds the cycles of `graph` that use only `orders`. `violated` holds the levels that other anomalies violate.
+pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Meter<'_>) -> Found {
+    let parts = graph.cyclic_parts();
+    let mut numbers = vec![NONE; graph.nodes() as usize];
+    let mut by_part = vec![Levels::default(); parts.len()];
+    let mut violated = violated;
+    let mut found = Found::default();
+    for &order in orders {
+        for (nodes, of_part) in parts.iter().zip(&mut by_part) {
+            let mut part: Option<Graph> = None;
+            for shape in Shape::ALL {
+                let anomaly = Phenomenon::Cycle(shape, order);
+                let known = if order == Order::Data { *of_part } else { violated };
+                if anomaly.violated().without(known).is_empty() {
+                    continue;
+                }
+                let part = part.get_or_insert_with(|| graph.part(nodes, &mut numbers));
+                let (links, exhausted) = Search::new(part, shape, order).shortest(meter);
+                if let Some(links) = links {
+                    let links = without_repetition(links);
+                    let anomaly = anomaly_of(&links);
+                    *of_part = of_part.union(anomaly.violated());
+                    violated = violated.union(anomaly.violated());
+                    let of_graph =
+                        |link: Link| Link { transaction: nodes[link.transaction as usize], ..link };
+                    let links = links.into_iter().map(of_graph).collect();
+                    found.cycles.push(Cycle { anomaly, links, is_shortest: exhausted.is_none() });
+                } else if let Some(exhausted) = exhausted {
+                    found.undecided = found.undecided.union(anomaly.violated());
+                    found.given_up.get_or_insert((anomaly, exhausted));
+                }
+                if let Some(exhausted) = exhausted.filter(|exhausted| *exhausted != Exhausted::Steps) {
+                    // Out of time: any shape not yet searched may exist.
+                    found.undecided = Levels::of(Level::all());
+                    found.given_up = Some((anomaly, exhausted));
+                    return found;
+                }
+            }
+        }
+    }
+    found
+}
+
+/// When a cycle may take a further anti-dependency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Further {
+    Never,
+    /// Only if the previous edge was not an anti-dependency.
+    Apart,
+    Always,
+}
+
+impl Shape {
+    /// Returns the characteristic dependencies: every cycle of this shape has at least one of them.
+    fn characteristic(self) -> u8 {
+        match self {
+            Shape::G0 => Dependency::WriteWrite.bit(),
+            Shape::G1c => Dependency::WriteRead.bit() | Dependency::UnconfirmedWriteWrite.bit(),
+            Shape::GSingle | Shape::GNonadjacent | Shape::G2 => Dependency::ReadWrite.bit(),
+        }
+    }
+
+    /// Returns whether anti-dependencies must not be adjacent.
+    fn keeps_apart(self) -> bool {
+        matches!(self, Shape::GSingle | Shape::GNonadjacent)
+    }
+}
+
+impl Order {
+    /// Returns the set of dependencies that this order adds.
+    fn bits(self) -> u8 {
+        match self {
+            Order::Data => 0,
+            Order::Process => Dependency::Process.bit(),
+            // When timestamps tie, only process order orders a process's transactions.
+            Order::Realtime => Dependency::Realtime.bit() | Dependency::Process.bit(),
+        }
+    }
+}
+
+/// The search for one shape in one strongly connected component.
+///
+/// It runs on the product graph, whose nodes are called *vertices*. A vertex is twice the node ID, plus one if the last edge was an
+/// anti-dependency that must not be followed by another one.
+struct Search<'g> {
+    graph: &'g Graph,
+    shape: Shape,
+    /// The set of allowed dependencies, other than anti-dependencies.
+    allowed: u8,
+    further: Further,
+    /// The strongly connected component of each vertex. Cycles stay within one.
+    component: Vec<u32>,
+    /// For each vertex, the last round that reached it; a round is one breadth-first search. `before` holds its BFS parent.
+    reached: Vec<u32>,
+    before: Vec<(u32, Dependency)>,
+    round: u32,
+}
+
+impl<'g> Search<'g> {
+    fn new(graph: &'g Graph, shape: Shape, order: Order) -> Search<'g> {
+        let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.characteristic() };
+        let further = match shape {
+            Shape::G0 | Shape::G1c => Further::Never,
+            // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the same components.
+            Shape::GSingle | Shape::GNonadjacent => Further::Apart,
+            Shape::G2 => Further::Always,
+        };
+        let vertices = 2 * graph.nodes();
+        let mut search = Search {
+            graph,
+            shape,
+            allowed: Dependency::WriteWrite.bit() | reads | order.bits(),
+            further,
+            component: Vec::new(),
+            reached: vec![0; vertices as usize],
+            before: vec![(NONE, Dependency::WriteWrite); vertices as usize],
+            round: 0,
+        };
+        let next = |vertex: u32, edge: &mut u32| {
+            while let Some(&taken) = graph.edges_of(vertex / 2).get(*edge as usize) {
+                *edge += 1;
+                if let Some(to) = search.step(vertex, taken) {
+                    return Some(to);
+                }
+            }
+            None
+        };
+        let component = strongly_connected(vertices, next);
+        search.component = component;
+        if shape == Shape::GSingle {
+            search.further = Further::Never;
+        }
+        search
+    }
+
+    /// Returns the vertex that `edge` leads to, if this shape allows it.
+    fn step(&self, vertex: u32, edge: Edge) -> Option<u32> {
+        let is_junction = vertex / 2 >= self.graph.transactions;
+        let after_anti_dependency = vertex % 2;
+        let state = if is_junction {
+            // A junction continues the same dependency.
+            after_anti_dependency
+        } else if edge.label.bit() & self.allowed != 0 {
+            0
+        } else if edge.label == Dependency::ReadWrite {
+            match self.further {
+                Further::Apart if after_anti_dependency == 0 => 1,
+                Further::Always => 0,
+                Further::Apart | Further::Never => return None,
+            }
+        } else {
+            return None;
+        };
+        Some(2 * edge.to + state)
+    }
+
+    /// Returns the shortest cycle found, and the limit that cut the search short, if any.
+    fn shortest(&mut self, meter: &Meter<'_>) -> (Option<Vec<Link>>, Option<Exhausted>) {
+        // Always enough to find one cycle.
+        let mut steps = Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * self.graph.size()) };
+        // A shorter cycle would have a different shape.
+        let fewest = if self.shape == Shape::GNonadjacent { 4 } else { 2 };
+        let mut best: Option<Vec<Link>> = None;
+        for transaction in 0..self.graph.transactions {
+            let limit = best.as_ref().map_or(usize::MAX, Vec::len);
+            if limit <= fewest {
+                break;
+            }
+            match self.through(transaction, limit, &mut steps) {
+                Ok(cycle) => best = cycle.or(best),
+                Err(exhausted) => return (best, Some(exhausted)),
+            }
+        }
+        (best, None)
+    }
+
+    /// Returns a shortest cycle of fewer than `limit` transactions that leaves `first` by a characteristic edge.
+    fn through(
+        &mut self,
+        first: u32,
+        limit: usize,
+        steps: &mut Steps<'_>,
+    ) -> Result<Option<Vec<Link>>, Exhausted> {
+        self.round += 1;
+        let (graph, start, characteristic) = (self.graph, 2 * first, self.shape.characteristic());
+        let state = u32::from(self.shape.keeps_apart());
+        // The current and the next BFS level.
+        let (mut level, mut next) = (Vec::new(), Vec::new());
+        steps.take(graph.edges_of(first).len())?;
+        for edge in graph.edges_of(first).iter().filter(|edge| edge.label.bit() & characteristic != 0) {
+            self.reach(2 * edge.to + state, start, edge.label, &mut level, &mut next);
+        }
+        let mut transactions = 1;
+        loop {
+            // Junctions do not count towards the length of a cycle, so the loop appends them to the current level.
+            let mut position = 0;
+            while let Some(&vertex) = level.get(position) {
+                position += 1;
+                steps.take(graph.edges_of(vertex / 2).len())?;
+                for &edge in graph.edges_of(vertex / 2) {
+                    match self.step(vertex, edge) {
+                        Some(to) if to == start => return Ok(Some(self.path(vertex, edge.label, start))),
+                        Some(to) => self.reach(to, vertex, edge.label, &mut level, &mut next),
+                        None => {}
+                    }
+                }
+            }
+            transactions += 1;
+            if next.is_empty() || transactions >= limit {
+                return Ok(None);
+            }
+            level = std::mem::take(&mut next);
+        }
+    }
+
+    /// Enqueues `to`, unless it was reached before or lies in another component.
+    fn reach(&mut self, to: u32, from: u32, label: Dependency, level: &mut Vec<u32>, next: &mut Vec<u32>) {
+        let vertex = to as usize;
+        if self.reached[vertex] == self.round || self.component[vertex] != self.component[from as usize] {
+            return;
+        }
+        self.reached[vertex] = self.round;
+        self.before[vertex] = (from, label);
+        if to / 2 < self.graph.transactions { next.push(to) } else { level.push(to) }
+    }
+
+    /// Reconstructs the cycle from `start` to `last`, which an edge with `label` closes.
+    fn path(&self, last: u32, label: Dependency, start: u32) -> Vec<Link> {
+        let (mut vertex, mut label) = (last, label);
+        let mut links = Vec::new();
+        loop {
+            if vertex / 2 < self.graph.transactions {
+                links.push(Link { transaction: vertex / 2, label });
+            }
+            if vertex == start {
+                break;
+            }
+            (vertex, label) = self.before[vertex as usize];
+        }
+        links.reverse();
+        links
+    }
+}
+
+/// A step budget.
+pub(super) struct Steps<'m> {
+    pub pace: Pace<'m>,
+    pub left: usize,
+}
+
+impl Steps<'_> {
+    /// Consumes `steps`.
+    pub fn take(&mut self, steps: usize) -> Result<(), Exhausted> {
+        self.pace.work(steps)?;
+        self.left = self.left.checked_sub(steps).ok_or(Exhausted::Steps)?;
+        Ok(())
+    }
+}
+
+/// Returns whether no two anti-dependencies of a cycle are adjacent.
+fn is_nonadjacent(links: &[Link]) -> bool {
+    let is_rw = |link: &Link| link.label == Dependency::ReadWrite;
+    let next = links.iter().cycle().skip(1);
+    !links.iter().zip(next).any(|(link, next)| is_rw(link) && is_rw(next))
+}
+
+/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits there into two closed walks. If the original
+/// walk has no adjacent anti-dependencies, the same is true of at least one of the two, and that one is kept.
+fn without_repetition(mut links: Vec<Link>) -> Vec<Link> {
+    while let Some((first, second)) = repetition(&links) {
+        let inner: Vec<Link> = links.drain(first..second).collect();
+        if !is_nonadjacent(&links) {
+            links = inner;
+        }
+    }
+    links
+}
+
+/// Returns two positions of the same transaction, if there are any.
+fn repetition(links: &[Link]) -> Option<(usize, usize)> {
+    let mut seen: Vec<(u32, u32)> = links.iter().map(|link| link.transaction).zip(0..).collect();
+    seen.sort_unstable();
+    let twice = seen.windows(2).find(|pair| pair[0].0 == pair[1].0)?;
+    Some((twice[0].1 as usize, twice[1].1 as usize))
+}
+
+/// Classifies a cycle by its edges.
+fn anomaly_of(links: &[Link]) -> Phenomenon {
+    let count = |label: Dependency| links.iter().filter(|link| link.label == label).count();
+    let shape = match count(Dependency::ReadWrite) {
+        0 if links.iter().any(|link| link.label.bit() & Shape::G1c.characteristic() != 0) => Shape::G1c,
+        0 => Shape::G0,
+        1 => Shape::GSingle,
+        _ if is_nonadjacent(links) => Shape::GNonadjacent,
+        _ => Shape::G2,
+    };
+    let order = if count(Dependency::Realtime) > 0 {
+        Order::Realtime
+    } else if count(Dependency::Process) > 0 {
+        Order::Process
+    } else {
+        Order::Data
+    };
+    Phenomenon::Cycle(shape, order)
+}

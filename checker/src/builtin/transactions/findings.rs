@@ -1,0 +1,174 @@
+//! Collects the anomalies of a history, and derives the verdict on an isolation level.
+
+use serde_json::json;
+
+use super::Isolation;
+use super::anomalies::Phenomenon;
+use super::consistency::{Level, Levels};
+use super::explain;
+use super::history::Transactions;
+use crate::types::verdict::{
+    Anomaly, CheckVerdict, Evidence, IsolationAnomaly, LevelsVerdict, Validity, statistics,
+};
+
+/// Maximum number of instances of each anomaly in the evidence. The statistics count all of them.
+const CASES_SHOWN: usize = 10;
+
+/// The results of an isolation check.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Sorted by severity.
+    cases: Vec<(Phenomenon, Cases)>,
+    /// Evidence from the exact check (`decider`) that the requested level is violated, although no named anomaly shows it.
+    pub violation: Option<Evidence>,
+    /// Levels whose check did not finish.
+    undecided: Levels,
+    /// The reason why the first unfinished check stopped.
+    given_up: Option<String>,
+    /// Whether any transaction read or overwrote another's write.
+    pub has_dependencies: bool,
+    /// Number of written values whose place in the version order is unknown.
+    pub unordered: usize,
+    /// The first value that was read although no transaction wrote it, e.g. `key 3 held 7`. It is assumed to predate the history.
+    pub held_before: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Cases {
+    number: u64,
+    shown: Vec<IsolationAnomaly>,
+}
+
+impl Findings {
+    /// Records an instance of `anomaly`. `case` returns its transactions, and a description that calls them T1, T2 and
+    /// so on.
+    pub fn add(
+        &mut self,
+        transactions: &Transactions<'_>,
+        anomaly: Phenomenon,
+        case: impl FnOnce() -> (Vec<u32>, String),
+    ) {
+        self.add_evidence(anomaly, || {
+            let (involved, what) = case();
+            explain::case(transactions, anomaly, &involved, what)
+        });
+    }
+
+    /// Records an instance with its own evidence.
+    pub fn add_evidence(&mut self, anomaly: Phenomenon, evidence: impl FnOnce() -> IsolationAnomaly) {
+        let cases = self.cases_of(anomaly);
+        cases.number += 1;
+        if cases.shown.len() < CASES_SHOWN {
+            cases.shown.push(evidence());
+        }
+    }
+
+    fn cases_of(&mut self, anomaly: Phenomenon) -> &mut Cases {
+        let position = self.cases.partition_point(|(other, _)| *other < anomaly);
+        if self.cases.get(position).is_none_or(|(other, _)| *other != anomaly) {
+            self.cases.insert(position, (anomaly, Cases::default()));
+        }
+        &mut self.cases[position].1
+    }
+
+    /// Marks `levels` as undecided.
+    pub fn give_up(&mut self, levels: Levels, why: String) {
+        self.undecided = self.undecided.union(levels);
+        self.given_up.get_or_insert(why);
+    }
+
+    /// Returns all levels that the anomalies violate.
+    pub fn violated(&self) -> Levels {
+        self.cases.iter().map(|(anomaly, _)| anomaly.violated()).fold(Levels::default(), Levels::union)
+    }
+
+    /// Returns the levels that are violated or undecided.
+    pub fn doubtful(&self) -> Levels {
+        self.violated().union(self.undecided)
+    }
+
+    /// Returns the most severe anomaly that violates `level`.
+    pub fn worst(&self, level: Level) -> Option<&IsolationAnomaly> {
+        let cases = self.cases.iter().filter(|(anomaly, _)| anomaly.violated().contains(level));
+        cases.flat_map(|(_, cases)| &cases.shown).next()
+    }
+
+    /// Returns the verdict on `level`.
+    pub fn verdict(self, level: Level) -> CheckVerdict {
+        let mut violated = self.violated();
+        let (validity, reason) = if let Some(violation) = &self.violation {
+            violated = violated.union(Levels::of([level]).with_stronger());
+            let what = violation.statement().map_or("", |(what, _)| what);
+            (Validity::Invalid, format!("The transactions violate {level}: {what}."))
+        } else if violated.contains(level) {
+            (Validity::Invalid, self.reason(level, violated))
+        } else if let Some(given_up) = self.given_up.as_ref()
+            && self.undecided.contains(level)
+        {
+            (Validity::Unknown, format!("no violation of {level} was found, but {given_up}"))
+        } else if !self.has_dependencies {
+            let reason = "nothing was checked: no transaction read or overwrote another's write";
+            (Validity::Unknown, reason.to_owned())
+        } else {
+            (Validity::Valid, String::new())
+        };
+        let numbers: serde_json::Map<String, serde_json::Value> = self
+            .cases
+            .iter()
+            .map(|(anomaly, cases)| (Anomaly::from(*anomaly).to_string(), cases.number.into()))
+            .collect();
+        let weakest = violated.weakest();
+        let levels = Some(LevelsVerdict {
+            requested: level.name().to_owned(),
+            violated: weakest.names().into_iter().map(str::to_owned).collect(),
+            satisfied: Vec::new(),
+            unordered_values: self.unordered as u64,
+        });
+        let statistics = statistics(vec![
+            ("anomalies", numbers.into()),
+            ("also-not", json!(violated.without(weakest).names())),
+        ]);
+        let anomalies = self.cases.into_iter().flat_map(|(anomaly, cases)| {
+            let is_allowed = !anomaly.violated().contains(level);
+            cases
+                .shown
+                .into_iter()
+                .map(move |case| Evidence::Anomaly(IsolationAnomaly { is_allowed, ..case }))
+        });
+        CheckVerdict {
+            checker: Isolation::NAME.to_owned(),
+            validity,
+            reason,
+            partitions: Vec::new(),
+            evidence: self.violation.into_iter().chain(anomalies).collect(),
+            levels,
+            held_before: Vec::from_iter(self.held_before),
+            not_checked: Vec::new(),
+            statistics,
+        }
+    }
+
+    /// Summarizes the anomalies that violate `level`: the weakest levels that they violate, the most severe instance, and the
+    /// strongest levels that may still hold.
+    fn reason(&self, level: Level, violated: Levels) -> String {
+        let anomalies = self.cases.iter().map(|(anomaly, _)| *anomaly);
+        let anomalies = anomalies.filter(|anomaly| anomaly.violated().contains(level));
+        let names: Vec<String> =
+            anomalies.clone().map(|anomaly| Anomaly::from(anomaly).to_string()).collect();
+        let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
+        let weakest = of_these.weakest().names().join(" and ");
+        let mut left = level.included().without(violated).without(self.undecided).strongest().names();
+        // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's lattice does not record this; see
+        // Cerone and Gotsman, cited in `decider.rs`.
+        if violated.contains(Level::expect_named("consistent-view")) {
+            left.retain(|name| *name != "parallel-snapshot-isolation");
+        }
+        let left = match left.as_slice() {
+            [] => String::new(),
+            names => format!(" The history may still satisfy {}.", names.join(" or ")),
+        };
+        let what =
+            self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));
+        format!("The transactions violate {weakest} ({}).{what}{left}", names.join(", "))
+    }
+}

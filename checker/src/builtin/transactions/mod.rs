@@ -1,0 +1,308 @@
+//! Checks the isolation level of a transactional history.
+//!
+//! Transactions append to lists or write to registers, and written values are unique per key ([`DataModel`]). Every read
+//! therefore identifies the transactions whose effects it observed, which gives a dependency graph. A cycle in the
+//! graph is an anomaly, and each anomaly violates some levels. This is the method of Elle (Kingsbury and Alvaro, "Elle:
+//! inferring isolation anomalies from experimental observations", VLDB 2020), with the definitions of Adya 1999 and
+//! Elle's names.
+//!
+//! Every reported anomaly is real. Lists reveal their version order, so a list history without anomalies is (strictly)
+//! serializable. In two cases a level can be violated without any anomaly: registers reveal their version order only in part, and
+//! some violations of weaker levels are not among Elle's anomalies. `decider` settles both cases. If values are not unique,
+//! [`AnomaliesFirst`] falls back to a linearizability search.
+//!
+//! O(n log n) for serializable list histories, at any concurrency.
+//!
+//! - `history` flattens the transactions; `within` checks each one by itself.
+//! - `list_append` and `rw_register` infer version orders and dependencies.
+//! - `graph` is the dependency graph; `cycles` finds its most severe cycles.
+//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `findings` and `explain` build the
+//!   verdict.
+//! - `counterexample` reduces an invalid history to a small one.
+//!
+//! [`sessions`] checks session guarantees for single reads and writes. It shares `accesses`, `seen`, `contradiction`, `sequence`
+//! and `polygraph` with the decider. These five modules and `real_time` do not look at values, only at which operation read from
+//! which (the reads-from relation).
+
+mod accesses;
+mod anomalies;
+mod anomalies_first;
+pub mod consistency;
+mod contradiction;
+mod counterexample;
+mod cycles;
+pub(crate) mod data_models;
+mod decider;
+mod explain;
+mod findings;
+mod graph;
+mod history;
+mod list_append;
+mod polygraph;
+mod real_time;
+mod rw_register;
+mod seen;
+mod sequence;
+pub mod sessions;
+mod within;
+
+use labrys_history::{History, Value};
+use labrys_search::budget::{Account, Budget, Exhausted, Meter};
+
+pub use anomalies::{Order, Phenomenon, Shape};
+pub use anomalies_first::AnomaliesFirst;
+use consistency::{Level, Levels};
+pub use counterexample::Counterexample;
+use explain::VersionOrder;
+use findings::Findings;
+use graph::{Dependency, Edges};
+use history::{Action, Transactions};
+use list_append::Lists;
+pub use rw_register::Assumption;
+use rw_register::Registers;
+
+pub use crate::builtin::declaration::DataModel;
+use crate::builtin::models::{ModelChoiceError, wrong_initial};
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::initial::Initial;
+use crate::types::model::ModelError;
+use crate::types::verdict::{Anomaly, CheckVerdict};
+
+impl DataModel {
+    /// All data models.
+    pub const ALL: [DataModel; 2] = [DataModel::ListAppend, DataModel::RwRegister];
+
+    /// Returns the name on the command line, as in Elle.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.declaration().name
+    }
+
+    /// Returns the first data model under which all operations are transactions with unique writes. Only the
+    /// first `sample_size` operations of each independent key are examined.
+    #[must_use]
+    pub fn meant_by(history: &History, sample_size: usize) -> Option<DataModel> {
+        let groups = history.by_key();
+        let is_meant = |data: &DataModel| {
+            let mut read = groups.iter().map(|(_, operations)| {
+                let first = operations.iter().take(sample_size).cloned().collect();
+                Transactions::read_steps(*data, first, &Initial::Unknown)
+            });
+            read.all(|transactions| transactions.is_ok())
+        };
+        if groups.is_empty() { None } else { DataModel::ALL.into_iter().find(is_meant) }
+    }
+
+    /// Returns the error that prevents parsing the history as transactions, if any. It is parsed as lists if it has appends, and
+    /// otherwise as registers.
+    #[must_use]
+    pub fn obstacle(history: &History) -> Option<ModelError> {
+        let is_append = |step| matches!(DataModel::ListAppend.parts(step), Some((Action::Write, ..)));
+        history.by_key().into_iter().find_map(|(_, operations)| {
+            let mut steps =
+                operations.iter().filter_map(|operation| operation.value().as_sequence()).flatten();
+            let data = if steps.any(is_append) { DataModel::ListAppend } else { DataModel::RwRegister };
+            Transactions::read_steps(data, operations, &Initial::Unknown).err()
+        })
+    }
+
+    /// Parses a micro-operation into its action, key and value.
+    fn parts(self, step: &Value) -> Option<(Action, &Value, &Value)> {
+        let (f, key, value) = match step.as_sequence()? {
+            [f, key] => (f, key, &Value::Nil),
+            [f, key, value] => (f, key, value),
+            _ => return None,
+        };
+        let action = match (self, f.as_name()?) {
+            (_, "r" | "read") => Action::Read,
+            (DataModel::ListAppend, "append") | (DataModel::RwRegister, "w" | "write") => Action::Write,
+            _ => return None,
+        };
+        Some((action, key, value))
+    }
+
+    /// Returns the name of the writing micro-operation.
+    fn verb(self) -> &'static str {
+        match self {
+            DataModel::ListAppend => "append",
+            DataModel::RwRegister => "write",
+        }
+    }
+}
+
+/// Appended to the reason when the budget runs out.
+const ADVICE: &str = "raise --check-time-limit, or check a shorter history";
+
+/// The `isolation` checker.
+#[derive(Clone, Debug)]
+pub struct Isolation {
+    /// The data model.
+    pub data: DataModel,
+    /// The required isolation level.
+    pub level: Level,
+    /// The initial state. Lists must be empty or unknown.
+    pub initial: Initial,
+    /// The assumption used to infer the version order of registers.
+    pub assumption: Assumption,
+}
+
+impl Isolation {
+    /// The name of this checker.
+    pub const NAME: &'static str = "isolation";
+
+    /// Returns a check for strict serializability, starting from an empty database.
+    #[must_use]
+    pub fn of(data: DataModel) -> Isolation {
+        let initial = Initial::Value(Value::Nil);
+        Isolation { data, level: Level::default(), initial, assumption: Assumption::default() }
+    }
+
+    /// Returns the kinds of edges that a cycle may use at this level: always data dependencies, plus process order and real-time
+    /// order if the level guarantees them.
+    fn orders(&self) -> Vec<Order> {
+        let includes = |name| self.level.included().contains(Level::expect_named(name));
+        let mut orders = vec![Order::Data];
+        orders.extend(includes("strong-session-read-uncommitted").then_some(Order::Process));
+        orders.extend(includes("strong-read-uncommitted").then_some(Order::Realtime));
+        orders
+    }
+
+    /// Returns the initial state of the database under an independent key.
+    ///
+    /// # Errors
+    /// Fails if lists are not initially empty.
+    fn initial_of(&self, key: Option<&Value>) -> Result<Initial, ModelChoiceError> {
+        let initial = self.initial.under(key);
+        match &initial {
+            Initial::Value(value)
+                if self.data == DataModel::ListAppend
+                    && history::elements(value).is_none_or(|elements| !elements.is_empty()) =>
+            {
+                Err(wrong_initial(self.data.name(), "nil, [] or unknown", value))
+            }
+            _ => Ok(initial),
+        }
+    }
+
+    /// Records all anomalies in `findings`. Returns the version order if the values are lists.
+    fn find_anomalies(
+        &self,
+        transactions: &mut Transactions<'_>,
+        findings: &mut Findings,
+        meter: &Meter<'_>,
+    ) -> Result<Option<Lists>, Exhausted> {
+        meter.check_memory(transactions.bytes())?;
+        let is_initial_known = matches!(self.initial, Initial::Value(_) | Initial::ByKey(_));
+        let has_lists = self.data == DataModel::ListAppend;
+        let lists = has_lists.then(|| Lists::infer(transactions, is_initial_known, findings));
+        let accesses = within::accesses(transactions, is_initial_known, findings);
+        within::find_lost_updates(transactions, &accesses, findings);
+        if !is_initial_known && findings.held_before.is_none() {
+            let unwritten = transactions.versions.iter().find(|version| version.writer == history::NONE);
+            findings.held_before = unwritten.map(|version| {
+                format!(
+                    "key {} held {}",
+                    transactions.keys[version.key as usize],
+                    explain::brief(version.value)
+                )
+            });
+        }
+        let mut edges = Edges::new(transactions.operations.len());
+        if let Some(lists) = &lists {
+            // Free memory for the graph.
+            drop(accesses);
+            transactions.free_lookup_tables();
+            lists.add_dependencies(transactions, &mut edges, findings);
+            self.find_cycles(transactions, lists, edges, findings, meter)?;
+        } else {
+            if !is_initial_known {
+                within::find_initial_values(transactions, findings);
+            }
+            let registers = Registers::infer(transactions, &accesses, self.assumption, findings);
+            registers.add_dependencies(transactions, &accesses, &mut edges);
+            self.find_cycles(transactions, &registers, edges, findings, meter)?;
+        }
+        Ok(lists)
+    }
+
+    fn find_cycles(
+        &self,
+        transactions: &Transactions<'_>,
+        order: &dyn VersionOrder,
+        mut edges: Edges,
+        findings: &mut Findings,
+        meter: &Meter<'_>,
+    ) -> Result<(), Exhausted> {
+        meter.check_time()?;
+        // Test this before adding process and real-time edges, which relate all transactions.
+        findings.has_dependencies |= edges.relate_transactions(self.data == DataModel::ListAppend);
+        let orders = self.orders();
+        // These edges are added after the data dependencies, so that the search for cycles tries data dependencies first: they make
+        // better explanations.
+        if orders.contains(&Order::Process) {
+            edges.add_order_of_processes(transactions);
+        }
+        if orders.contains(&Order::Realtime) {
+            edges.add_order_of_real_time(transactions);
+        }
+        let mut account = Account::open(meter);
+        account.set(transactions.bytes() + edges.bytes())?;
+        let found = cycles::find(&edges.into_graph(), &orders, findings.violated(), meter);
+        for cycle in &found.cycles {
+            findings.add_evidence(cycle.anomaly, || explain::cycle(transactions, order, cycle));
+        }
+        if let Some((anomaly, exhausted)) = found.given_up {
+            let anomaly = Anomaly::from(anomaly);
+            findings.give_up(found.undecided, format!("{exhausted} while looking for {anomaly}: {ADVICE}"));
+        }
+        Ok(())
+    }
+}
+
+impl Checker for Isolation {
+    fn name(&self) -> &str {
+        Self::NAME
+    }
+
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let mut verdict = self.decide(history, context)?;
+        self.name_transactions(history, &mut verdict, context);
+        Ok(verdict)
+    }
+}
+
+impl Isolation {
+    /// Checks each independent key as a separate database.
+    fn decide(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let meter = Meter::new(context.budget);
+        let mut findings = Findings::default();
+        for (key, operations) in history.by_key() {
+            let mut transactions = Transactions::read(self.data, operations, &self.initial_of(key)?)?;
+            let found = self.find_anomalies(&mut transactions, &mut findings, &meter);
+            let decided = found.and_then(|lists| {
+                decider::decide(self, &mut transactions, lists.as_ref(), &mut findings, &meter)
+            });
+            if let Err(exhausted) = decided {
+                findings.give_up(Levels::of(Level::all()), format!("{exhausted}: {ADVICE}"));
+            }
+        }
+        Ok(findings.verdict(self.level))
+    }
+}
+
+/// Returns a shortest cycle in each strongly connected component. `reads` are (writer, reader) pairs, and `misses` are
+/// (reader, writer that it did not see) pairs. O(n) for n pairs if there is no cycle.
+pub(crate) fn shortest_cycles(
+    transactions: usize,
+    reads: &[(usize, usize)],
+    misses: &[(usize, usize)],
+) -> Vec<Vec<usize>> {
+    let mut edges = Edges::new(transactions);
+    for (pairs, dependency) in [(reads, Dependency::WriteRead), (misses, Dependency::ReadWrite)] {
+        pairs.iter().for_each(|&(earlier, later)| edges.add(earlier as u32, later as u32, dependency));
+    }
+    let meter = Meter::new(Budget::unlimited());
+    let found = cycles::find(&edges.into_graph(), &[Order::Data], Levels::default(), &meter);
+    let cycles = found.cycles.iter();
+    cycles.map(|cycle| cycle.links.iter().map(|link| link.transaction as usize).collect()).collect()
+}

@@ -1,0 +1,56 @@
+//! The `echo` checker, for the first of Maelstrom's workloads: each reply repeats its request.
+//!
+//! | operation | completion | meaning |
+//! | --- | --- | --- |
+//! | `echo v` | `ok {:echo w, …}` | a violation unless `w` is `v`. The other fields belong to Maelstrom's protocol |
+//! | `echo v` | `ok w` | likewise |
+//! | `echo v` | `fail`, `info` | ignored: there is no reply |
+//!
+//! O(n).
+
+use labrys_history::{Completion, Operation};
+
+use super::WorkloadChecker;
+use super::findings::Findings;
+use crate::builtin::declaration::{
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+};
+use crate::types::checker::CheckError;
+use crate::types::initial::Initial;
+use crate::types::verdict::Anomaly;
+
+pub(crate) static ECHO: Declaration = Declaration {
+    name: "echo",
+    description: "echo: each reply repeats its request",
+    functions: &[Function::call(&["echo"])],
+    fields: &[],
+    keys: Keys::Independent,
+    initial: InitialValue::None,
+    inference: Inference::Refused,
+    time: Time::Ignored,
+    detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
+    property: Property::Workload {
+        checker: |initial| WorkloadChecker::boxed(&ECHO, check, initial),
+        implied_by: None,
+    },
+    not_checked: &[],
+};
+
+fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+    for operation in operations {
+        if operation.f() != "echo" {
+            return Err(ECHO.unknown_function(operation).into());
+        }
+        let Completion::Ok { value: reply, .. } = operation.completion() else { continue };
+        findings.observe(1);
+        let request = operation.value();
+        if reply != request && reply.get("echo") != Some(request) {
+            findings.add(
+                Anomaly::ImpossibleResult,
+                &[operation],
+                &format!("the echo of {request} was {reply}"),
+            );
+        }
+    }
+    Ok(())
+}

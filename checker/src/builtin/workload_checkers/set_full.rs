@@ -1,0 +1,315 @@
+//! Jepsen's `set-full` checker for a grow-only set: whether each element is retained, and when it becomes
+//! visible. With a single final read, it is Jepsen's `set`.
+//!
+//! | operation | completion | meaning |
+//! | --- | --- | --- |
+//! | `add v` | `ok` | `v` must eventually be visible |
+//! | `add v` | `info` | `v` must eventually be visible if any read returns it |
+//! | `read` | `ok [v …]` | the elements of the set |
+//!
+//! Maelstrom's `broadcast` is an alias of `add`.
+//!
+//! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked later
+//! should contain it. The element is
+//!
+//! - *lost*, a violation, if a read invoked after it became known misses it, and no later read contains it;
+//! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Each replica serves one final read after
+//!   the system has had time to converge;
+//! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
+//! - *never read* if no read was invoked after it became known.
+//!
+//! Initial elements are known from the start. It is also a violation if a read contains an element twice, or contains an element
+//! whose `add` had not been invoked when the read completed. O(total size of all reads).
+//!
+//! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be duplicated and
+//! separated by padding (nil), and a record becomes known only if its `append` is acknowledged. See Ghemawat, Gobioff and Leung,
+//! "The Google file system", SOSP 2003, section 3.3.
+
+use labrys_history::{Completion, Operation, Value};
+use rustc_hash::FxHashMap;
+
+use super::findings::Findings;
+use super::is_marked_final;
+use super::{FINAL_FIELDS, WorkloadChecker};
+use crate::builtin::declaration::{
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+};
+use crate::builtin::inference::preexisting;
+use crate::builtin::models::{elements, wrong_initial, wrong_result};
+use crate::types::checker::CheckError;
+use crate::types::initial::Initial;
+use crate::types::verdict::Anomaly;
+
+pub(crate) static SET_FULL: Declaration = Declaration {
+    name: "set-full",
+    description: "add, read of all elements: no element is permanently lost; --initial ELEMENTS (default: [])",
+    functions: &[Function::update(&["add", "broadcast"]), Function::query(&["read"])],
+    fields: FINAL_FIELDS,
+    keys: Keys::Independent,
+    initial: InitialValue::Plain,
+    inference: Inference::Candidates {
+        candidates: preexisting::least,
+        is_plausible: |operations, _| preexisting::is_shown(operations),
+        open: None,
+    },
+    time: Time::Order,
+    detection: Detection::ByShape(is_shown_by),
+    property: Property::Workload {
+        checker: |initial| {
+            WorkloadChecker::boxed(
+                &SET_FULL,
+                |operations, initial, findings| check(SET, operations, initial, findings),
+                initial,
+            )
+        },
+        implied_by: None,
+    },
+    not_checked: &[],
+};
+
+pub(crate) static RECORD_APPEND: Declaration = Declaration {
+    name: "record-append",
+    description: "append, read of all records: none is lost; duplicates and nil padding are allowed, as in GFS",
+    functions: &[Function::update(&["append"]), Function::query(&["read"])],
+    fields: FINAL_FIELDS,
+    keys: Keys::Independent,
+    initial: InitialValue::Plain,
+    inference: Inference::Candidates {
+        candidates: preexisting::least,
+        is_plausible: |operations, _| preexisting::is_shown(operations),
+        open: None,
+    },
+    time: Time::Order,
+    detection: Detection::Never,
+    property: Property::Workload {
+        checker: |initial| {
+            WorkloadChecker::boxed(
+                &RECORD_APPEND,
+                |operations, initial, findings| check(FILE, operations, initial, findings),
+                initial,
+            )
+        },
+        implied_by: None,
+    },
+    not_checked: &[],
+};
+
+/// The variant of the checker.
+#[derive(Clone, Copy)]
+struct Collection {
+    /// The model. Its first function adds an element.
+    model: &'static Declaration,
+    /// Whether reads may contain duplicates and padding.
+    may_repeat: bool,
+}
+
+static SET: Collection = Collection { model: &SET_FULL, may_repeat: false };
+static FILE: Collection = Collection { model: &RECORD_APPEND, may_repeat: true };
+
+struct Element<'o, 'h> {
+    value: &'h Value,
+    /// The position in the history at which its first `add` was invoked.
+    began: u64,
+    /// The operation that added it; `None` for an initial element.
+    added: Option<&'o Operation<'h>>,
+    /// When it became known: the position in the history, and the time in nanoseconds.
+    known: Option<(u64, u64)>,
+    /// The last read that contains the element, and the last read that misses it although it was known. Reads are ordered by
+    /// invocation.
+    present: Option<&'o Operation<'h>>,
+    absent: Option<&'o Operation<'h>>,
+}
+
+/// Returns the position just after a successful operation, and its completion time.
+fn end(operation: &Operation<'_>) -> Option<(u64, u64)> {
+    let Completion::Ok { time_ns, .. } = operation.completion() else { return None };
+    operation.completed_at().map(|moment| (moment + 1, time_ns))
+}
+
+/// Returns whether the operations test that a grow-only set converges, as Maelstrom's `broadcast` and `g-set` do.
+fn is_shown_by(operations: &[Operation<'_>]) -> bool {
+    let reads_elements = |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value, .. } if !value.is_nil() && elements(value).is_some());
+    let has = |f: &str| operations.iter().any(|operation| operation.f() == f);
+    let has_final_read =
+        || operations.iter().any(|read| read.f() == "read" && is_marked_final(read) && reads_elements(read));
+    operations.iter().all(|operation| SET_FULL.function(operation.f()).is_some())
+        && (has("broadcast") || has("add") && has_final_read())
+}
+
+fn check(
+    collection: Collection,
+    operations: &[Operation<'_>],
+    initial: &Initial,
+    findings: &mut Findings,
+) -> Result<(), CheckError> {
+    let model = collection.model;
+    let (name, add) = (model.name, model.functions[0].names);
+    let initial_value = initial.of(None);
+    let initial = elements(&initial_value)
+        .ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &initial_value))?;
+    let (mut states, mut numbers) = (Vec::new(), FxHashMap::default());
+    let element =
+        |value, began, added, known| Element { value, began, added, known, present: None, absent: None };
+    for value in initial {
+        numbers.entry(value).or_insert_with(|| {
+            states.push(element(value, 0, None, Some((0, 0))));
+            states.len() - 1
+        });
+    }
+    let mut reads = Vec::new();
+    for operation in operations {
+        match (operation.f(), operation.completion()) {
+            (f, Completion::Fail { .. }) if add.contains(&f) => {}
+            (f, _) if add.contains(&f) => {
+                let (value, began, known) = (operation.value(), operation.invoked_at(), end(operation));
+                let number = *numbers.entry(value).or_insert(states.len());
+                if number == states.len() {
+                    states.push(element(value, began, Some(operation), known));
+                } else if states[number].known.is_none_or(|first| known.is_some_and(|known| known < first)) {
+                    // Keep the attempt that succeeded first.
+                    (states[number].added, states[number].known) = (Some(operation), known);
+                }
+            }
+            ("read", Completion::Ok { value, .. }) => {
+                let result = elements(value)
+                    .ok_or_else(|| wrong_result(name, operation, "a collection of elements", value))?;
+                reads.push((operation, result));
+            }
+            ("read", _) => {}
+            _ => return Err(model.unknown_function(operation).into()),
+        }
+    }
+    scan_reads(collection, &reads, &numbers, &mut states, findings);
+    find_last_reads(&mut reads, &numbers, &mut states);
+    let marked = || operations.iter().filter(|operation| is_marked_final(operation));
+    classify(&states, marked().next().map(Operation::invoked_at), findings);
+    // No final read has to contain an element that was acknowledged after they began, so its loss would go unnoticed.
+    let converged_at = marked().next().map(Operation::invoked_at);
+    let is_late = |add: &Operation<'_>| {
+        matches!(add.completion(), Completion::Ok { .. })
+            && converged_at.is_some_and(|at| add.completed_at() > Some(at))
+    };
+    let is_unconfirmed = |element: &Element<'_, '_>| {
+        let began = |read: Option<&Operation<'_>>| read.map(Operation::invoked_at);
+        element.present.is_none() || began(element.present) < began(element.absent)
+    };
+    if states.iter().any(|element| is_unconfirmed(element) && element.added.is_some_and(is_late)) {
+        findings.mark_unknown(
+            "convergence was not observed: an element was added after the final reads began, and the last read lacks it"
+                .to_owned(),
+        );
+    }
+    if marked().any(|read| end(read).is_none()) {
+        findings.mark_unknown(
+            "convergence was not observed: a read with the field `final` did not succeed".to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// A read and its result.
+type Read<'o, 'h> = (&'o Operation<'h>, &'h [Value]);
+
+/// Computes when each element became known. Reports `duplicated` and `unexpected`.
+fn scan_reads(
+    Collection { may_repeat, .. }: Collection,
+    reads: &[Read<'_, '_>],
+    numbers: &FxHashMap<&Value, usize>,
+    states: &mut [Element<'_, '_>],
+    findings: &mut Findings,
+) {
+    let mut returned_by = vec![usize::MAX; states.len()];
+    for (number, (read, result)) in reads.iter().enumerate() {
+        findings.observe(result.len());
+        for value in result.iter().filter(|value| !(may_repeat && value.is_nil())) {
+            let had_begun = |element: &&usize| Some(states[**element].began) <= read.completed_at();
+            let Some(&element) = numbers.get(value).filter(had_begun) else {
+                let message = format!("a read returned {value}, which had not been added");
+                findings.add(Anomaly::UnexpectedElement, &[read], &message);
+                continue;
+            };
+            if std::mem::replace(&mut returned_by[element], number) == number && !may_repeat {
+                findings.add(Anomaly::DuplicateElement, &[read], &format!("a read returned {value} twice"));
+            }
+            // A record whose append was not acknowledged may stay on some replicas only.
+            let known = &mut states[element].known;
+            if !may_repeat || known.is_some() {
+                *known = [*known, end(read)].into_iter().flatten().min();
+            }
+        }
+    }
+}
+
+/// Finds the last reads with and without each element, scanning backwards. The scan stops tracking an element at the first read
+/// that misses it, or that was invoked before the element became known.
+fn find_last_reads<'o, 'h>(
+    reads: &mut [Read<'o, 'h>],
+    numbers: &FxHashMap<&Value, usize>,
+    states: &mut [Element<'o, 'h>],
+) {
+    reads.sort_by_key(|(read, _)| std::cmp::Reverse(read.invoked_at()));
+    let mut open: Vec<usize> = (0..states.len()).collect();
+    let mut returned_by = vec![usize::MAX; states.len()];
+    for (number, (read, result)) in reads.iter().enumerate() {
+        for element in result.iter().filter_map(|value| numbers.get(value)) {
+            returned_by[*element] = number;
+            states[*element].present.get_or_insert(*read);
+        }
+        open.retain(|&element| {
+            let Element { known, absent, .. } = &mut states[element];
+            let is_known = known.is_some_and(|(moment, _)| moment <= read.invoked_at());
+            if is_known && returned_by[element] != number {
+                *absent = Some(*read);
+            }
+            is_known && absent.is_none()
+        });
+    }
+}
+
+/// Classifies each element. `converged_at` is the invocation of the first read with the field `final`.
+fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mut Findings) {
+    let (mut stable, mut stale, mut never_read) = (0, 0, 0);
+    let mut latencies_ns = Vec::new();
+    for Element { value, added, known, present, absent, .. } in states {
+        let Some((known_at, known_ns)) = known else { continue };
+        let began = |read: &Option<&Operation<'_>>| read.map(|read| read.invoked_at());
+        // An indeterminate `add` may take effect between two final reads. So an element is required only if it was known before the
+        // first of them.
+        let is_due = converged_at.is_none_or(|converged_at| *known_at <= converged_at);
+        match absent {
+            Some(missed_by)
+                if is_due && is_marked_final(missed_by) && present.is_some_and(is_marked_final) =>
+            {
+                let operations: Vec<&Operation<'_>> =
+                    added.iter().chain(present).chain([missed_by]).copied().collect();
+                findings.add(
+                    Anomaly::DivergingReads,
+                    &operations,
+                    &format!("{value} is in one final read, but is missing from another"),
+                );
+            }
+            Some(missed_by) if is_due && began(present) < began(absent) => {
+                let origin = if added.is_some() { "was added" } else { "was in the initial state" };
+                let message = format!("{value} {origin}, but is missing from the final reads");
+                let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();
+                findings.add(Anomaly::LostWrite, &operations, &message);
+            }
+            Some(missed_by) => {
+                stale += 1;
+                latencies_ns.push(missed_by.invoke_time_ns().saturating_sub(*known_ns));
+            }
+            None if present.is_none() => never_read += 1,
+            None => stable += 1,
+        }
+    }
+    findings.count("stable", stable + stale);
+    findings.leave_unchecked("stale", stale, |elements| {
+        format!(
+            "how soon elements appear: reads missed {elements} of them at first (--model set forbids that)"
+        )
+    });
+    findings.leave_unchecked("never-read", never_read, |elements| {
+        format!("elements that no later read could have returned: {elements}")
+    });
+    findings.latencies("stale-latencies-ms", latencies_ns);
+}

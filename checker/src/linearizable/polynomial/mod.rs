@@ -1,0 +1,204 @@
+//! Polynomial-time linearizability checks for well-known data types.
+//!
+//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not for these types if written or inserted values are
+//! unique. A model declares its data type and the meaning of its calls ([`Model::class`], [`Model::role`]), and
+//! [`check_operations`] dispatches to that type's algorithm. An algorithm returns `None` if the history does not meet its
+//! preconditions; the general search then decides.
+//!
+//! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`]. [`explain`] finds the
+//! shortest non-linearizable prefix for every algorithm, by bisection.
+
+mod containers;
+mod counter;
+mod counting;
+mod explain;
+mod growing;
+mod log;
+mod pairing;
+mod priority_queue;
+mod queue;
+mod ranks;
+mod register;
+mod set;
+mod stack;
+mod trees;
+mod unequal;
+mod unknown;
+mod values;
+
+use labrys_search::budget::{Account, Exhausted, Meter};
+
+use crate::linearizable::impasse::Impasse;
+use crate::types::class::{Class, Role};
+use crate::types::interval::Interval;
+use crate::types::model::Model;
+use containers::{Containers, Values};
+use growing::Growing;
+pub(crate) use growing::Kind;
+use ranks::Ranked;
+use register::Register;
+
+/// An algorithm's answer for a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    /// A linearization, as positions in the partition's list of intervals. It contains every completed operation, and the crashed
+    /// ones that took effect.
+    Linearizable(Vec<u32>),
+    NonLinearizable,
+}
+
+/// An answer with its evidence.
+#[derive(Debug)]
+pub(crate) struct Checked {
+    pub algorithm: &'static str,
+    /// A linearization as positions, or the impasse.
+    pub outcome: Result<Vec<u32>, Impasse>,
+    /// Approximate peak memory.
+    pub peak_bytes: usize,
+}
+
+/// An operation's interval and its [`Role`], such as a read or an append; `None` if it has no role. Intervals are closed: one operation
+/// precedes another only if it completed *strictly* before the other was invoked.
+///
+/// An incomplete operation either never takes effect, or takes effect after its invocation and returns the result recorded in its `Role`.
+/// This includes reads and removals: in a prefix of a history, an operation in flight has the result that it returned
+/// later.
+pub(crate) type RoleInterval<'c> = Interval<Option<Role<'c>>>;
+
+/// Decides `intervals` and locates any violation. Returns `None` if no algorithm applies.
+pub(crate) fn check_operations(
+    class: &Class,
+    intervals: &[RoleInterval<'_>],
+    meter: &Meter<'_>,
+) -> Result<Option<Checked>, Exhausted> {
+    let Some(algorithm) = algorithm(class) else { return Ok(None) };
+    let mut account = Account::open(meter);
+    account.set(intervals.len() * BYTES_PER_OPERATION)?;
+    let outcome = match Partition::of(class, intervals) {
+        Some(partition) => partition.explained(intervals, meter),
+        None => pairing::linearization(class, intervals, meter)?.map(Ok),
+    };
+    Ok(outcome.map(|outcome| Checked { algorithm, outcome, peak_bytes: account.peak_bytes() }))
+}
+
+/// Decides `intervals` without locating a violation. Returns `None` if no algorithm applies.
+pub(crate) fn decide<M: Model>(
+    model: &M,
+    intervals: &[Interval<M::Call>],
+    meter: &Meter<'_>,
+) -> Result<Option<Answer>, Exhausted> {
+    let Some(class) = model.class().filter(|class| algorithm(class).is_some()) else { return Ok(None) };
+    let mut account = Account::open(meter);
+    account.set(intervals.len() * BYTES_PER_OPERATION)?;
+    let intervals: Vec<RoleInterval<'_>> =
+        intervals.iter().map(|interval| interval.with(model.role(&interval.call))).collect();
+    Ok(Partition::of(&class, &intervals).and_then(|partition| partition.decide()))
+}
+
+/// A partition that is preprocessed for its algorithm. The result can be reused to decide any prefix of the partition.
+struct Partition<'c> {
+    ranked: Ranked,
+    by_rank: Box<dyn RankAlgorithm + 'c>,
+}
+
+/// An algorithm that was prepared for the whole history and works on ranks instead of times.
+trait RankAlgorithm {
+    /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], a linearizable answer may leave its order
+    /// empty.
+    fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer>;
+}
+
+impl<'c> Partition<'c> {
+    /// Returns `None` if the history does not meet the algorithm's preconditions.
+    fn of(class: &'c Class, intervals: &[RoleInterval<'c>]) -> Option<Partition<'c>> {
+        let roles = intervals.iter().map(|interval| interval.call);
+        let times = intervals
+            .iter()
+            .map(|interval| (interval.invoked_at, interval.completed.map(|completed| completed.at)));
+        let by_rank: Box<dyn RankAlgorithm + 'c> = match class {
+            Class::Register { initial }
+                if roles.clone().any(|role| matches!(role, Some(Role::Append(_)))) =>
+            {
+                Box::new(Growing::new(initial, roles)?)
+            }
+            Class::Register { initial } => Box::new(Register::new(initial, roles)?),
+            _ => by_rank(class, intervals)?,
+        };
+        Some(Partition { ranked: Ranked::new(times), by_rank })
+    }
+
+    fn decide(&self) -> Option<Answer> {
+        self.by_rank.decide(&self.ranked, Wanted::Order)
+    }
+
+    /// Returns a linearization or the impasse.
+    fn explained(
+        &self,
+        intervals: &[RoleInterval<'_>],
+        meter: &Meter<'_>,
+    ) -> Option<Result<Vec<u32>, Impasse>> {
+        match self.decide()? {
+            Answer::Linearizable(order) => Some(Ok(order)),
+            Answer::NonLinearizable => explain::impasse(intervals, self, meter).map(Err),
+        }
+    }
+
+    /// Decides the prefix that ends with the completion of `ending`. Operations for which `is_required` is false count as
+    /// incomplete.
+    fn decide_prefix(&self, ending: u32, is_required: impl Fn(u32) -> bool, order: Wanted) -> Option<Answer> {
+        let end = self.ranked.completed(ending).expect("a prefix ends with a completion").by;
+        // At a tie, invocations have lower ranks than completions.
+        let is_present = |position| self.ranked.span(position).is_some_and(|span| span.from < end);
+        self.by_rank.decide(&self.ranked.prefix(is_present, is_required), order)
+    }
+}
+
+/// Whether the caller needs the linearization itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wanted {
+    Order,
+    Existence,
+}
+
+/// Approximate memory per operation: the interval, one or two sorted lists, and a hash entry.
+const BYTES_PER_OPERATION: usize = size_of::<RoleInterval<'static>>() + 64;
+
+/// Returns the name of the class's algorithm, if it has one.
+fn algorithm(class: &Class) -> Option<&'static str> {
+    Some(match class {
+        Class::Register { .. } => "register",
+        Class::Queue => "queue",
+        Class::Stack => "stack",
+        Class::Bag => "bag",
+        Class::PriorityQueue => "priority-queue",
+        Class::Set => "set",
+        Class::Counter => "counter",
+        Class::Log => "log",
+        Class::Lock { .. } => return None,
+    })
+}
+
+/// Prepares the algorithm for a class other than registers.
+fn by_rank<'c>(class: &Class, operations: &[RoleInterval<'c>]) -> Option<Box<dyn RankAlgorithm + 'c>> {
+    let values = || Values::new(operations);
+    Some(match class {
+        Class::Queue => {
+            Box::new(Containers { values: values()?, order: queue::order, deadlines: queue::deadlines })
+        }
+        Class::Stack => Box::new(Containers { values: values()?, order: stack::order, deadlines: |_| None }),
+        Class::Bag => Box::new(Containers {
+            values: values()?,
+            order: priority_queue::order_of_bag,
+            deadlines: |container| Some(vec![container.end; container.elements.len()]),
+        }),
+        Class::PriorityQueue => Box::new(Containers {
+            values: values()?.ascending(),
+            order: priority_queue::order,
+            deadlines: |_| None,
+        }),
+        Class::Set => Box::new(set::Set::new(operations)?),
+        Class::Counter => Box::new(counter::Counter::new(operations)?),
+        Class::Log => Box::new(log::Log::new(operations)?),
+        Class::Register { .. } | Class::Lock { .. } => return None,
+    })
+}

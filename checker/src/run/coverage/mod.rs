@@ -1,0 +1,144 @@
+//! The account of what a run tested ([`Coverage`]), computed from its history.
+//!
+//! A run that shows no violation is valid only if its account has no [decisive gap](Gap::is_decisive). That requires:
+//!
+//! - After the last fault, every kind of operation works again, and the final reads follow (`operations`, `keys`).
+//! - No function was only ever rejected, and no reply was unreadable (`operations`).
+//! - The system was not down for many failover times while no fault was active (`outages`).
+//! - Each fault that the user named took effect (`faults`).
+//! - The user's own checkers object when the results are scrambled (`scramble`).
+//!
+//! Only a history with an [`Observation::Planned`] has an account. Other tools' histories are not held to these conditions.
+
+mod faults;
+mod keys;
+mod operations;
+mod outages;
+mod run;
+mod scramble;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use labrys_history::{EventKind, History};
+
+use self::run::{Run, is_ok};
+pub use crate::types::account::{Attempts, Coverage, FaultCoverage, FunctionCoverage, Gap, Missed, Tally};
+use crate::types::checker::{Checker, Context};
+use crate::types::observer::{Observation, groups, observations};
+use crate::types::verdict::{CheckVerdict, Validity, Verdict};
+
+/// The name of the check that fails if a run has a decisive gap.
+pub const NAME: &str = "coverage";
+
+/// Returns whether `history` has an account.
+pub(crate) fn applies_to(history: &History) -> bool {
+    observations(history).any(|(_, seen)| matches!(seen, Observation::Planned(_)))
+}
+
+/// Returns the account of a run, or `None` if Labrys did not record `history`. O(n log n) for n operations.
+#[must_use]
+pub fn of(history: &History) -> Option<Coverage> {
+    let run = Run::of(history)?;
+    let functions = operations::tallies(&run);
+    let mut gaps = operations::gaps(&run, &functions);
+    let on_key = keys::gap(&run);
+    // Retrying such a key in the final phase is no outage.
+    let retries_ms = if on_key.as_ref().is_some_and(Gap::is_decisive) {
+        run.recovery.map(|it| it.time_ns / 1_000_000)
+    } else {
+        None
+    };
+    let is_retrying =
+        |gap: &Gap| matches!(gap, Gap::Down { from_ms, .. } if retries_ms.is_some_and(|ms| *from_ms >= ms));
+    gaps.extend(on_key);
+    let works_again = !gaps.iter().any(Gap::is_decisive);
+    gaps.extend(outages::gaps(&run).into_iter().filter(|gap| !is_retrying(gap)));
+    gaps.extend(faults::gaps(&run));
+    let unknown = run.operations.iter().filter(|operation| operation.completion().kind() == EventKind::Info);
+    let mut coverage = Coverage {
+        functions,
+        faults: faults::tallies(&run),
+        recovery_ms: if works_again { outages::recovery_ms(&run) } else { None },
+        leader_changes: leader_changes(&run, history),
+        unknown_outcomes: unknown.count() as u64,
+        retried_writes: run.observations.iter().find_map(|seen| {
+            let Observation::RetriedWrites(count) = seen else { return None };
+            Some(*count)
+        }),
+        gaps,
+    };
+    coverage.gaps.extend(missed_situations(&run, &coverage));
+    coverage.gaps.sort_by_key(|gap| !gap.is_decisive());
+    Some(coverage)
+}
+
+/// Adds the account of a run to the verdict of all other checks, of which `own` are the user's. Does nothing for other histories.
+pub(crate) fn add_to(
+    verdict: &mut Verdict,
+    history: &History,
+    own: &[Arc<dyn Checker>],
+    context: &Context<'_>,
+) {
+    let Some(mut coverage) = of(history) else { return };
+    if verdict.spec.allow_vacuous {
+        coverage.gaps.retain(|gap| !matches!(gap, Gap::NeverSucceeded { .. }));
+    }
+    // The user's own limit replaces the one that follows from the failover time.
+    if verdict.spec.availability.max_outage_ms.is_some() {
+        coverage.gaps.retain(|gap| !matches!(gap, Gap::Down { .. } | Gap::OftenDown { .. }));
+    }
+    if verdict.validity == Validity::Valid && !coverage.gaps.iter().any(Gap::is_decisive) {
+        let blind = own.iter().filter(|checker| !scramble::objects(&***checker, history, context));
+        coverage
+            .gaps
+            .splice(..0, blind.map(|checker| Gap::BlindChecker { checker: checker.name().to_owned() }));
+    }
+    coverage.gaps.extend(verdict.not_checked.drain(..).map(|what| Gap::NotChecked { what }));
+    let reason = coverage.gaps.iter().find(|gap| gap.is_decisive()).map(Gap::to_string);
+    let validity = if reason.is_some() { Validity::Unknown } else { Validity::Valid };
+    verdict.checks.push(CheckVerdict::new(NAME, validity, reason.unwrap_or_default(), Vec::new()));
+    verdict.validity = verdict.validity.max(validity);
+    verdict.coverage = Some(coverage);
+}
+
+/// Counts the leaders that follow an earlier one of the same group.
+fn leader_changes(run: &Run<'_>, history: &History) -> Option<u64> {
+    let groups = groups(history);
+    let (mut leaders, mut led_groups) = (0, BTreeSet::new());
+    for seen in &run.observations {
+        if let Observation::Leader { node, .. } | Observation::Primary { node } = seen {
+            leaders += 1;
+            led_groups.insert(groups.get(node));
+        }
+    }
+    (leaders > 0).then(|| leaders - led_groups.len() as u64)
+}
+
+/// Returns the situations that expose many bugs and did not occur.
+fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    if !run.faults.is_empty() {
+        gaps.extend((coverage.leader_changes == Some(0)).then_some(Gap::NoLeaderChange));
+    }
+    if !run.faults.is_empty() && !run.operations.is_empty() {
+        gaps.extend((coverage.unknown_outcomes == 0).then_some(Gap::NoUnknownOutcome));
+        gaps.extend((coverage.retried_writes == Some(0)).then_some(Gap::NoRetriedWrite));
+    }
+    let first_success_ns =
+        run.operations.iter().filter(|it| is_ok(it)).filter_map(|it| it.completion().time_ns()).min();
+    if !run.faults.is_empty() && run.faults.iter().all(|fault| first_success_ns > Some(fault.began_ns)) {
+        let what = "faults that could lose data: each began before any operation had succeeded".to_owned();
+        gaps.push(Gap::NotChecked { what });
+    }
+    let mut is_reached: BTreeMap<&String, bool> = BTreeMap::new();
+    for seen in &run.observations {
+        if let Observation::State { name, count, .. } = seen {
+            *is_reached.entry(name).or_default() |= *count > 0;
+        }
+    }
+    let states: Vec<String> =
+        is_reached.into_iter().filter(|(_, is_reached)| !is_reached).map(|(name, _)| name.clone()).collect();
+    gaps.extend((!states.is_empty()).then_some(Gap::StatesNotReached { states }));
+    gaps
+}

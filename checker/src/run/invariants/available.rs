@@ -1,0 +1,442 @@
+//! [`Available`]: checks limits on outages, recovery time and success rate.
+//!
+//! An *outage* is an interval in which some operation is pending and none succeeds. It starts at the last success or, if no
+//! operation was pending then, at the next invocation, and it ends at the next success. Failures and timeouts are not successes.
+//! The limits are options, because an acceptable outage depends on the faults, the system's timeouts and the machine. A run that
+//! exceeds a limit is *invalid*.
+//!
+//! The measured interval starts with the first operation. It ends when the last operation completes or when the harness starts to
+//! wait for recovery, whichever comes first.
+//!
+//! The limits apply to the whole cluster, not to each side of a network partition. Clients may fail over to another node, and the
+//! history does not record which one.
+//!
+//! O(n log n) for n operations.
+
+use std::time::Duration;
+
+use labrys_history::{Completion, EventKind, History, Operation};
+
+use crate::support::spans::{merged, span};
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::observer::{self, applied_faults};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
+
+/// Minimum length of an outage that counts towards [`Available::most_percent`]. Shorter gaps are normal.
+pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
+
+/// Conditional operations. An available system can reject them because the condition does not hold, so those that end in `fail` are
+/// left out of the success rate.
+const CONDITIONAL: [&str; 6] = ["acquire", "cas", "insert", "release", "revoke", "write-if-held"];
+
+/// The checker `available`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Available {
+    /// Maximum length of an outage.
+    pub longest: Option<Duration>,
+    /// Maximum share of the run spent in outages of at least [`COUNTED_OUTAGE`].
+    pub most_percent: Option<f64>,
+    /// Maximum time from the end of the last active fault to the next success.
+    pub recovery: Option<Duration>,
+    /// Minimum share of operations that succeed.
+    pub least_success_percent: Option<f64>,
+}
+
+/// An interval of history time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Span {
+    from_ns: u64,
+    to_ns: u64,
+}
+
+impl Span {
+    fn duration(self) -> Duration {
+        Duration::from_nanos(self.to_ns - self.from_ns)
+    }
+
+    /// Returns the time at which the interval's length reaches `limit`.
+    fn exceeds_ns(self, limit: Duration) -> u64 {
+        self.from_ns.saturating_add(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX))
+    }
+}
+
+/// The measurements that are compared with the limits.
+struct Metrics {
+    longest: Span,
+    /// Number of outages of at least [`COUNTED_OUTAGE`].
+    outages: usize,
+    outage_percent: f64,
+    /// The longest time from the end of a fault to the next success.
+    recovery: Span,
+    success_percent: f64,
+}
+
+impl Metrics {
+    fn of(history: &History) -> Metrics {
+        let (outages, measured) = outages(history);
+        let counted: Vec<Duration> = outages
+            .iter()
+            .map(|outage| outage.duration())
+            .filter(|duration| *duration >= COUNTED_OUTAGE)
+            .collect();
+        let share = counted.iter().sum::<Duration>().as_secs_f64() / measured.as_secs_f64().max(1e-9);
+        let longest = |spans: &[Span]| spans.iter().copied().max_by_key(|span| span.duration());
+        Metrics {
+            longest: longest(&outages).unwrap_or_default(),
+            outages: counted.len(),
+            outage_percent: 100.0 * share,
+            recovery: longest(&recoveries(history, outages)).unwrap_or_default(),
+            success_percent: success_percent(history),
+        }
+    }
+}
+
+impl Available {
+    /// Returns whether any limit is set.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.longest.or(self.recovery).is_some() || self.most_percent.or(self.least_success_percent).is_some()
+    }
+
+    /// Returns a message and a timestamp for each exceeded limit.
+    fn violations(&self, metrics: &Metrics) -> Vec<(String, u64)> {
+        let Metrics { longest, outages, outage_percent, recovery, success_percent } = metrics;
+        let seconds = |span: &Span| (span.duration().as_secs_f64(), span.from_ns as f64 / 1e9);
+        let mut violations = Vec::new();
+        if let Some(limit) = self.longest.filter(|limit| longest.duration() > *limit) {
+            let ((duration, from), limit_s) = (seconds(longest), limit.as_secs_f64());
+            let message = format!(
+                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is {limit_s:.1} s (--max-outage)"
+            );
+            violations.push((message, longest.exceeds_ns(limit)));
+        }
+        if let Some(limit) = self.most_percent.filter(|limit| outage_percent > limit) {
+            let outages_of = if *outages == 1 { "outage of" } else { "outages of" };
+            let message = format!(
+                "{outages} {outages_of} 500 ms or more took {outage_percent:.0} % of the time; the limit is {limit} % \
+                 (--max-outage-percent)"
+            );
+            violations.push((message, longest.from_ns));
+        }
+        if let Some(limit) = self.recovery.filter(|limit| recovery.duration() > *limit) {
+            let ((duration, from), limit_s) = (seconds(recovery), limit.as_secs_f64());
+            let message = format!(
+                "the system did not recover for {duration:.1} s after the end of a fault, from {from:.1} s on; the limit is \
+                 {limit_s:.1} s (--max-recovery)"
+            );
+            violations.push((message, recovery.exceeds_ns(limit)));
+        }
+        if let Some(limit) = self.least_success_percent.filter(|limit| success_percent < limit) {
+            let message = format!(
+                "{success_percent:.1} % of the operations succeeded; the limit is {limit} % (--min-success-percent)"
+            );
+            violations.push((message, longest.from_ns));
+        }
+        violations
+    }
+}
+
+impl Checker for Available {
+    fn name(&self) -> &str {
+        "available"
+    }
+
+    fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let metrics = Metrics::of(history);
+        let violations = self.violations(&metrics);
+        let tenths = |number: f64| (number * 10.0).round() / 10.0;
+        let milliseconds = |span: Span| span.duration().as_millis() as u64;
+        let numbers = vec![
+            ("outages", metrics.outages.into()),
+            ("longest_outage_ms", milliseconds(metrics.longest).into()),
+            ("outage_percent", tenths(metrics.outage_percent).into()),
+            ("longest_recovery_ms", milliseconds(metrics.recovery).into()),
+            ("success_percent", tenths(metrics.success_percent).into()),
+        ];
+        let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
+        let reason = violations.first().map(|(message, _)| message.clone()).unwrap_or_default();
+        let evidence = violations.into_iter().map(|(message, at_ns)| {
+            Evidence::broken(Anomaly::Unavailable, message, event_at(history, at_ns))
+        });
+        Ok(CheckVerdict {
+            evidence: evidence.collect(),
+            ..CheckVerdict::new(self.name(), validity, reason, numbers)
+        })
+    }
+}
+
+/// Returns the index of the first event at or after `at_ns`, if any, as evidence.
+fn event_at(history: &History, at_ns: u64) -> Vec<u64> {
+    let events = history.events();
+    let position = events.partition_point(|event| event.time_ns < at_ns);
+    events.get(position).map(|event| event.index).into_iter().collect()
+}
+
+/// Returns the outages in time order, and the length of the measured interval.
+fn outages(history: &History) -> (Vec<Span>, Duration) {
+    let recovery_wait_start_ns = recovery_wait_start_ns(history);
+    let last_ns =
+        recovery_wait_start_ns.or_else(|| history.events().last().map(|event| event.time_ns)).unwrap_or(0);
+    let mut waits: Vec<(u64, u64)> = Vec::new();
+    let mut successes: Vec<u64> = Vec::new();
+    for operation in history.operations() {
+        let invoked_ns = operation.invoke_time_ns();
+        if recovery_wait_start_ns.is_some_and(|recovery_wait_start_ns| invoked_ns >= recovery_wait_start_ns) {
+            continue;
+        }
+        waits.push(span(&operation));
+        if let Completion::Ok { time_ns, .. } = operation.completion() {
+            successes.push(time_ns);
+        }
+    }
+    successes.sort_unstable();
+    let last_invoked_ns = waits.iter().map(|(invoked_ns, _)| *invoked_ns).max().unwrap_or(0);
+    let waits = merged(waits);
+    let (Some((begin_ns, _)), Some((_, latest_ns))) = (waits.first().copied(), waits.last().copied()) else {
+        return (Vec::new(), Duration::ZERO);
+    };
+    let end_ns = latest_ns.min(last_ns).max(last_invoked_ns);
+    let waiting_from = |from_ns: u64| {
+        let next = waits.partition_point(|(invoked_ns, _)| *invoked_ns <= from_ns);
+        let is_waiting = next > 0 && waits[next - 1].1 > from_ns;
+        if is_waiting { from_ns } else { waits.get(next).map_or(u64::MAX, |(invoked_ns, _)| *invoked_ns) }
+    };
+    let mut found = Vec::new();
+    let mut success_ns = begin_ns;
+    for to_ns in successes.into_iter().filter(|success| *success < end_ns).chain([end_ns]) {
+        let from_ns = waiting_from(success_ns);
+        if from_ns < to_ns {
+            found.push(Span { from_ns, to_ns });
+        }
+        success_ns = to_ns;
+    }
+    (found, Duration::from_nanos(end_ns - begin_ns))
+}
+
+/// Returns the recovery intervals. Each starts when a fault ends and leaves no other fault active, and ends at the next success or the
+/// next fault. If no operation is pending when the fault ends, the interval starts at the next invocation. If no operation succeeds
+/// afterwards, the interval lasts until the harness observes recovery.
+fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
+    if let (Some(last), Some((recovery, _))) = (outages.last().copied(), observer::recovery(history)) {
+        let is_over = history.operations().iter().any(|operation| {
+            matches!(operation.completion(), Completion::Ok { time_ns, .. } if time_ns == last.to_ns)
+        });
+        // Without a final success, the outage continued while the harness waited.
+        if !is_over {
+            outages.pop();
+        }
+        let from_ns = if is_over { last.to_ns } else { last.from_ns };
+        outages.push(Span { from_ns, to_ns: last.to_ns.max(recovery.time_ns) });
+    }
+    let faults = applied_faults(history);
+    let active = faults.iter().map(|fault| (fault.applied_ns, fault.undone_ns.unwrap_or(u64::MAX)));
+    let active = merged(active.collect());
+    let next_ns = active.iter().skip(1).map(|(from_ns, _)| *from_ns).chain([u64::MAX]);
+    let recovery = |((_, from_ns), next_ns): (&(u64, u64), u64)| {
+        let position = outages.partition_point(|outage| outage.to_ns <= *from_ns);
+        let outage = outages.get(position).filter(|outage| outage.from_ns < next_ns)?;
+        Some(Span { from_ns: outage.from_ns.max(*from_ns), to_ns: outage.to_ns.min(next_ns) })
+    };
+    active.iter().zip(next_ns).filter_map(recovery).collect()
+}
+
+fn success_percent(history: &History) -> f64 {
+    let attempts = attempts(history);
+    let succeeded = attempts.iter().filter(|operation| is_success(operation)).count();
+    if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
+}
+
+fn is_success(operation: &Operation<'_>) -> bool {
+    operation.completion().kind() == EventKind::Ok
+}
+
+/// Returns the operations that count towards availability: those invoked before the wait for recovery, except conditional operations
+/// that ended in `fail`.
+fn attempts(history: &History) -> Vec<Operation<'_>> {
+    let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
+    let mut operations = history.operations();
+    operations.retain(|operation| {
+        let is_failed_condition =
+            operation.completion().kind() == EventKind::Fail && CONDITIONAL.contains(&operation.f());
+        operation.invoke_time_ns() < recovery_wait_start_ns && !is_failed_condition
+    });
+    operations
+}
+
+/// Returns the time at which the harness started to wait for recovery.
+fn recovery_wait_start_ns(history: &History) -> Option<u64> {
+    let (recovery, waited_ms) = observer::recovery(history)?;
+    let waited_ns = waited_ms.unwrap_or(0).saturating_mul(1_000_000);
+    Some(recovery.time_ns.saturating_sub(waited_ns))
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_history::Event;
+    use labrys_history::{Process, Value};
+    use labrys_synthetic::in_order;
+
+    use super::*;
+    use crate::types::verdict::Validity::{Invalid, Valid};
+
+    /// Builds a history from `(invoked_ms, completed_ms, succeeded)` triples and an optional recovery event.
+    fn history(operations: &[(u64, u64, bool)], recovery_ms: Option<u64>) -> History {
+        let mut events: Vec<Event> = Vec::new();
+        for (process, &(invoked, completed, succeeded)) in (0..).zip(operations) {
+            let end = if succeeded { EventKind::Ok } else { EventKind::Info };
+            for (ms, kind) in [(invoked, EventKind::Invoke), (completed, end)] {
+                let client = Process::Client(process);
+                events.push(Event::new(0, ms * 1_000_000, client, kind, "read", Value::Int(1)));
+            }
+        }
+        let recovery = Value::fields([("recovered", Value::Bool(true)), ("after_ms", Value::Int(1))]);
+        events.extend(recovery_ms.map(|ms| {
+            Event::new(0, ms * 1_000_000, Process::observer(), EventKind::Info, "recovery", recovery)
+        }));
+        in_order(events)
+    }
+
+    /// Adds faults, given as `(applied_ms, undone_ms)`.
+    fn with_faults(history: History, faults: &[(u64, u64)]) -> History {
+        let mut events = history.into_events();
+        for (fault, (from_ms, to_ms)) in (0..).zip(faults) {
+            for (ms, action) in [(from_ms, "apply"), (to_ms, "undo")] {
+                let value = Value::fields([("fault", Value::Int(fault)), ("action", Value::from(action))]);
+                events.push(Event::new(
+                    0,
+                    ms * 1_000_000,
+                    Process::nemesis(),
+                    EventKind::Info,
+                    "kill",
+                    value,
+                ));
+            }
+        }
+        in_order(events)
+    }
+
+    fn checked(limits: Available, history: &History) -> CheckVerdict {
+        limits.check(history, &Context::default()).expect("a verdict")
+    }
+
+    fn outages_ms(operations: &[(u64, u64, bool)], recovery_ms: Option<u64>) -> Vec<(u64, u64)> {
+        let (found, _) = outages(&history(operations, recovery_ms));
+        found.iter().map(|outage| (outage.from_ns / 1_000_000, outage.to_ns / 1_000_000)).collect()
+    }
+
+    #[test]
+    fn an_outage_starts_when_an_operation_is_pending_and_ends_with_a_success() {
+        // Nothing is pending from 10 to 500 ms. The second operation times out and the third succeeds.
+        let operations = [(0, 10, true), (500, 1500, false), (1500, 1600, true), (1700, 1800, true)];
+        assert_eq!(outages_ms(&operations, None), [(0, 10), (500, 1600), (1700, 1800)]);
+        // With an operation pending, the outage starts at the last success.
+        let operations = [(0, 10, true), (5, 1500, false), (1500, 1600, true), (1700, 1800, true)];
+        assert_eq!(outages_ms(&operations, None), [(0, 10), (10, 1600), (1700, 1800)]);
+    }
+
+    #[test]
+    fn operations_during_the_wait_for_recovery_do_not_count() {
+        let operations = [(0, 10, true), (20, 30, true), (5000, 9000, false), (9100, 9200, true)];
+        assert_eq!(outages_ms(&operations, Some(4000)), [(0, 10), (20, 30)]);
+        assert_eq!(outages_ms(&operations, None), [(0, 10), (20, 30), (5000, 9200)]);
+    }
+
+    #[test]
+    fn a_system_that_stops_responding_is_unavailable_even_without_new_operations() {
+        let operations = [(0, 10, true), (20, 20_000, false), (30, 15_000, false)];
+        assert_eq!(outages_ms(&operations, None), [(0, 10), (20, 20_000)]);
+        // The measurement ends when the wait for recovery starts.
+        assert_eq!(outages_ms(&operations, Some(8_001)), [(0, 10), (20, 8_000)]);
+    }
+
+    #[test]
+    fn outages_are_compared_with_the_limits_only_if_there_are_any() {
+        let operations =
+            [(0, 10, true), (20, 1020, false), (1020, 2020, false), (2020, 2100, true), (4150, 4160, true)];
+        let history = history(&operations, None);
+        let within = |longest_ms: u64, percent| Available {
+            longest: Some(Duration::from_millis(longest_ms)),
+            most_percent: Some(percent),
+            ..Available::default()
+        };
+        let verdict = checked(within(2_080, 50.0), &history);
+        assert_eq!((verdict.validity, verdict.reason.as_str()), (Valid, ""));
+        assert_eq!(verdict.statistics["longest_outage_ms"], 2_080_u64);
+        assert_eq!(verdict.statistics["outage_percent"], 50.0);
+        let verdict = checked(within(2_079, 50.0), &history);
+        assert_eq!(verdict.validity, Invalid);
+        assert!(verdict.reason.contains("no operation succeeded for 2.1 s"), "{}", verdict.reason);
+        let verdict = checked(within(2_080, 49.0), &history);
+        assert!(
+            verdict.validity == Invalid && verdict.reason.contains("50 % of the time"),
+            "{}",
+            verdict.reason
+        );
+        assert!(!Available::default().is_limited());
+        assert_eq!(checked(Available::default(), &history).validity, Valid);
+    }
+
+    #[test]
+    fn a_history_without_operations_has_no_outage() {
+        let limits = Available {
+            longest: Some(Duration::from_millis(1)),
+            most_percent: Some(0.0),
+            recovery: Some(Duration::from_millis(1)),
+            least_success_percent: Some(100.0),
+        };
+        assert_eq!(checked(limits, &history(&[], None)).validity, Valid);
+    }
+
+    #[test]
+    fn a_recovery_lasts_from_the_end_of_the_last_active_fault_to_the_next_success() {
+        let operations = [(0, 10, true), (10, 3000, false), (3000, 3100, true), (3100, 3200, true)];
+        let recoveries_ms = |recovery_ms, faults: &[(u64, u64)]| -> Vec<(u64, u64)> {
+            let history = with_faults(history(&operations, recovery_ms), faults);
+            let found = recoveries(&history, outages(&history).0);
+            found.iter().map(|span| (span.from_ns / 1_000_000, span.to_ns / 1_000_000)).collect()
+        };
+        assert_eq!(recoveries_ms(None, &[(20, 1000), (900, 1500)]), [(1500, 3100)]);
+        // The next fault begins before the system has recovered.
+        assert_eq!(recoveries_ms(None, &[(20, 1500), (2000, 2500)]), [(1500, 2000), (2500, 3100)]);
+        // The last fault is undone after the clients have finished.
+        assert_eq!(recoveries_ms(Some(9000), &[(20, 5000)]), [(5000, 9000)]);
+        // The last fault is undone before the last success, so the wait for the whole cluster does not count.
+        assert_eq!(recoveries_ms(Some(9000), &[(20, 3150)]), [(3150, 3200)]);
+        let history = with_faults(history(&operations, None), &[(20, 1500)]);
+        let within =
+            |limit_ms| Available { recovery: Some(Duration::from_millis(limit_ms)), ..Available::default() };
+        assert_eq!(checked(within(1600), &history).validity, Valid);
+        let verdict = checked(within(1599), &history);
+        assert_eq!(verdict.validity, Invalid);
+        assert!(verdict.reason.contains("did not recover for 1.6 s"), "{}", verdict.reason);
+        assert!(verdict.reason.contains("from 1.5 s on"), "{}", verdict.reason);
+    }
+
+    #[test]
+    fn a_recovery_starts_at_the_next_invocation_if_nothing_was_pending() {
+        let operations = [(0, 10, true), (100, 3000, true), (3000, 3100, false)];
+        let recoveries_of = |recovery_ms, fault| {
+            let history = with_faults(history(&operations, recovery_ms), &[fault]);
+            recoveries(&history, outages(&history).0)
+        };
+        let span = |from_ms: u64, to_ms: u64| Span { from_ns: from_ms * 1_000_000, to_ns: to_ms * 1_000_000 };
+        assert_eq!(recoveries_of(None, (20, 50)), [span(100, 3000)]);
+        // The last operation did not succeed, so the outage lasts until the harness observes recovery.
+        assert_eq!(recoveries_of(Some(9000), (20, 3050)), [span(3050, 9000)]);
+    }
+
+    #[test]
+    fn the_success_rate_excludes_failed_conditions() {
+        let operations = [(0, 10, true), (20, 30, false), (40, 50, true), (60, 70, true)];
+        let mut events = history(&operations, None).into_events();
+        for kind in [EventKind::Invoke, EventKind::Fail] {
+            events.push(Event::new(0, 80_000_000, Process::Client(9), kind, "cas", Value::Nil));
+        }
+        let history = in_order(events);
+        let at_least = |percent| Available { least_success_percent: Some(percent), ..Available::default() };
+        assert_eq!(checked(at_least(75.0), &history).validity, Valid);
+        let verdict = checked(at_least(76.0), &history);
+        assert_eq!(verdict.validity, Invalid);
+        assert!(verdict.reason.starts_with("75.0 % of the operations succeeded"), "{}", verdict.reason);
+    }
+}

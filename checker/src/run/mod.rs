@@ -1,0 +1,5 @@
+//! The fourth layer: the checkers that need no model, because they judge the run and its nodes.
+
+pub mod coverage;
+pub mod invariants;
+pub mod statistics;

@@ -1,0 +1,153 @@
+//! [`Statistics`]: counts outcomes by function, and detects vacuous histories.
+//!
+//! An imported history is *unknown* if
+//!
+//! - it has no client operation that completed `ok`;
+//! - a function was attempted and never completed `ok`. This does not apply to functions whose failure is a valid response (`cas`,
+//!   `revoke`), nor to Jepsen operations that access no data (`crash`, which replaces a client);
+//! - a client has lost results, e.g. with the error `["client-bug", …]`: they could show a violation.
+//!
+//! A run of Labrys is held to the stricter conditions of [`crate::coverage`] instead.
+//! This checker never reports *invalid*. O(n log n).
+
+use std::collections::BTreeMap;
+
+use labrys_history::{Completion, EventKind, History, Operation, is_lost_result};
+use rustc_hash::FxHashMap;
+use serde_json::json;
+
+use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::verdict::{CheckVerdict, Validity};
+
+/// Functions that may never succeed in a run, even if the system is correct.
+const MAY_ALWAYS_FAIL: [&str; 4] = ["cas", "crash", "debug-topic-partitions", "revoke"];
+
+/// The checker `operations-succeeded`.
+#[derive(Clone, Copy, Debug)]
+pub struct Statistics;
+
+/// Outcome counts of one function.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Counts {
+    ok: u64,
+    fail: u64,
+    info: u64,
+}
+
+struct Function<'h> {
+    name: &'h str,
+    counts: Counts,
+}
+
+/// Counts the outcomes of each function, sorted by name. O(n).
+fn functions<'h>(operations: &[Operation<'h>]) -> Vec<Function<'h>> {
+    let mut functions: Vec<Function<'h>> = Vec::new();
+    let mut position_of: FxHashMap<&str, usize> = FxHashMap::default();
+    for operation in operations {
+        let position = *position_of.entry(operation.f()).or_insert(functions.len());
+        if position == functions.len() {
+            functions.push(Function { name: operation.f(), counts: Counts::default() });
+        }
+        let function = &mut functions[position];
+        match operation.completion().kind() {
+            EventKind::Ok => function.counts.ok += 1,
+            EventKind::Fail => function.counts.fail += 1,
+            EventKind::Invoke | EventKind::Info => function.counts.info += 1,
+        }
+    }
+    functions.sort_unstable_by_key(|function| function.name);
+    functions
+}
+
+/// Returns the reason why the run is vacuous, if it has no operations or some function never succeeded. The reason lists each
+/// function that never succeeded, with that function's most frequent error.
+fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<String> {
+    if functions.is_empty() {
+        return Some("the history has no client operations".to_owned());
+    }
+    let none_succeeded = functions.iter().all(|function| function.counts.ok == 0);
+    let never_ok = functions.iter().filter(|function| {
+        function.counts.ok == 0 && (none_succeeded || !MAY_ALWAYS_FAIL.contains(&function.name))
+    });
+    let mut attempts: BTreeMap<&str, Vec<Operation<'_>>> =
+        never_ok.map(|function| (function.name, Vec::new())).collect();
+    if attempts.is_empty() {
+        return None;
+    }
+    for operation in operations {
+        if let Some(of_function) = attempts.get_mut(operation.f()) {
+            of_function.push(*operation);
+        }
+    }
+    let describe = |(name, attempts): (&str, Vec<Operation<'_>>)| {
+        format!("{name} (attempts: {}{})", attempts.len(), most_frequent_error(&attempts))
+    };
+    let list = attempts.into_iter().map(describe).collect::<Vec<_>>().join(", ");
+    let summary = if none_succeeded { "no operation succeeded" } else { "never succeeded" };
+    Some(format!("{summary}: {list}"))
+}
+
+fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
+    let has_bug = |operation: &&Operation<'_>| match operation.completion() {
+        Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } => {
+            is_lost_result(error)
+        }
+        _ => false,
+    };
+    let lost: Vec<Operation<'_>> = operations.iter().filter(has_bug).copied().collect();
+    (!lost.is_empty()).then(|| {
+        format!("a bug in the client lost {} of the results{}", lost.len(), most_frequent_error(&lost))
+    })
+}
+
+/// Formats the most frequent error of `operations` as a suffix for a reason; empty if they have no errors.
+fn most_frequent_error(operations: &[Operation<'_>]) -> String {
+    let mut errors: Vec<String> = Vec::new();
+    for operation in operations {
+        if let Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } =
+            operation.completion()
+        {
+            errors.push(error.to_string());
+        }
+    }
+    errors.sort_unstable();
+    match errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len()) {
+        Some(most) => format!("; the most frequent error, {} times: {}", most.len(), most[0]),
+        None => String::new(),
+    }
+}
+
+impl Statistics {
+    /// The checker's name.
+    pub const NAME: &str = "operations-succeeded";
+}
+
+impl Checker for Statistics {
+    fn name(&self) -> &str {
+        Statistics::NAME
+    }
+
+    fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let operations = history.operations();
+        let functions = functions(&operations);
+        let vacuity = vacuity(&functions, &operations).or_else(|| client_bug(&operations));
+        let mut total = Counts::default();
+        let mut statistics = BTreeMap::new();
+        for Function { name, counts, .. } in functions {
+            total.ok += counts.ok;
+            total.fail += counts.fail;
+            total.info += counts.info;
+            statistics.insert(format!("f.{name}"), counts.to_json());
+        }
+        statistics.insert("total".to_owned(), total.to_json());
+        let validity = if vacuity.is_some() { Validity::Unknown } else { Validity::Valid };
+        let reason = vacuity.unwrap_or_default();
+        Ok(CheckVerdict { statistics, ..CheckVerdict::new(self.name(), validity, reason, Vec::new()) })
+    }
+}
+
+impl Counts {
+    fn to_json(self) -> serde_json::Value {
+        json!({ "ok": self.ok, "fail": self.fail, "info": self.info })
+    }
+}

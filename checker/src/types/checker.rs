@@ -1,0 +1,75 @@
+//! The [`Checker`] trait, with its context and its errors.
+
+use std::any::Any;
+
+use labrys_history::History;
+pub use labrys_search::Algorithm;
+use labrys_search::budget::Budget;
+use thiserror::Error;
+
+use crate::types::model::{ModelChoiceError, ModelError};
+use crate::types::verdict::CheckVerdict;
+
+/// Checks one property of a history. Equal inputs give equal verdicts, unless the budget runs out.
+pub trait Checker: Send + Sync {
+    /// Returns the checker's name in verdicts, e.g. `linearizable`.
+    fn name(&self) -> &str;
+
+    /// Checks `history`.
+    ///
+    /// # Errors
+    /// Fails if the checker cannot interpret the history. That is a usage error, never a violation.
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError>;
+}
+
+/// The limits and options that all checkers share.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Context<'a> {
+    /// The time and memory limits.
+    pub budget: Budget<'a>,
+    /// Whether to keep checking after the first violation, both in its partition and in the others. A *partition* is a part of the history that is checked independently,
+    /// usually the operations on one key.
+    pub all: bool,
+    /// The algorithm for linearizability. It affects only time and memory.
+    pub algorithm: Algorithm,
+    /// Whether to include a linearization of each valid partition
+    /// ([`crate::verdict::PartitionVerdict::linearization`]).
+    pub linearization: bool,
+}
+
+/// The history cannot be checked as requested. This is a usage error (exit code 254), not a violation.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum CheckError {
+    /// The model cannot interpret an operation.
+    #[error(transparent)]
+    Model(#[from] ModelError),
+    /// The model is unknown, or the initial value does not suit it.
+    #[error(transparent)]
+    ModelChoice(#[from] ModelChoiceError),
+    /// A model or checker that is an external program failed. The message may have several lines.
+    #[error("{0}")]
+    Program(String),
+    /// An option, or a part of an operation, would be ignored or cannot be used. The message says how to fix it.
+    #[error("{0}")]
+    Usage(String),
+    /// An event of the observer is malformed.
+    #[error("event {event}: `{f}` of observer: {problem}")]
+    Convention {
+        /// The event's index.
+        event: u64,
+        /// The function.
+        f: String,
+        /// What is wrong with the value.
+        problem: String,
+    },
+}
+
+/// Returns the reason for a verdict that is unknown because of a panic.
+pub(crate) fn bug_report(panic: &(dyn Any + Send)) -> String {
+    let message = panic
+        .downcast_ref::<&str>()
+        .map(|text| (*text).to_owned())
+        .or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "no message".to_owned());
+    format!("bug in the checker, please report it with the history: {message}")
+}

@@ -1,0 +1,13 @@
+//! The second layer: what a check takes and returns, and the traits that models and checkers implement.
+
+pub mod access;
+pub(crate) mod account;
+pub(crate) mod anomaly;
+pub(crate) mod checker;
+pub mod class;
+pub mod initial;
+pub(crate) mod interval;
+pub mod model;
+pub mod observer;
+pub mod spec;
+pub mod verdict;

@@ -1,0 +1,370 @@
+//! The events of a history that are not client operations: [`Observation`]s, and faults. The harness and the simulator write them;
+//! the checkers and the reports read them.
+//!
+//! Nemesis events come in pairs that bracket the step of applying or undoing a fault:
+//! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true, …}`. `fault` identifies the
+//! fault within the run. On completion, `took_effect` says whether an effect has been observed so far: a pause is confirmed as
+//! soon as it is applied, but a partition only when it is undone and its counters of dropped packets are read. An event without a
+//! phase counts as both phases. An event with an error is ignored. An applied partition lists the links that drop packets as
+//! `"cut": [[sender, receiver], …]`.
+
+use std::collections::BTreeMap;
+
+use labrys_history::{Draft, Event, EventKind, History, Process, Value};
+use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use crate::types::checker::CheckError;
+use crate::types::verdict::Validity;
+
+/// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas had had time to converge.
+pub const AT_REST: u64 = 0;
+
+/// The field of a nemesis event that gives [`AppliedFault::idle_ns`], as two numbers of milliseconds.
+pub const IDLE_MS: &str = "idle_ms";
+
+/// A fact about a node or about the run.
+///
+/// In a history it is an event of the process `observer` and the kind `info`. The event's `f` is the variant's name, and its value
+/// has the variant's fields, both in kebab case: `"f": "leader", "value": {"node": "n1", "term": 5}`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "f", content = "value", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
+#[allow(missing_docs, reason = "the variants document their fields")]
+pub enum Observation {
+    /// The first event of a real run, with the wall-clock time and the system's version. A simulated run begins with `Leader`.
+    RunStarted { unix_us: i64, version: Option<String> },
+    /// A replication group. Terms and digests are compared only within one. Nodes in no group form one together.
+    Group { name: String, nodes: Vec<String> },
+    /// The node reports that it is or was the leader of a term.
+    Leader { node: String, term: u64 },
+    /// In a system without terms, the node has started to report that it is the leader.
+    Primary { node: String },
+    /// The node has started or stopped considering itself the leader. `term` is 0 in a system without terms.
+    Role { node: String, leads: bool, term: u64 },
+    /// The digest of the node's state after applying this log index.
+    Digest { node: String, applied: u64, digest: String },
+    /// The node's process exited. `status` is e.g. `exit code 101` or `signal 6`. `expected` says whether the harness or the nemesis
+    /// caused it. `environment` is the reason, if the environment is to blame. `log` is the tail of `log_file`, a path in the run
+    /// directory.
+    Exit {
+        node: String,
+        status: String,
+        expected: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        environment: Option<String>,
+        #[serde(default)]
+        log: Vec<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        log_file: Option<String>,
+    },
+    /// How far the node's clock is ahead of its machine's. Negative if it is behind.
+    Clock { node: String, offset_us: i64 },
+    /// The clock faults of this run change only wall clocks, so the nodes can still measure durations.
+    MonotonicClocksSpared,
+    /// How often the node reached a state that the description or an assertion names; may be 0.
+    State { node: String, name: String, count: u64 },
+    /// The node's log reports a violation of one of its own invariants. `age_ms` says how long ago the line was written, if it could
+    /// be judged only at the end of the run.
+    Invariant {
+        node: String,
+        what: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        age_ms: Option<u64>,
+    },
+    /// What the run is meant to test. It precedes the first operation.
+    Planned(Planned),
+    /// A fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent.
+    FaultNotInjected { fault: u64, kind: String, waited_for: String },
+    /// The number of writes that were retried after an attempt with an unknown outcome.
+    RetriedWrites(u64),
+    /// The simulator has killed all nodes but this majority, which must make progress.
+    Core(Vec<String>),
+    /// The simulator drops all messages to this node, and the others must make progress.
+    InboundCut(String),
+    /// The result of a liveness check after recovery.
+    Liveness { passed: bool, what: String },
+    /// The end of the wait for recovery, which took `after_ms`. If the system has not recovered, `what` says what is missing.
+    Recovery {
+        recovered: bool,
+        #[serde(default)]
+        what: String,
+        #[serde(rename = "after_ms", skip_serializing_if = "Option::is_none")]
+        after_ms: Option<u64>,
+    },
+    /// The start of the final reads. `is_custom` says that the user's workload chooses them; otherwise they read every key.
+    FinalReads {
+        #[serde(default)]
+        is_custom: bool,
+    },
+    /// The final operations of the user's workload were abandoned, for this reason.
+    FinalPhaseAbandoned(String),
+    /// The result of a check that is possible only during the run, e.g. by an oracle of the simulator.
+    /// [`RecordedFinding`](crate::invariants::RecordedFinding) puts it into the verdict.
+    Finding { check: String, validity: Validity, reason: String },
+    /// A signal or `--fail-fast` stopped the run before its time limit. `event` is the index of the violation, if there was one.
+    StoppedEarly {
+        what: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        event: Option<u64>,
+    },
+    /// The last event of every run. Without it, the history is truncated.
+    RunEnded,
+    /// An event that this version of Labrys does not know. Checkers ignore it.
+    #[serde(other)]
+    Other,
+}
+
+/// What a run is meant to test. [`crate::coverage`] compares the history with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Planned {
+    /// Roughly how long the system takes to elect a leader.
+    pub failover_ms: u64,
+    /// How long the cluster took to start.
+    pub start_ms: u64,
+    /// The nodes that serve clients. Empty in a run without clients.
+    pub client_nodes: Vec<String>,
+    /// The requested faults.
+    pub faults: Vec<RequestedFaults>,
+}
+
+/// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults takes effect.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct RequestedFaults {
+    /// The subject of a sentence about it, e.g. `fault 2 (kill)`.
+    pub name: String,
+    /// The ids of its faults in the plan.
+    pub ids: Vec<u64>,
+    /// Whether the run is unknown unless it is covered.
+    pub is_required: bool,
+    /// Why the plan has no such fault, if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<String>,
+}
+
+impl Observation {
+    /// Creates a [`Finding`](Observation::Finding).
+    #[must_use]
+    pub fn finding(check: &str, validity: Validity, reason: &str) -> Observation {
+        Observation::Finding { check: check.to_owned(), validity, reason: reason.to_owned() }
+    }
+
+    /// Creates a [`Recovery`](Observation::Recovery). `failure` says why the system did not recover, if it did not.
+    #[must_use]
+    pub fn recovery(after_ms: u64, failure: Option<String>) -> Observation {
+        match failure {
+            Some(what) => Observation::Recovery { recovered: false, what, after_ms: None },
+            None => Observation::Recovery {
+                recovered: true,
+                what: format!("recovered after {after_ms} ms"),
+                after_ms: Some(after_ms),
+            },
+        }
+    }
+
+    /// Converts the observation to an event.
+    #[must_use]
+    pub fn draft(&self) -> Draft {
+        let event = json!(self);
+        let Json::String(f) = &event["f"] else { unreachable!("serde writes the tag") };
+        Draft::new(Process::observer(), EventKind::Info, f.as_str(), from_json(&event["value"]))
+    }
+
+    /// Reads an event of the observer.
+    ///
+    /// # Errors
+    /// [`CheckError::Convention`] if the event's `f` is known, but its value has another shape.
+    pub fn of(event: &Event) -> Result<Observation, CheckError> {
+        // Serde accepts an unknown tag only without content.
+        if let Ok(Observation::Other) = serde_json::from_value(json!({ "f": &*event.f })) {
+            return Ok(Observation::Other);
+        }
+        serde_json::from_value(json!({ "f": &*event.f, "value": to_json(&event.value) })).map_err(|error| {
+            CheckError::Convention { event: event.index, f: event.f.to_string(), problem: error.to_string() }
+        })
+    }
+}
+
+fn from_json(json: &Json) -> Value {
+    match json {
+        Json::Null => Value::Nil,
+        Json::Bool(flag) => Value::Bool(*flag),
+        // Terms, indices and times do not reach the limit.
+        Json::Number(number) => Value::Int(number.as_i64().unwrap_or(i64::MAX)),
+        Json::String(text) => Value::from(text.as_str()),
+        Json::Array(elements) => Value::Vector(elements.iter().map(from_json).collect()),
+        Json::Object(fields) => {
+            Value::fields(fields.iter().map(|(name, field)| (name.as_str(), from_json(field))))
+        }
+    }
+}
+
+/// Converts a value so that it does not matter whether the history was written as JSON or as EDN.
+fn to_json(value: &Value) -> Json {
+    if let Some(text) = value.as_text() {
+        text.into()
+    } else if let Some(elements) = value.as_sequence() {
+        elements.iter().map(to_json).collect()
+    } else if let Value::Map(fields) = value {
+        fields.iter().filter_map(|(name, field)| Some((name.as_text()?, to_json(field)))).collect()
+    } else {
+        crate::support::json::to_json(value)
+    }
+}
+
+/// Returns the observations of a history, with their events. A malformed one becomes [`Observation::Other`]. O(n).
+pub fn observations(history: &History) -> impl Iterator<Item = (&Event, Observation)> {
+    history
+        .named(Process::OBSERVER)
+        .map(|event| (event, Observation::of(event).unwrap_or(Observation::Other)))
+}
+
+/// Like [`observations`], for checkers: a malformed event is an input error, not a violation.
+pub(crate) fn well_formed(history: &History) -> Result<Vec<(&Event, Observation)>, CheckError> {
+    history.named(Process::OBSERVER).map(|event| Ok((event, Observation::of(event)?))).collect()
+}
+
+/// Returns the name of each node's group.
+#[must_use]
+pub fn groups(history: &History) -> BTreeMap<String, String> {
+    let mut groups = BTreeMap::new();
+    for (_, seen) in observations(history) {
+        if let Observation::Group { name, nodes } = seen {
+            groups.extend(nodes.into_iter().map(|node| (node, name.clone())));
+        }
+    }
+    groups
+}
+
+/// Returns the event that ends the wait for recovery, and how long that wait took, in milliseconds.
+pub(crate) fn recovery(history: &History) -> Option<(&Event, Option<u64>)> {
+    observations(history).find_map(|(event, seen)| {
+        let Observation::Recovery { after_ms, .. } = seen else { return None };
+        Some((event, after_ms))
+    })
+}
+
+/// A fault that was applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AppliedFault {
+    /// The fault's id in the plan, if it is a number.
+    pub id: Option<u64>,
+    /// The fault's kind: the function of its events.
+    pub kind: String,
+    /// The nodes on which it was applied.
+    pub nodes: Vec<String>,
+    /// The last description of its effects.
+    pub evidence: String,
+    /// When the nemesis began to apply it.
+    pub began_ns: u64,
+    /// When it was applied.
+    pub applied_ns: u64,
+    /// Time at which the last attempt to undo it began, if any.
+    pub undo_ns: Option<u64>,
+    /// Time at which it was successfully undone, if ever.
+    pub undone_ns: Option<u64>,
+    /// A period in which it only waited for its I/O point, if any.
+    pub idle_ns: Option<(u64, u64)>,
+    /// Whether it took effect; `None` if its events do not say.
+    pub took_effect: Option<bool>,
+}
+
+/// Returns the applied faults in order of application. Ignores other nemesis events, unknown phases and failed steps.
+#[must_use]
+pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
+    let mut faults: Vec<AppliedFault> = Vec::new();
+    // Positions of the active faults, by id.
+    let mut open: FxHashMap<&Value, usize> = FxHashMap::default();
+    let mut began_ns: FxHashMap<&Value, u64> = FxHashMap::default();
+    for event in history.named(Process::NEMESIS).filter(|event| event.error().is_none()) {
+        let Some(name) = event.value.get("fault") else { continue };
+        let began_ns = *began_ns.entry(name).or_insert(event.time_ns);
+        let (begins, ends) = match event.value.get("phase").map(Value::as_text) {
+            None => (true, true),
+            Some(Some("invoke")) => (true, false),
+            Some(Some("complete")) => (false, true),
+            Some(_) => continue,
+        };
+        let is_undoing = match event.value.get("action").and_then(Value::as_text) {
+            Some("apply") if ends => false,
+            Some("undo") => true,
+            _ => continue,
+        };
+        if !is_undoing {
+            open.entry(name).or_insert_with(|| {
+                let nodes = event.value.get("nodes").and_then(Value::as_sequence).unwrap_or_default();
+                faults.push(AppliedFault {
+                    id: name.as_int().and_then(|id| id.try_into().ok()),
+                    kind: event.f.to_string(),
+                    nodes: nodes.iter().filter_map(Value::as_text).map(str::to_owned).collect(),
+                    began_ns,
+                    applied_ns: event.time_ns,
+                    ..AppliedFault::default()
+                });
+                faults.len() - 1
+            });
+        }
+        let Some(&position) = open.get(name) else { continue };
+        let fault = &mut faults[position];
+        let took_effect = event.value.get("took_effect");
+        if let Some(Value::Bool(took_effect)) = took_effect {
+            fault.took_effect = Some(*took_effect || fault.took_effect == Some(true));
+        }
+        if let Some(evidence) = event.value.get("evidence").and_then(Value::as_text) {
+            evidence.clone_into(&mut fault.evidence);
+        }
+        if let Some([Value::Int(from_ms), Value::Int(until_ms)]) =
+            event.value.get(IDLE_MS).and_then(Value::as_sequence)
+        {
+            let in_fault = |ms: &i64| {
+                ms.cast_unsigned().saturating_mul(1_000_000).min(event.time_ns).max(fault.began_ns)
+            };
+            fault.idle_ns = Some((in_fault(from_ms), in_fault(until_ms)));
+        }
+        if is_undoing && begins {
+            fault.undo_ns = Some(event.time_ns);
+        }
+        if is_undoing && ends {
+            fault.undone_ns = Some(event.time_ns);
+            open.remove(name);
+        }
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(draft: Draft) -> Event {
+        Event::new(0, 0, draft.process, draft.kind, draft.f, draft.value)
+    }
+
+    #[test]
+    fn an_observation_is_read_back_from_its_event() {
+        let node = || ":n1".to_owned();
+        for seen in [
+            Observation::RunEnded,
+            Observation::RunStarted { unix_us: 1, version: None },
+            Observation::RetriedWrites(3),
+            Observation::Core(vec![node()]),
+            Observation::Clock { node: node(), offset_us: -4 },
+            Observation::Invariant { node: node(), what: "{}".to_owned(), age_ms: Some(2) },
+            Observation::recovery(8, None),
+            Observation::finding("oracles", Validity::Unknown, "why"),
+        ] {
+            assert_eq!(Observation::of(&event(seen.draft())), Ok(seen));
+        }
+    }
+
+    #[test]
+    fn an_unknown_event_is_ignored_and_a_malformed_one_is_an_error() {
+        let of = |f: &str| {
+            Observation::of(&event(Draft::new(Process::observer(), EventKind::Info, f, Value::Int(1))))
+        };
+        assert_eq!(of("weather"), Ok(Observation::Other));
+        assert!(matches!(of("leader"), Err(CheckError::Convention { .. })));
+    }
+}

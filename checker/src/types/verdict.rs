@@ -1,0 +1,631 @@
+//! Three-valued verdicts with structured evidence: the types of `verdict.json`.
+//!
+//! Events are identified by their index in the history, and operations by the index of their invocation. Fields may be
+//! added within a schema version; a change of meaning increments [`Verdict::SCHEMA`]. `docs/verdict.schema.json` is
+//! derived from these types and their comments.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::types::account::Coverage;
+pub use crate::types::anomaly::Anomaly;
+use crate::types::spec::CheckSpec;
+
+/// The result of a check. `unknown` is not a pass.
+///
+/// Values are ordered by severity, and several checks combine to their maximum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Validity {
+    /// The check was complete and found no violation.
+    Valid,
+    /// The check hit a limit, or the history exercised too little.
+    Unknown,
+    /// The check found a violation.
+    Invalid,
+}
+
+/// The verdict on a run or a history file.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Verdict {
+    /// The version of this schema.
+    #[schemars(extend("const" = Verdict::SCHEMA))]
+    pub schema: u32,
+    /// The version of Labrys that produced the verdict.
+    pub labrys_version: String,
+    /// The worst validity of all checks; unknown if there are none.
+    pub validity: Validity,
+    /// One verdict per checker, in the order in which they ran.
+    pub checks: Vec<CheckVerdict>,
+    /// The specification that this verdict answers, including the model that was detected and the reading that was used.
+    #[serde(default)]
+    pub spec: CheckSpec,
+    /// What the verdict assumes, one sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<String>,
+    /// What a run of Labrys tested, and what it did not. Absent for other histories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
+    /// What was not checked, one sentence each. A run has these among the gaps of its `coverage`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<String>,
+    /// The plausible readings of the history, if they disagree. The verdict is then at best unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readings: Vec<Reading>,
+}
+
+/// One way to settle what a history and its specification leave open, and the verdict that follows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Reading {
+    /// The specification, with the open points settled.
+    pub spec: CheckSpec,
+    /// The verdict under this reading.
+    pub validity: Validity,
+    /// Why it is invalid or unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The command that checks this reading alone.
+    pub command: String,
+}
+
+impl Reading {
+    /// The name of the check that is added to a verdict if the plausible readings of a history give different results.
+    pub const CHECKER: &str = "unambiguous";
+}
+
+impl Verdict {
+    /// The version written by this release.
+    pub const SCHEMA: u32 = 1;
+
+    /// Combines the verdicts of several checkers.
+    #[must_use]
+    pub fn of(checks: Vec<CheckVerdict>) -> Verdict {
+        let validity = checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
+        Verdict {
+            schema: Self::SCHEMA,
+            labrys_version: env!("CARGO_PKG_VERSION").to_owned(),
+            validity,
+            checks,
+            spec: CheckSpec::default(),
+            assumptions: Vec::new(),
+            coverage: None,
+            not_checked: Vec::new(),
+            readings: Vec::new(),
+        }
+    }
+
+    /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is the history's path, quoted for
+    /// a shell.
+    pub fn set_files(&mut self, files: &str) {
+        for reading in &mut self.readings {
+            reading.command = format!("labrys check {files} {}", reading.spec.arguments().join(" "));
+        }
+    }
+}
+
+/// The verdict of one checker.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CheckVerdict {
+    /// The checker's name, e.g. `linearizable` or `one-leader-per-term`.
+    pub checker: String,
+    /// Its result.
+    pub validity: Validity,
+    /// Why the result is invalid or unknown, in one sentence. Usually empty if it is valid.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The verdicts on independent partitions, usually keys, sorted by key. Empty if the checker does not partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<PartitionVerdict>,
+    /// Evidence that belongs to no partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evidence: Vec<Evidence>,
+    /// What a checker of isolation levels or session guarantees learned about each of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub levels: Option<LevelsVerdict>,
+    /// The values that the checker took for the unknown initial state, e.g. `key 3 held 7`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_before: Vec<String>,
+    /// What the checker left unchecked in this history, one phrase each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<String>,
+    /// Named statistics, e.g. the number of operations or of explored configurations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub statistics: BTreeMap<String, serde_json::Value>,
+}
+
+impl CheckVerdict {
+    /// Creates a verdict on the whole history, without evidence.
+    #[must_use]
+    pub fn new(
+        checker: &str,
+        validity: Validity,
+        reason: String,
+        numbers: Vec<(&str, serde_json::Value)>,
+    ) -> CheckVerdict {
+        CheckVerdict {
+            checker: checker.to_owned(),
+            validity,
+            reason,
+            partitions: Vec::new(),
+            evidence: Vec::new(),
+            levels: None,
+            held_before: Vec::new(),
+            not_checked: Vec::new(),
+            statistics: statistics(numbers),
+        }
+    }
+
+    /// Returns the evidence for the whole history, followed by that of each partition.
+    pub fn all_evidence(&self) -> impl Iterator<Item = &Evidence> {
+        self.evidence.iter().chain(self.partitions.iter().flat_map(|partition| &partition.evidence))
+    }
+
+    /// Returns the evidence that counts against the history: all of it, except the anomalies that the requested level allows.
+    pub fn violations(&self) -> impl Iterator<Item = &Evidence> {
+        self.all_evidence().filter(|evidence| !evidence.is_allowed())
+    }
+}
+
+/// The consistency levels that a history violates and satisfies, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LevelsVerdict {
+    /// The level that the check's validity refers to.
+    pub requested: String,
+    /// The weakest levels that are violated. They may be stronger than the requested one.
+    pub violated: Vec<String>,
+    /// The strongest levels that are known to hold. Only session guarantees are listed.
+    pub satisfied: Vec<String>,
+    /// The number of written values whose place in the version order is unknown, so that anomalies may be missing.
+    pub unordered_values: u64,
+}
+
+/// The verdict on one partition of a history.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PartitionVerdict {
+    /// The key as JSON; null if the history has no keys.
+    pub key: serde_json::Value,
+    /// The result for this partition.
+    pub validity: Validity,
+    /// Why the result is invalid or unknown, in one sentence.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The deciding algorithm, e.g. `wgl` or `breadth-first`.
+    pub algorithm: String,
+    /// Number of operations in the partition.
+    pub operations: u64,
+    /// The evidence of a violation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evidence: Vec<Evidence>,
+    /// A linearization, if one was requested: all completed operations and those crashed ones that took effect, by
+    /// invocation index. It has been replayed through the model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub linearization: Option<Vec<u64>>,
+    /// Named statistics.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub statistics: BTreeMap<String, serde_json::Value>,
+}
+
+/// Collects named statistics.
+pub(crate) fn statistics(named: Vec<(&str, serde_json::Value)>) -> BTreeMap<String, serde_json::Value> {
+    let mut statistics = BTreeMap::new();
+    for (name, value) in named {
+        statistics.insert(name.to_owned(), value);
+    }
+    statistics
+}
+
+/// The evidence of a violation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "kebab-case")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "a verdict has few of these, and a box would hinder every match"
+)]
+pub enum Evidence {
+    /// No order of the operations that respects real time is legal for the model.
+    NonLinearizable(NonLinearizable),
+    /// A violated invariant, e.g. two leaders in one term.
+    Broken(Broken),
+    /// A transactional anomaly.
+    Anomaly(IsolationAnomaly),
+}
+
+impl Evidence {
+    /// Creates the evidence of a violated invariant, without a key or context.
+    #[must_use]
+    pub fn broken(anomaly: Anomaly, what: String, events: Vec<u64>) -> Evidence {
+        Evidence::Broken(Broken { anomaly, name: None, key: None, what, events, context: Vec::new() })
+    }
+
+    /// Returns the kind of the violation.
+    #[must_use]
+    pub fn anomaly(&self) -> Anomaly {
+        match self {
+            Evidence::NonLinearizable(found) => found.anomaly,
+            Evidence::Broken(found) => found.anomaly,
+            Evidence::Anomaly(found) => found.name,
+        }
+    }
+
+    /// Returns what distinguishes this violation from others of its checker, e.g. `stale-read` or `broken-invariant/oversold`. Lists of
+    /// known failures use it.
+    #[must_use]
+    pub fn signature(&self) -> String {
+        match self {
+            Evidence::Broken(Broken { anomaly, name: Some(name), .. }) => format!("{anomaly}/{name}"),
+            Evidence::Broken(_) | Evidence::NonLinearizable(_) | Evidence::Anomaly(_) => {
+                self.anomaly().to_string()
+            }
+        }
+    }
+
+    /// Returns whether this is an anomaly that the requested level allows.
+    #[must_use]
+    pub fn is_allowed(&self) -> bool {
+        matches!(self, Evidence::Anomaly(found) if found.is_allowed)
+    }
+
+    /// Returns the violation in words, beginning with the title of its anomaly.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        match self {
+            Evidence::NonLinearizable(found) => found.what.clone(),
+            Evidence::Broken(found) => found.to_string(),
+            Evidence::Anomaly(found) => format!("{}: {}", found.name.title(), found.what),
+        }
+    }
+
+    /// Returns the description and the indexes of the events involved; `None` for [`NonLinearizable`], which has no
+    /// one-sentence form.
+    #[must_use]
+    pub fn statement(&self) -> Option<(&str, Vec<u64>)> {
+        match self {
+            Evidence::NonLinearizable(_) => None,
+            Evidence::Broken(broken) => Some((&broken.what, broken.events.clone())),
+            Evidence::Anomaly(anomaly) => {
+                let ends = |transaction: &InvolvedTransaction| {
+                    [Some(transaction.operation), transaction.completion].into_iter().flatten()
+                };
+                Some((&anomaly.what, anomaly.transactions.iter().flat_map(ends).collect()))
+            }
+        }
+    }
+}
+
+/// A violated invariant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Broken {
+    /// The kind of the violation.
+    pub anomaly: Anomaly,
+    /// The name of this kind of violation: the one that a user's checker gave it, or the gist of a node's message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The independent key as text, if the history has keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The violation, in one sentence.
+    pub what: String,
+    /// The indexes of the events involved; may be empty.
+    #[serde(default)]
+    pub events: Vec<u64>,
+    /// The operations that `what` names although they are not part of the violation, e.g. the last correct read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub context: Vec<u64>,
+}
+
+/// Returns the first words of a node's message, such as `fatal-wal-checksum-wrong`, without the numbers and dates that vary between runs.
+#[must_use]
+pub fn gist(message: &str) -> String {
+    const DATES: &str = "jan feb mar apr may jun jul aug sep oct nov dec mon tue wed thu fri sat sun";
+    let message = message.split_once(" says: ").map_or(message, |(_, said)| said);
+    let message = message.rsplit_once(" (line ").map_or(message, |(line, _)| line).to_lowercase();
+    let is_word = |word: &&str| {
+        word.len() > 2
+            && word.bytes().all(|byte| byte.is_ascii_lowercase())
+            && !DATES.split(' ').any(|date| date == *word)
+    };
+    message.split(|it: char| !it.is_alphanumeric()).filter(is_word).take(10).collect::<Vec<_>>().join("-")
+}
+
+/// Formats the violation as `Lost write on key 3: …`.
+impl fmt::Display for Broken {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let on_key = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
+        let name = self.name.as_ref().filter(|name| **name != gist(&self.what));
+        let name = name.map(|name| format!(" {name}")).unwrap_or_default();
+        write!(formatter, "{}{name}{on_key}: {}", self.anomaly.title(), self.what)
+    }
+}
+
+/// An anomaly that some isolation levels forbid.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct IsolationAnomaly {
+    /// Elle's name for the anomaly, e.g. `G-single-item`.
+    pub name: Anomaly,
+    /// The weakest isolation levels that it violates.
+    pub violates: Vec<String>,
+    /// Whether the requested level allows it.
+    #[serde(default)]
+    pub is_allowed: bool,
+    /// A description that calls the transactions T1, T2 and so on.
+    pub what: String,
+    /// The transactions, at most 1,000. In a cycle, each precedes the next, and the last precedes the first.
+    pub transactions: Vec<InvolvedTransaction>,
+    /// For a cycle, the dependency from each transaction to the next.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dependencies: Vec<TransactionDependency>,
+    /// Whether this is a shortest cycle of its kind in its strongly connected component. False if the search hit its
+    /// limit.
+    pub is_shortest: bool,
+}
+
+impl IsolationAnomaly {
+    /// Returns a sentence for each dependency: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2`.
+    pub fn sentences(&self) -> impl Iterator<Item = String> {
+        (1..).zip(&self.dependencies).map(|(earlier, dependency)| {
+            let later = earlier % self.transactions.len().max(1) + 1;
+            format!("{}, so T{earlier} comes before T{later}", dependency.reason)
+        })
+    }
+}
+
+/// A transaction that is part of an anomaly.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct InvolvedTransaction {
+    /// Index of the invocation.
+    pub operation: u64,
+    /// Index of the completion, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion: Option<u64>,
+    /// Its micro-operations as text, e.g. `append x 1` and `read y → [2 3]`. Of a long transaction, only the first ones.
+    pub steps: Vec<String>,
+}
+
+impl InvolvedTransaction {
+    /// Returns the transaction as text, e.g. `append x 1, read y → [2 3]`.
+    #[must_use]
+    pub fn description(&self) -> String {
+        self.steps.join(", ")
+    }
+}
+
+/// A dependency of a transaction on the one before it in a cycle.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TransactionDependency {
+    /// The kind of the dependency.
+    pub kind: DependencyKind,
+    /// The key that both accessed; null for process and real-time order.
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub key: serde_json::Value,
+    /// The written value that the later transaction read (`wr`), or that it wrote (`ww`, `rw`); null for process and real-time order.
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub value: serde_json::Value,
+    /// The position of the micro-operation that causes the dependency in the `steps` of the earlier transaction, if it is listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_step: Option<usize>,
+    /// The same for the later transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_step: Option<usize>,
+    /// An explanation, e.g. `T1 did not see T2's append of 8 to key 255`.
+    pub reason: String,
+    /// The operations outside the cycle that `reason` names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub context: Vec<u64>,
+}
+
+impl TransactionDependency {
+    /// Creates a dependency that involves no key.
+    #[must_use]
+    pub fn new(kind: DependencyKind, reason: String) -> TransactionDependency {
+        let (key, value) = (serde_json::Value::Null, serde_json::Value::Null);
+        TransactionDependency {
+            kind,
+            key,
+            value,
+            from_step: None,
+            to_step: None,
+            reason,
+            context: Vec::new(),
+        }
+    }
+}
+
+/// Why one transaction must precede another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum DependencyKind {
+    /// The second overwrote the first's write.
+    #[serde(rename = "ww")]
+    WriteWrite,
+    /// The second read the first's write.
+    #[serde(rename = "wr")]
+    WriteRead,
+    /// The second overwrote a value that the first read.
+    #[serde(rename = "rw")]
+    ReadWrite,
+    /// One process executed them in this order.
+    #[serde(rename = "process")]
+    Process,
+    /// The first completed before the second was invoked.
+    #[serde(rename = "realtime")]
+    Realtime,
+}
+
+impl DependencyKind {
+    /// Returns its name in the literature.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            DependencyKind::WriteWrite => "ww",
+            DependencyKind::WriteRead => "wr",
+            DependencyKind::ReadWrite => "rw",
+            DependencyKind::Process => "process",
+            DependencyKind::Realtime => "realtime",
+        }
+    }
+}
+
+/// The evidence that a partition is not linearizable.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct NonLinearizable {
+    /// The kind of the violation.
+    pub anomaly: Anomaly,
+    /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are still pending at
+    /// that point keep their later results.
+    pub prefix_end: u64,
+    /// Invocation index of the operation that completes at `prefix_end`.
+    pub operation: u64,
+    /// A short description, e.g. `#1258 read 4 instead of 1`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub headline: String,
+    /// The violation in a few sentences, e.g. `Stale read on key 3: #1258 read 4 after write 1 (#1229) had completed. …`.
+    pub what: String,
+    /// The operations that `headline` and `what` name. All of them are in `minimal`, if there is one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named: Vec<u64>,
+    /// A longest legal order that includes every operation completed before `prefix_end`; only its last steps if it is
+    /// long. Crashed operations appear only where needed, and do not count towards the length. After a truncated search
+    /// or a polynomial algorithm, it is the longest order found, extended greedily.
+    pub longest_linearization: Vec<Step>,
+    /// The number of steps omitted from the start of `longest_linearization`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub omitted_steps: u64,
+    /// The model's state after that order.
+    pub state: String,
+    /// The operations that could come next, each with the reason why it fails.
+    pub candidates: Vec<Candidate>,
+    /// A sample of the configurations just before `prefix_end`. None of them survives that completion.
+    #[serde(default, skip_serializing_if = "Surviving::is_empty")]
+    pub surviving: Surviving,
+    /// A small non-linearizable subhistory whose violation implies one of the whole history, if one was found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub minimal: Option<MinimalHistory>,
+    /// The parts of this explanation that are missing or incomplete. The verdict itself is certain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cut_short: Vec<CutShort>,
+}
+
+/// A part of an explanation that is missing or incomplete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CutShort {
+    /// The affected part.
+    pub part: ExplanationPart,
+    /// The cause, e.g. `the time limit of 1s ran out`.
+    pub reason: String,
+}
+
+/// A part of an explanation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ExplanationPart {
+    /// `prefix_end`: the prefix is not linearizable, but may not be the shortest.
+    ShortestPrefix,
+    /// `longest_linearization`, `state` and `candidates`.
+    LongestLinearization,
+    /// `surviving`.
+    SurvivingConfigurations,
+    /// `minimal`.
+    MinimalHistory,
+}
+
+/// The configurations just before the completion that none of them survives.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Surviving {
+    /// A sample: first the configuration of the longest linearization, then those with the most linearized operations.
+    pub configurations: Vec<Configuration>,
+    /// The number of further configurations that were found.
+    #[serde(default)]
+    pub omitted: u64,
+    /// Whether the search was exhaustive, apart from configurations that are reachable from or dominated by those
+    /// found. If false, the search was bounded, or started from the longest linearization shortly before the end of the
+    /// prefix.
+    #[serde(default)]
+    pub is_all: bool,
+}
+
+impl Surviving {
+    /// Returns whether no configuration is known.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.configurations.is_empty()
+    }
+}
+
+/// A state of the search in which all operations that completed before some event are linearized.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Configuration {
+    /// The model's state.
+    pub state: String,
+    /// The pending operations that are already linearized, by ascending invocation index.
+    pub linearized: Vec<u64>,
+    /// The crashed operations that took effect, by ascending invocation index.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashed: Vec<u64>,
+    /// The number of operations omitted from the start of `crashed`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub omitted_crashed: u64,
+    /// The operations that could come next, each with the reason why it fails.
+    pub candidates: Vec<Candidate>,
+}
+
+/// A minimal counterexample: a few operations that are not linearizable, for the same reason as the whole partition.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MinimalHistory {
+    /// The state that the counterexample starts from, if it was inferred, or if earlier operations that are left out led to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<String>,
+    /// The operations, in order of invocation.
+    pub operations: Vec<MinimalOperation>,
+    /// A legal order of these operations, except the one that cannot be linearized, with the states that they alone lead to. Empty if
+    /// none is known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub linearization: Vec<Step>,
+    /// Whether the removal of every operation was tried. False if the budget ran out.
+    pub is_minimal: bool,
+}
+
+/// An operation of a minimal counterexample.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MinimalOperation {
+    /// Index of the invocation.
+    pub operation: u64,
+    /// The operation as text.
+    pub description: String,
+    /// The time of its invocation: a timestamp or a position, depending on how the history is ordered.
+    pub invoked_at: u64,
+    /// Index of the completion. Absent if the operation crashed or completed after `prefix_end`; the counterexample
+    /// holds even though such operations are optional.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion: Option<u64>,
+    /// The time of its completion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completed_at: Option<u64>,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// An operation in a linearization.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Step {
+    /// Index of the invocation.
+    pub operation: u64,
+    /// The operation as text, e.g. `write 3` or `read → 1`.
+    pub description: String,
+    /// The model's state after the operation. Of a long state, only the part that changed.
+    pub state: String,
+}
+
+/// An operation that could come next in a linearization, but does not lead to a complete one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Candidate {
+    /// Index of the invocation.
+    pub operation: u64,
+    /// The operation as text.
+    pub description: String,
+    /// The reason, e.g. `read 3, but the register holds 1`.
+    pub reason: String,
+}
