@@ -56,10 +56,9 @@ fn schema_of<T: JsonSchema>() -> Value {
 /// A client's settings may come from an option.
 fn system_schema() -> Value {
     let mut schema = schema_of::<Description>();
-    for name in ["EtcdReads", "PostgresqlReads"] {
-        let variable = json!({ "type": "string", "pattern": "\\{", "description": "A variable, such as `{read-mode}`." });
-        schema["definitions"][name]["oneOf"].as_array_mut().unwrap().push(variable);
-    }
+    let variable =
+        json!({ "type": "string", "pattern": "\\{", "description": "A variable, such as `{read-mode}`." });
+    schema["definitions"]["EtcdReads"]["oneOf"].as_array_mut().unwrap().push(variable);
     schema
 }
 

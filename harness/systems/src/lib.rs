@@ -4,7 +4,7 @@
 //! so `labrys test --system NAME` needs no other files. Users describe their own systems the same way: `labrys test --system
 //! ./my-db.toml`.
 //!
-//! The built-in clients are the modules `etcd`, `http`, `postgresql`, `redis` and `reference_store`. All but `reference_store` are built
+//! The built-in clients are the modules `etcd`, `http`, `redis` and `reference_store`. All but `reference_store` are built
 //! on the module `registers`.
 //!
 //! The harness does not depend on this crate: it sees a system only as data and through the `Protocol` trait.
@@ -18,7 +18,6 @@ pub mod etcd;
 mod http;
 #[cfg(test)]
 mod loopback;
-mod postgresql;
 mod redis;
 pub mod reference_store;
 mod registers;
@@ -53,18 +52,16 @@ type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, St
 const PROTOCOLS: &[(&str, MakeProtocol)] = &[
     (etcd::NAME, registers::protocol::<etcd::Etcd>),
     (http::NAME, registers::protocol::<http::Http>),
-    (postgresql::NAME, registers::protocol::<postgresql::PostgreSql>),
     (redis::NAME, registers::protocol::<redis::Redis>),
     (reference_store::NAME, reference_store::protocol),
     (reference_store::sharded::NAME, reference_store::sharded::protocol),
 ];
 
 /// Returns the JSON Schemas of the built-in protocols that have settings, by name.
-pub fn settings_schemas(generator: &mut schemars::SchemaGenerator) -> [(&'static str, schemars::Schema); 4] {
+pub fn settings_schemas(generator: &mut schemars::SchemaGenerator) -> [(&'static str, schemars::Schema); 3] {
     [
         (etcd::NAME, generator.subschema_for::<etcd::Etcd>()),
         (http::NAME, generator.subschema_for::<http::Http>()),
-        (postgresql::NAME, generator.subschema_for::<postgresql::PostgreSql>()),
         (redis::NAME, generator.subschema_for::<redis::Redis>()),
     ]
 }
@@ -575,7 +572,7 @@ mod tests {
             ("'http'", "`client`: missing field `read`"),
             ("{ http = { read = 'GET /', write = 'PUT' } }", "`client`: `PUT`: "),
             ("{ redis = { sentinels = 'x' } }", "`client`: unknown field `sentinels`, expected "),
-            ("{ postgresql = { reads = 'any' } }", "`client`: unknown variant `any`, expected "),
+            ("{ etcd = { reads = 'any' } }", "`client`: unknown variant `any`, expected "),
             ("{ labrys-store = { x = 1 } }", "`client`: `labrys-store` has no settings"),
         ] {
             let text = format!("summary = 'x'\nport = 1\nclient = {client}\nstart = ['x']");

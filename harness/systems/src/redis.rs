@@ -78,7 +78,7 @@ impl Redis {
 impl RegisterProtocol for Redis {
     type Connection = Connection;
 
-    fn address(&self, own: &str, _op: &RegisterOp) -> String {
+    fn address(&self, own: &str) -> String {
         self.sentinel.clone().unwrap_or_else(|| own.to_owned())
     }
 

@@ -69,8 +69,8 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
         true
     }
 
-    /// Returns the address to send `op` to, for a client bound to the node at `own`.
-    fn address(&self, own: &str, _op: &RegisterOp) -> String {
+    /// Returns the address to connect to, for a client bound to the node at `own`.
+    fn address(&self, own: &str) -> String {
         own.to_owned()
     }
 
@@ -203,7 +203,7 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
 impl<P: RegisterProtocol> RegisterClient<P> {
     /// Sends an operation, following redirects. `is_sent` is true while a node may be executing it.
     async fn perform(&mut self, key: &str, op: &RegisterOp, is_sent: &mut bool) -> Result<Response, String> {
-        let mut address = self.protocol.address(&self.own, op);
+        let mut address = self.protocol.address(&self.own);
         for _ in 0..=MAX_REDIRECTS {
             self.last_address = Some(address.clone());
             let mut connection = self.connection(&address).await?;

@@ -28,7 +28,7 @@ const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
 const FIELDS: [&str; 8] = ["image", "count", "order", "clients", "port", "host-names", "start", "ready"];
 
 const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace the table by another built-in client, or by a program in any language (docs/clients.md):
-#   client = "etcd"                             # or "redis" or "postgresql"
+#   client = "etcd"                             # or "redis"
 #   client = { redis = { password = "…" } }
 #   client = ["python3", "client.py", "{address}:{port}"]
 [client.http]
