@@ -15,8 +15,8 @@ use labrys_store_simulator::failure::Failure as Violation;
 use labrys_systems::testbed_of;
 
 use super::GateFile;
+use super::QueuedRun;
 use super::findings::signature;
-use super::queue::QueuedRun;
 use super::results::Reproduction;
 use crate::files::write_file;
 use crate::runner::{is_simulated, jobs_for};

@@ -3,6 +3,7 @@
 mod campaign;
 mod file;
 mod findings;
+#[cfg_attr(not(feature = "queue"), path = "without_queue.rs")]
 mod queue;
 mod results;
 mod summary;
@@ -14,7 +15,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
-pub use async_nats::ServerAddr;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::TestOptions;
 use labrys_harness::interrupt;
@@ -24,7 +24,7 @@ use labrys_store_simulator::failure::Failure as Violation;
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
 use self::findings::{Day, signature};
-use self::queue::QueuedRun;
+pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
@@ -44,6 +44,18 @@ pub struct Settings {
     /// Directory for `gate.json` and the run directories.
     pub out: PathBuf,
 }
+
+/// A run that is waiting for a worker.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) struct QueuedRun {
+    campaign: String,
+    seed: u64,
+    /// The contents of the campaign file, as TOML.
+    options: String,
+}
+
+/// Results by campaign and seed.
+pub(crate) type QueuedResults = BTreeMap<(String, u64), RunResult>;
 
 /// A gate in progress.
 pub struct Gate {

@@ -4,23 +4,25 @@
 //! run to another worker. So a run may execute twice, but none is lost. A malformed message is reported and moved to
 //! `labrys.GATE.rejected`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, bail};
+use async_nats::ConnectOptions;
+pub use async_nats::ServerAddr;
 use async_nats::jetstream::consumer::{PullConsumer, pull};
 use async_nats::jetstream::context::ConsumerInfoErrorKind;
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, AckKind, Message};
-use async_nats::{ConnectOptions, ServerAddr};
 use labrys_harness::interrupt;
 use labrys_sanitize::{fs, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};
 use tokio_stream::StreamExt;
 
+use super::{QueuedResults, QueuedRun};
 use crate::RunResult;
 
 /// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and `labrys.GATE.rejected`.
@@ -41,23 +43,11 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff after a server error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A run that is waiting for a worker.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct QueuedRun {
-    pub campaign: String,
-    pub seed: u64,
-    /// The contents of the campaign file, as TOML.
-    pub options: String,
-}
-
 #[derive(Serialize, Deserialize)]
 struct QueuedResult {
     campaign: String,
     run: RunResult,
 }
-
-/// Results by campaign and seed.
-pub type QueuedResults = BTreeMap<(String, u64), RunResult>;
 
 struct Queue {
     server: jetstream::Context,

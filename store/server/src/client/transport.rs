@@ -67,14 +67,8 @@ impl Remote {
         if !address.rsplit_once(':').is_some_and(has_port) {
             return Err(bad("no port".to_owned()));
         }
-        let tls = security.client_tls();
-        let scheme = if tls.is_some() { "https" } else { "http" };
-        let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"));
-        let endpoint = endpoint.and_then(|endpoint| match tls {
-            Some(tls) => endpoint.tls_config(tls),
-            None => Ok(endpoint),
-        });
-        let endpoint = endpoint
+        let endpoint = security
+            .endpoint(address)
             .map_err(|error| bad(chain(&error)))?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)

@@ -64,10 +64,7 @@ impl Gateway {
     /// Serves clients and collects garbage until an error occurs.
     pub async fn serve(self, socket: TcpListener) -> Result<(), String> {
         let security = self.0.options.security.clone();
-        let mut server = tonic::transport::Server::builder();
-        if let Some(tls) = security.server_tls() {
-            server = server.tls_config(tls).map_err(|error| chain(&error))?;
-        }
+        let mut server = security.server().map_err(|error| chain(&error))?;
         // Clients get half of the usual connection limit. The other half is left for the gateway's own connections to the shards.
         let limit = connections::default_limit().map_err(|error| chain(&error))?.div_ceil(2);
         let listener = Listener { socket, connections: Connections::new(limit) };

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use labrys_raft::{LogIndex, Message, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::server::TlsConnectInfo;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::addresses::Addresses;
@@ -62,9 +61,7 @@ impl Services {
         let introduction = links::introduction(request.metadata());
         // A known address takes precedence over the one that the caller claims.
         let address = introduction.clone().map(|(peer, claimed)| self.addresses.of(peer).unwrap_or(claimed));
-        let tls = request.extensions().get::<TlsConnectInfo<Arc<Usage>>>();
-        let certificates = tls.and_then(TlsConnectInfo::peer_certs).unwrap_or_default();
-        self.security.admit_peer(request.metadata(), &certificates, address.as_deref())?;
+        self.security.admit_peer(request, address.as_deref())?;
         if let Some((peer, claimed)) = introduction {
             self.addresses.learn_introduced(peer, &claimed);
         }

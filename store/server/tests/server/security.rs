@@ -10,7 +10,6 @@ use crate::common::{TIMEOUT, block_on};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::security::{Security, SecurityFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
-use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 
 const SECRET: &str = "the-quick-brown-fox";
@@ -229,10 +228,7 @@ fn peer_with_other_credentials_is_refused_and_both_sides_log_why() {
 /// Opens a Raft stream to `address` with the credentials in `files` and the given headers.
 fn deliver(address: &str, files: &SecurityFiles, headers: &[(&'static str, &str)]) -> Result<(), Status> {
     let security = Security::load(files).unwrap();
-    let endpoint = match security.client_tls() {
-        Some(tls) => Endpoint::from_shared(format!("https://{address}")).unwrap().tls_config(tls).unwrap(),
-        None => Endpoint::from_shared(format!("http://{address}")).unwrap(),
-    };
+    let endpoint = security.endpoint(address).unwrap();
     let mut request = Request::new(tokio_stream::once(Vec::new()));
     for (name, value) in headers {
         request.metadata_mut().insert(*name, value.parse().unwrap());

@@ -289,11 +289,8 @@ async fn serve(
     shutdown_requested: oneshot::Receiver<()>,
 ) -> Result<(), String> {
     let node = NodeServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let mut server = tonic::transport::Server::builder();
     let security = Arc::clone(&services.security);
-    if let Some(tls) = security.server_tls() {
-        server = server.tls_config(tls).map_err(|error| chain(&error))?;
-    }
+    let server = security.server().map_err(|error| chain(&error))?;
     let node = InterceptedService::new(node, move |call| connections::admit_client(&security, call));
     server
         .max_concurrent_streams(Some(MAX_STREAMS))

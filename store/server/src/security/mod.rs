@@ -2,34 +2,29 @@
 //! when it accepts connections and when it connects to its peers.
 //!
 //! - TLS (1.2 and 1.3, by rustls): each side presents a certificate signed by the CA. The client also verifies the
-//!   server's DNS name or IP address.
+//!   server's DNS name or IP address. A build without the feature `tls` refuses the flags of TLS.
 //! - Token: each call carries `authorization: Bearer TOKEN` (RFC 6750, section 2.1), which the node checks before it
 //!   reads the request. Without TLS, the token is visible on the network.
 //!
 //! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no roles: any admitted client may make every
 //! call except delivering Raft messages.
 
+#[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
+mod tls;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Args;
-use rustls::RootCertStore;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use subtle::ConstantTimeEq;
 use thiserror::Error;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, ServerTlsConfig};
+use tonic::transport::{self, Endpoint, Server};
 use tonic::{Request, Status};
 
-use crate::client::transport::chain;
+use self::tls::Tls;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const AUTHORIZATION: &str = "authorization";
 const PEER_AUTHORIZATION: &str = "labrys-peer-authorization";
 
@@ -63,12 +58,9 @@ pub struct SecurityError {
 /// Loaded credentials. The default has neither TLS nor a token.
 #[derive(Clone, Default)]
 pub struct Security {
-    identity: Option<Identity>,
-    ca: Option<Certificate>,
+    tls: Tls,
     token: Token,
     peer_token: Token,
-    /// Verifies the certificates of peers. Present if `ca` is.
-    peer_verifier: Option<Arc<WebPkiServerVerifier>>,
 }
 
 impl fmt::Debug for Security {
@@ -81,29 +73,9 @@ impl fmt::Debug for Security {
 impl Security {
     /// Loads and validates the files, so that errors surface before the first connection.
     pub fn load(files: &SecurityFiles) -> Result<Security, SecurityError> {
-        let ca = read("tls-ca", files.tls_ca.as_deref(), "BEGIN CERTIFICATE")?.map(Certificate::from_pem);
-        let certificate = read("tls-certificate", files.tls_certificate.as_deref(), "BEGIN CERTIFICATE")?;
-        let key = read("tls-key", files.tls_key.as_deref(), "PRIVATE KEY")?;
-        let identity = certificate.zip(key).map(|(certificate, key)| Identity::from_pem(certificate, key));
+        let tls = Tls::load(files)?;
         let token = Token::load("token-file", files.token_file.as_deref(), AUTHORIZATION)?;
-        let invalid = |flag, file: &Option<PathBuf>, problem| SecurityError {
-            flag,
-            file: file.clone().unwrap_or_default(),
-            problem,
-        };
-        let validate = |config| Endpoint::from_static("https://localhost").tls_config(config).map(drop);
-        if let Some(ca) = &ca {
-            validate(ClientTlsConfig::new().ca_certificate(ca.clone()))
-                .map_err(|error| invalid("tls-ca", &files.tls_ca, chain(&error)))?;
-        }
-        if let Some(identity) = &identity {
-            validate(ClientTlsConfig::new().identity(identity.clone()))
-                .map_err(|error| invalid("tls-certificate", &files.tls_certificate, chain(&error)))?;
-        }
-        let peer_verifier = ca.as_ref().map(server_verifier).transpose();
-        let peer_verifier =
-            peer_verifier.map_err(|error| invalid("tls-ca", &files.tls_ca, error.to_string()))?;
-        Ok(Security { identity, ca, token, peer_token: Token::default(), peer_verifier })
+        Ok(Security { tls, token, peer_token: Token::default() })
     }
 
     /// Loads the token that Raft traffic must carry, if `file` is given.
@@ -111,19 +83,14 @@ impl Security {
         Ok(Security { peer_token: Token::load("peer-token-file", file, PEER_AUTHORIZATION)?, ..self })
     }
 
-    /// Returns the server's TLS configuration, or `None` for plaintext.
-    pub fn server_tls(&self) -> Option<ServerTlsConfig> {
-        let (identity, ca) = (self.identity.clone()?, self.ca.clone()?);
-        Some(ServerTlsConfig::new().identity(identity).client_ca_root(ca).timeout(HANDSHAKE_TIMEOUT))
+    /// Returns a server builder, with TLS if it is configured.
+    pub fn server(&self) -> Result<Server, transport::Error> {
+        self.tls.server()
     }
 
-    /// Returns the client's TLS configuration, or `None` for plaintext.
-    pub fn client_tls(&self) -> Option<ClientTlsConfig> {
-        let config = ClientTlsConfig::new().ca_certificate(self.ca.clone()?);
-        Some(match &self.identity {
-            Some(identity) => config.identity(identity.clone()),
-            None => config,
-        })
+    /// Returns the endpoint for `address` (`host:port`), with TLS if it is configured.
+    pub fn endpoint(&self, address: &str) -> Result<Endpoint, transport::Error> {
+        self.tls.endpoint(address)
     }
 
     /// Returns the token that a client adds to its calls.
@@ -144,35 +111,12 @@ impl Security {
 
     /// Rejects Raft traffic from a caller that lacks the peer credentials, if any are configured.
     ///
-    /// The call must carry the peer token. Under TLS, `certificates` must also be a chain that this node would accept if it
+    /// The call must carry the peer token. Under TLS, the caller must also present a chain that this node would accept if it
     /// connected to the caller's `address`: valid for that host, and not restricted to client authentication.
-    pub fn admit_peer(
-        &self,
-        metadata: &MetadataMap,
-        certificates: &[CertificateDer<'_>],
-        address: Option<&str>,
-    ) -> Result<(), Status> {
-        self.peer_token.verify(metadata, "peer token", "--peer-token-file")?;
-        let Some(verifier) = &self.peer_verifier else { return Ok(()) };
-        let reject = |why: &dyn fmt::Display| {
-            Status::unauthenticated(format!("Raft traffic requires the certificate of a node: {why}"))
-        };
-        let (leaf, intermediates) =
-            certificates.split_first().ok_or_else(|| reject(&"none was presented"))?;
-        let host = address.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
-        let host = host.and_then(|host| ServerName::try_from(host.trim_matches(['[', ']'])).ok());
-        let host = host.ok_or_else(|| reject(&"the caller gave no valid address"))?;
-        let verified = verifier.verify_server_cert(leaf, intermediates, &host, &[], UnixTime::now());
-        verified.map(drop).map_err(|error| reject(&error))
+    pub fn admit_peer<T>(&self, request: &Request<T>, address: Option<&str>) -> Result<(), Status> {
+        self.peer_token.verify(request.metadata(), "peer token", "--peer-token-file")?;
+        self.tls.admit_peer(request, address)
     }
-}
-
-fn server_verifier(ca: &Certificate) -> Result<Arc<WebPkiServerVerifier>, Box<dyn std::error::Error>> {
-    let mut roots = RootCertStore::empty();
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(ca.get_ref()).collect();
-    roots.add_parsable_certificates(certificates?);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    Ok(WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()?)
 }
 
 /// An optional bearer token, with the name of the header that carries it.
