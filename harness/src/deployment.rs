@@ -14,8 +14,8 @@ use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 use crate::config::{ClockControl, TestConfig, TestbedKind};
 use crate::run_directory::RunDirectory;
 use crate::system::{
-    AttachedCluster, Cluster, ClusterSettings, Condition, NodeClock, System, find_other_version,
-    find_program, find_programs, not_found,
+    AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_program,
+    find_programs, not_found,
 };
 use crate::workload::Source;
 
@@ -123,8 +123,7 @@ fn set_up(
     let sets_back =
         |fault: &Scheduled| matches!(fault.fault, Fault::Clock { change: ClockChange::JumpBackMs(_), .. });
     let has_virtual_clocks = config.testbed == TestbedKind::Supervised
-        && (!system.description.when.contains_key(&Condition::ClockFile)
-            || schedule.faults.iter().any(sets_back));
+        && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back));
     let settings = ClusterSettings {
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),

@@ -23,7 +23,7 @@ use nix::sys::statvfs::statvfs;
 
 use crate::config::TestbedKind;
 use crate::memory::mount_point;
-use crate::system::{Condition, System, find_programs};
+use crate::system::{System, find_programs};
 
 /// Runs all probes. `isolation` holds the namespaces in which the probes run, or the error from creating them. `out` is the directory for
 /// runs.
@@ -306,7 +306,7 @@ pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let description = &system.description;
     let needs_libfaketime = testbed != TestbedKind::Supervised
         && description.faults.contains(&Family::Clock)
-        && !description.when.contains_key(&Condition::ClockFile);
+        && description.clock_arguments.is_none();
     missing.extend(
         (needs_libfaketime && (testbed != TestbedKind::Netns || find_libfaketime().is_err()))
             .then_some(Family::Clock),

@@ -25,7 +25,7 @@ use crate::config::{
     TestOptions, TestbedKind, is_valid_consistency, merge_options, tolerated_families,
 };
 use crate::faults::planned;
-use crate::system::{Choice, ClientKind, Condition, Description};
+use crate::system::{Choice, ClientKind, Description};
 
 /// Command-line names of the options that the swarm sets, and of those whose defaults depend on them.
 pub const DRAWN: &[&str] = &[
@@ -436,7 +436,7 @@ impl<'a> Swarm<'a> {
     }
 
     fn has_own_clock(&self) -> bool {
-        self.description.when.contains_key(&Condition::ClockFile)
+        self.description.clock_arguments.is_some()
     }
 
     fn is_required(&self, family: Family) -> bool {
@@ -465,7 +465,8 @@ impl<'a> Swarm<'a> {
             TestbedKind::Supervised => kind.can_be_supervised(),
             TestbedKind::Netns => true,
         };
-        let has_failpoints = self.description.when.contains_key(&Condition::Failpoints);
+        let has_failpoints =
+            self.description.commands.as_ref().is_some_and(|commands| commands.get("failpoints").is_some());
         // Under libfaketime, a change of the clock's rate breaks the timers of many runtimes, whereas a jump is harmless.
         let is_clock_supported = if self.has_own_clock() {
             !kind.needs_libfaketime()

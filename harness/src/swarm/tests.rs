@@ -9,8 +9,8 @@ client = 'x'
 start = ['x']
 workloads = ['register', 'lease', 'watch']
 faults = ['power-cut', 'clock', 'disk', 'application', 'membership', 'resource']
-when.failpoints = {}
-when.clock-file = {}
+commands.failpoints = { set = ['x'], clear = ['x'], list = { command = ['x'] }, places = ['x'], actions = ['x'] }
+clock-arguments = []
 tolerates-inbound-cuts = true
 
 [options.reads]
@@ -239,7 +239,7 @@ fn leases_and_locks_get_clock_faults() {
     for workload in ["workload = 'lease'", "workload = 'lock'"] {
         assert!(seen(workload, families).contains(&Family::Clock));
         let options = format!("{workload}\nclock-by = 'libfaketime'\noption = ['reads=plain']");
-        for run in runs_of(&SYSTEM.replace("when.clock-file = {}", ""), &options) {
+        for run in runs_of(&SYSTEM.replace("clock-arguments = []", ""), &options) {
             assert!(features(&run).is_superset(&["clock-jump", "clock-jump-back"].into()), "{run:?}");
         }
     }

@@ -107,9 +107,9 @@ pub struct Description {
     /// Variables that expand to several arguments.
     #[serde(default)]
     pub words: BTreeMap<String, Vec<String>>,
-    /// Arguments and environment that are added when a run needs a feature: `clock-file`, `libfaketime`, `failpoints` or `defect`.
-    #[serde(default)]
-    pub when: BTreeMap<Condition, Addition>,
+    /// Arguments that make a node take its clock from the file `{clock-file}`. They are added in runs with clock faults, which then do not
+    /// need libfaketime.
+    pub clock_arguments: Option<Vec<String>>,
     /// Meaning of the exit codes.
     #[serde(default)]
     pub exits: Exits,
@@ -303,43 +303,21 @@ fn comma() -> String {
     ",".to_owned()
 }
 
-/// A feature that a run may need from a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum Condition {
-    /// The node's own clock can be changed through the file `{clock-file}`.
-    ClockFile,
-    /// The node runs under libfaketime.
-    Libfaketime,
-    /// The node has failpoints.
-    Failpoints,
-    /// Known bugs are enabled. The arguments are repeated for each `{defect}`.
-    Defect,
-}
-
-/// Additions to a node's start command.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
-pub struct Addition {
-    /// Additional arguments.
-    pub arguments: Vec<String>,
-    /// Additional environment variables.
-    pub environment: BTreeMap<String, String>,
-}
-
 /// The meaning of a node's exit codes. Any other unexpected exit is a crash, which makes the run invalid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Exits {
     /// Codes that indicate an environment problem, each with its explanation.
     pub environment: BTreeMap<String, String>,
-    /// Codes with which a node may exit after a disk error. Default: any.
+    /// Codes with which a node may exit after a disk error. Any, unless the built-in protocol restricts them.
+    #[serde(skip)]
     pub disk: Option<Vec<i32>>,
     /// Codes with which a node exits at a failpoint.
     pub ordered: Vec<i32>,
     /// Text that a node logs when it is removed from the cluster. A process that has logged it may exit with code 0.
     pub removed: Option<String>,
-    /// Codes with which a node may exit after SIGTERM. Default: any.
+    /// Codes with which a node may exit after SIGTERM. Any, unless the built-in protocol restricts them.
+    #[serde(skip)]
     pub asked: Option<Vec<i32>>,
 }
 
@@ -549,7 +527,7 @@ impl Description {
             .into_iter()
             .flatten();
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
-        let additions = self.when.values().flat_map(|addition| &addition.arguments);
+        let additions = self.clock_arguments.iter().flatten();
         let mut words =
             lines.flatten().chain(additions).chain(self.files.values()).chain(self.environment.values());
         let is_own_program = self.program().contains('/') && !self.program().starts_with('/');
@@ -665,7 +643,7 @@ mod tests {
         let exits: Exits = toml::from_str("environment = { 3 = 'no port' }\nordered = [14]").expect("exits");
         assert_eq!((exits.environment_cause(3), exits.environment_cause(4)), (Some("no port"), None));
         assert!(exits.allows_disk_exit(1));
-        let exits: Exits = toml::from_str("disk = [6]").expect("exits");
+        let exits = Exits { disk: Some(vec![6]), ..exits };
         assert!(exits.allows_disk_exit(6) && !exits.allows_disk_exit(1));
     }
 }

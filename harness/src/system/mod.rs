@@ -41,9 +41,7 @@ use labrys_testbed::Upload;
 use crate::config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
-pub use description::{
-    Addition, Choice, ClientKind, Condition, Description, Exits, List, SystemOption, Versions,
-};
+pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;
 pub use oracles::LogPatterns;
@@ -104,7 +102,7 @@ impl System {
     /// Expands `all` to the faults that work on this system. Application and membership faults need `commands` in the
     /// description. Clock faults need a clock file or libfaketime.
     pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
-        let has_clock = self.description.when.contains_key(&Condition::ClockFile)
+        let has_clock = self.description.clock_arguments.is_some()
             || config.clock_by == ClockControl::Libfaketime
             || config.testbed != TestbedKind::Netns;
         if self.has_commands_for(Some(Family::Membership)) && has_clock {
@@ -172,7 +170,8 @@ impl System {
                 format!("`{}` has no commands that remove a member. Use leader or follower", self.name);
             return Err(invalid("--inbound-cut", problem));
         }
-        if !config.defect.is_empty() && !self.description.when.contains_key(&Condition::Defect) {
+        if !config.defect.is_empty() && !self.protocol.as_ref().is_some_and(|protocol| protocol.has_defects())
+        {
             return Err(invalid("--defect", format!("`{}` has no bugs to enable", self.name)));
         }
         self.check_triggers(config).map_err(|problem| invalid("--faults", problem))?;

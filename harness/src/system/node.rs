@@ -13,7 +13,7 @@ use super::cluster::join_existing;
 use super::oracles::{ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE};
 use super::program::find;
 use super::roles::Member;
-use super::{ClusterSettings, Condition, Description, NodeClock, System, Variables};
+use super::{ClusterSettings, Description, NodeClock, System, Variables};
 
 /// Keeps Python from writing `__pycache__` beside a system's files. Its programs would then make other system calls, and an earlier
 /// simulated run would no longer replay.
@@ -162,13 +162,14 @@ pub(super) fn variables_of(
     all.iter().enumerate().map(with_lists).collect()
 }
 
-/// Returns the arguments that options and `when` conditions add to the start command.
+/// Returns the arguments that options, clock faults and the protocol add to the start command.
 pub(super) fn extra_arguments(
-    description: &Description,
+    system: &System,
     settings: &ClusterSettings,
     options: &BTreeMap<String, String>,
     variables: &Variables,
 ) -> Vec<String> {
+    let description = &system.description;
     let with = |names: &[(&str, &str)]| {
         let mut variables = variables.clone();
         names.iter().for_each(|(name, value)| variables.set(name, *value));
@@ -183,43 +184,22 @@ pub(super) fn extra_arguments(
             (None, None) => {}
         }
     }
-    for condition in conditions(settings) {
-        let Some(addition) = description.when.get(&condition) else { continue };
-        match condition {
-            Condition::Defect => arguments.extend(
-                settings
-                    .defects
-                    .iter()
-                    .flat_map(|defect| with(&[("defect", defect)]).fill_line(&addition.arguments)),
-            ),
-            _ => arguments.extend(variables.fill_line(&addition.arguments)),
-        }
+    if let (Some(NodeClock::File), Some(line)) = (&settings.clock, &description.clock_arguments) {
+        arguments.extend(variables.fill_line(line));
+    }
+    if let Some(protocol) = &system.protocol {
+        arguments.extend(protocol.node_arguments(settings));
     }
     arguments
-}
-
-/// Returns the `when` conditions that hold in this run.
-fn conditions(settings: &ClusterSettings) -> Vec<Condition> {
-    let clock = settings.clock.as_ref().map(|clock| match clock {
-        NodeClock::File => Condition::ClockFile,
-        NodeClock::Libfaketime(_) => Condition::Libfaketime,
-    });
-    let defect = (!settings.defects.is_empty()).then_some(Condition::Defect);
-    let failpoints = settings.failpoints.then_some(Condition::Failpoints);
-    [defect, clock, failpoints].into_iter().flatten().collect()
 }
 
 /// Returns the environment variables that the description and the run add to those of the machine or the image.
 pub(super) fn environment(
     description: &Description,
-    settings: &ClusterSettings,
     directory: &Path,
     variables: &Variables,
 ) -> Vec<(String, String)> {
-    let additions = conditions(settings).into_iter().filter_map(|condition| description.when.get(&condition));
-    let tables =
-        std::iter::once(&description.environment).chain(additions.map(|addition| &addition.environment));
-    let own = tables.flatten().map(|(name, value)| (name.clone(), variables.fill(value)));
+    let own = description.environment.iter().map(|(name, value)| (name.clone(), variables.fill(value)));
     let assertions = directory.join(ASSERTIONS_FILE).to_string_lossy().into_owned();
     let usual = [(ASSERTIONS_VARIABLE, assertions), (NO_BYTECODE, "1".to_owned())];
     usual.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(own).collect()
@@ -238,8 +218,7 @@ pub(super) fn daemon_spec(
     let directories = join_existing(&description.program_directories);
     let path = if directories.is_empty() { None } else { std::env::var("PATH").ok() };
     let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
-    let mut env: Vec<_> =
-        path.into_iter().chain(environment(description, settings, directory, variables)).collect();
+    let mut env: Vec<_> = path.into_iter().chain(environment(description, directory, variables)).collect();
     if description.image.is_some() {
         // The launcher sets them once it is inside. Outside, `LD_PRELOAD` and its like would name files of this machine.
         labrys_sanitize::secrets::register_url_passwords(&format!("{:?}", std::mem::take(&mut env)));

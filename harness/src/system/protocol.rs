@@ -10,7 +10,7 @@ use labrys_seed::Seed;
 use labrys_workloads::ClientFactory;
 use serde::Deserialize;
 
-use super::{Observation, Variables};
+use super::{ClusterSettings, Exits, Observation, Variables};
 use crate::config::{ConfigError, TestConfig};
 
 /// The parameters for creating clients.
@@ -34,6 +34,19 @@ pub trait Protocol: Send + Sync {
     fn check(&self, _config: &TestConfig) -> Result<(), ConfigError> {
         Ok(())
     }
+
+    /// Returns whether the nodes have deliberate bugs, which `--defect` enables.
+    fn has_defects(&self) -> bool {
+        false
+    }
+
+    /// Returns additional arguments for the start command, such as those that enable the run's defects.
+    fn node_arguments(&self, _settings: &ClusterSettings) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Restricts the codes with which a node may exit after a disk error or SIGTERM.
+    fn restrict_exits(&self, _exits: &mut Exits) {}
 
     /// Returns the client factory.
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError>;

@@ -48,9 +48,7 @@ impl Description {
                 option = Some(value.to_owned());
             }
         }
-        let environments =
-            std::iter::once(&self.environment).chain(self.when.values().map(|when| &when.environment));
-        let of_nodes = environments.filter_map(|environment| Some(variables.fill(environment.get(name)?)));
+        let of_nodes = self.environment.get(name).map(|value| variables.fill(value));
         let inherited = std::env::vars_os().filter(|(other, _)| other == name);
         let inherited = inherited.filter_map(|(_, value)| value.into_string().ok());
         option.into_iter().chain(of_nodes).chain(inherited).collect()

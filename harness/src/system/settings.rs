@@ -13,7 +13,7 @@ use crate::workload::{Source, register_probe};
 /// The mechanism for clock faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeClock {
-    /// A file that the nodes read ([`Condition::ClockFile`](super::description::Condition::ClockFile)).
+    /// A file that the nodes read ([`Description::clock_arguments`]).
     File,
     /// The libfaketime library at this path.
     Libfaketime(PathBuf),

@@ -33,7 +33,7 @@ use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
 use labrys_harness::swarm;
 use labrys_harness::system::{
-    ClientKind, Condition, Description, Protocol, System, Variables, find_program, find_programs,
+    ClientKind, Description, Protocol, System, Variables, find_program, find_programs,
 };
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -326,7 +326,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     // If the system does not read a clock file, clock faults need libfaketime on this machine; on remote machines they change the real
     // clock. `--nemesis all` alone does not enable libfaketime, because the library has no effect on many programs and breaks the timers
     // of others.
-    let has_own_clock = system.description.when.contains_key(&Condition::ClockFile);
+    let has_own_clock = system.description.clock_arguments.is_some();
     let is_local = options.testbed.is_none_or(|testbed| testbed == TestbedKind::Netns);
     let names = options.nemesis.iter().flatten();
     let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock"))

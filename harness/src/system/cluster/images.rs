@@ -56,7 +56,7 @@ impl Cluster {
             description: member.description.clone(),
             variables: variables.clone(),
             host_name: self.host_names(node).swap_remove(0),
-            environment: environment(&member.description, &self.settings, directory, variables),
+            environment: environment(&member.description, directory, variables),
             images,
         })
     }

@@ -106,7 +106,7 @@ impl Cluster {
                 SocketAddr::new(host.address(), settings.port(node, &members[node].description)).to_string()
             })
             .collect();
-        let extra = |variables: &Variables| extra_arguments(description, settings, &options, variables);
+        let extra = |variables: &Variables| extra_arguments(system, settings, &options, variables);
         let place = |(node, (host, directory)): (usize, (Arc<dyn Host>, PathBuf))| {
             let variables = &variables[node];
             let spec =
@@ -129,6 +129,9 @@ impl Cluster {
             None => clients,
         };
         let mut exits = description.exits.clone();
+        if let Some(protocol) = &system.protocol {
+            protocol.restrict_exits(&mut exits);
+        }
         if !description.images().is_empty() {
             exits
                 .environment

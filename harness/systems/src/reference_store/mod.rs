@@ -17,10 +17,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::Parser as _;
 use labrys_harness::config::{ConfigError, TestConfig, invalid};
-use labrys_harness::system::{Endpoints, NodeStatus, Observation, Protocol, StatusSource, Variables};
+use labrys_harness::system::{
+    ClusterSettings, Endpoints, Exits, NodeClock, NodeStatus, Observation, Protocol, StatusSource, Variables,
+};
 use labrys_host::{Failpoint, NodeCommandName};
 use labrys_nemesis::Fault;
 use labrys_store::client::{ClientOptions, StatusClient};
+use labrys_store::exit::Exit;
 use labrys_store::options::Arguments;
 use labrys_store::raft::{Defect, Defects, ReadMode, Role};
 use labrys_store::server::failpoints::{Action, Point};
@@ -99,6 +102,10 @@ fn all_defects(config: &TestConfig) -> Result<Defects, ConfigError> {
     config.defect.iter().map(parse).collect()
 }
 
+fn defect_arguments(settings: &ClusterSettings) -> Vec<String> {
+    settings.defects.iter().flat_map(|defect| ["--defect".to_owned(), defect.clone()]).collect()
+}
+
 /// Rejects unknown flags and flags that the harness sets.
 fn check_flags(flags: &[String]) -> Result<(), ConfigError> {
     let names = flags.iter().filter_map(|flag| flag.trim_start_matches("--").split('=').next());
@@ -157,6 +164,27 @@ impl Protocol for ReferenceStore {
         defects(config)?;
         check_flags(&node_flags(config))?;
         check_failpoints(config)
+    }
+
+    fn has_defects(&self) -> bool {
+        true
+    }
+
+    fn node_arguments(&self, settings: &ClusterSettings) -> Vec<String> {
+        let mut arguments = defect_arguments(settings);
+        if matches!(settings.clock, Some(NodeClock::Libfaketime(_))) {
+            arguments.push("--wall-clock".to_owned());
+        }
+        if settings.failpoints {
+            arguments.push("--failpoints".to_owned());
+        }
+        arguments
+    }
+
+    fn restrict_exits(&self, exits: &mut Exits) {
+        let of_disk = [Exit::DataDir, Exit::Corrupt, Exit::DiskFull, Exit::DiskFailed];
+        exits.disk = Some(of_disk.map(|exit| exit as i32).to_vec());
+        exits.asked = Some(vec![Exit::Success as i32]);
     }
 
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
@@ -230,8 +258,7 @@ fn contains(line: &[u8], part: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use labrys_harness::system::{Description, Exits};
-    use labrys_store::exit::Exit;
+    use labrys_harness::system::Description;
 
     use super::*;
 
@@ -262,7 +289,8 @@ mod tests {
         use Exit::{
             Corrupt, DataDir, DiskFailed, DiskFull, Failpoint, InvariantBroken, Listen, Other, Panicked,
         };
-        let exits: Exits = description().exits;
+        let mut exits = description().exits;
+        ReferenceStore.restrict_exits(&mut exits);
         for exit in [Exit::Success, Exit::Usage, Listen, DataDir, DiskFull, DiskFailed, Exit::System] {
             assert!(exits.environment_cause(exit as i32).is_some(), "{exit:?}");
         }

@@ -16,7 +16,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use labrys_harness::config::{ConfigError, TestConfig};
-use labrys_harness::system::{Endpoints, Observation, Protocol, StatusSource, Variables};
+use labrys_harness::system::{
+    ClusterSettings, Endpoints, Exits, Observation, Protocol, StatusSource, Variables,
+};
 use labrys_history::Value;
 use labrys_store::client::GatewayClient;
 use labrys_store::percolator::{Error, KeyRange};
@@ -49,6 +51,18 @@ struct ShardedStore;
 impl Protocol for ShardedStore {
     fn check(&self, config: &TestConfig) -> Result<(), ConfigError> {
         all_defects(config).map(drop)
+    }
+
+    fn has_defects(&self) -> bool {
+        true
+    }
+
+    fn node_arguments(&self, settings: &ClusterSettings) -> Vec<String> {
+        super::defect_arguments(settings)
+    }
+
+    fn restrict_exits(&self, exits: &mut Exits) {
+        ReferenceStore.restrict_exits(exits);
     }
 
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
