@@ -32,15 +32,22 @@
 //! | `prewrite_refused`, `commit_refused` | | one of its transactions had been rolled back by another |
 //! | `collected` | `safe_point` | a round of garbage collection is complete |
 
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
-/// Installs the global JSON logger. `LABRYS_LOG` filters events, with the syntax of `RUST_LOG`. The default is `info`
+/// Installs the global JSON logger. `LABRYS_LOG` filters events, as in `info,tonic=debug`. The default is `info`
 /// for the store and `warn` for everything else.
 pub fn start() {
-    let filter = EnvFilter::try_from_env("LABRYS_LOG")
-        .unwrap_or_else(|_| EnvFilter::new("warn,labrys_store=info,labrys_raft=info"));
-    let subscriber = tracing_subscriber::fmt().json().flatten_event(true).with_current_span(false);
-    let subscriber = subscriber.with_span_list(false).with_env_filter(filter).with_writer(std::io::stderr);
+    let chosen = std::env::var("LABRYS_LOG").ok().and_then(|text| text.parse::<Targets>().ok());
+    let targets = chosen.unwrap_or_else(|| {
+        Targets::new()
+            .with_default(LevelFilter::WARN)
+            .with_target("labrys_store", LevelFilter::INFO)
+            .with_target("labrys_raft", LevelFilter::INFO)
+    });
+    let lines = tracing_subscriber::fmt::layer().json().flatten_event(true).with_current_span(false);
+    let lines = lines.with_span_list(false).with_writer(std::io::stderr);
+    let subscriber = tracing_subscriber::registry().with(lines).with(targets);
     // Fails harmlessly if a logger is already installed.
     let _ = subscriber.try_init();
 }
