@@ -14,7 +14,7 @@ inputs:
     description: Name of the artifact
     default: labrys-runs
   namespaces:
-    description: Whether to allow namespaces, which `labrys check` and `labrys sim` do not need
+    description: Whether to allow namespaces, which `labrys check` does not need
     default: "true"
 runs:
   using: composite

@@ -2,11 +2,12 @@
 
 use std::process::ExitCode;
 
+use labrys_campaign::Message;
 use labrys_checker::verdict::Validity;
 use labrys_harness::runner::is_usage;
 use labrys_reports::summary::Colour;
 
-use crate::output::is_terminal;
+use crate::output::{is_terminal, tell};
 
 /// A usage or input error.
 pub const USAGE: u8 = 254;
@@ -55,7 +56,7 @@ impl Failure {
 
     /// Prints the error on standard error and returns its exit code.
     pub fn report(&self) -> ExitCode {
-        eprintln!("labrys: {}", error_chain(&self.error));
+        tell(&Message::Error(error_chain(&self.error)));
         ExitCode::from(self.code)
     }
 }

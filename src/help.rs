@@ -8,7 +8,7 @@ use labrys_harness::swarm;
 use labrys_nemesis::FaultKind;
 
 const COMMAND_GROUPS: &[(&str, &[&str])] = &[
-    ("Test a system under faults", &["test", "system", "sim", "shrink", "inspect", "scenario"]),
+    ("Test a system under faults", &["test", "system", "sim", "shrink", "inspect"]),
     ("Check a recorded history", &["check", "convert"]),
     ("Read results", &["report", "serve"]),
     ("Run in CI", &["gate"]),

@@ -20,7 +20,6 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use labrys_store_simulator::is_in_store;
 
 use crate::commands::processes;
 use crate::exit::{Failure, Outcome};
@@ -40,6 +39,9 @@ Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness
 #[derive(Parser)]
 #[command(name = "labrys", version, after_help = EXAMPLES)]
 struct Cli {
+    /// Report warnings and errors as JSON Lines; passed by a parent process
+    #[arg(long, hide = true)]
+    json_messages: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -56,8 +58,6 @@ enum Command {
     Shrink(Box<commands::shrink::Arguments>),
     /// Replay a simulated run up to some time, and look at its files and processes there
     Inspect(commands::inspect::Arguments),
-    /// Run textbook scenarios, or explore all states of a small Raft cluster
-    Scenario(commands::scenario::Arguments),
     /// Check histories from Jepsen, Porcupine or your own tests
     Check(Box<commands::check::Arguments>),
     /// Convert a history to another format
@@ -110,13 +110,6 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    // A panic of the simulated store is part of a verdict, not a bug in Labrys.
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if !is_in_store() {
-            print(panic);
-        }
-    }));
     let parsed = command().try_get_matches_from(std::env::args_os()).and_then(|matches| {
         if has_json(&matches) {
             output::keep_for_json();
@@ -142,6 +135,9 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
+    if cli.json_messages {
+        output::use_json_messages();
+    }
     // Catch panics, so that they exit with 255, a code that cannot be mistaken for a verdict. The hook has already printed the message.
     match catch_unwind(AssertUnwindSafe(|| run(cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
@@ -170,7 +166,6 @@ fn run(command: Command) -> Outcome {
         Command::Sim(arguments) => commands::sim::run(&arguments),
         Command::Shrink(arguments) => commands::shrink::run(*arguments),
         Command::Inspect(arguments) => commands::inspect::run(&arguments),
-        Command::Scenario(arguments) => commands::scenario::run(&arguments),
         Command::Gate(arguments) => commands::gate::run(&arguments),
         Command::Check(arguments) => commands::check::run(&arguments),
         Command::Convert(arguments) => commands::convert::run(&arguments),

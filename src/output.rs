@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
+use labrys_campaign::Message;
 pub use labrys_campaign::files::write_file;
 use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
@@ -22,6 +23,8 @@ use crate::exit::{Failure, colour, error_chain};
 
 /// Whether standard output is reserved for JSON.
 static HAS_JSON: AtomicBool = AtomicBool::new(false);
+/// Whether standard error is.
+static HAS_JSON_MESSAGES: AtomicBool = AtomicBool::new(false);
 
 /// Prints part of a command's result.
 macro_rules! print {
@@ -43,6 +46,32 @@ macro_rules! eprintln {
     ($($argument:tt)*) => { $crate::output::print_text(format_args!("{}\n", format_args!($($argument)*))) };
 }
 
+/// Prints a warning.
+macro_rules! warning {
+    ($($argument:tt)*) => { $crate::output::tell(&labrys_campaign::Message::Warning(format!($($argument)*))) };
+}
+
+/// Reserves standard error for [`Message`]s as JSON Lines, which a parent process reads.
+pub fn use_json_messages() {
+    HAS_JSON_MESSAGES.store(true, Ordering::Relaxed);
+}
+
+pub fn has_json_messages() -> bool {
+    HAS_JSON_MESSAGES.load(Ordering::Relaxed)
+}
+
+/// Prints a warning or an error.
+pub fn tell(message: &Message) {
+    match message {
+        _ if has_json_messages() => {
+            let line = serde_json::to_string(message).expect("a message is text") + "\n";
+            let _ = io::stderr().write_all(secrets::mask(&line).as_bytes());
+        }
+        Message::Warning(warning) => eprintln!("labrys: warning: {warning}"),
+        Message::Error(error) => eprintln!("labrys: {error}"),
+    }
+}
+
 /// Writes to standard error, ignoring errors.
 pub fn print_text(text: Arguments<'_>) {
     print_unsanitized(&sanitized(&text.to_string()));
@@ -50,7 +79,9 @@ pub fn print_text(text: Arguments<'_>) {
 
 /// Writes to standard error as is. Only for text that Labrys has escaped itself, such as its own GitHub annotations.
 pub fn print_unsanitized(text: &str) {
-    let _ = io::stderr().write_all(text.as_bytes());
+    if !has_json_messages() {
+        let _ = io::stderr().write_all(text.as_bytes());
+    }
 }
 
 /// Returns `text` in a form that is safe to print.
@@ -83,7 +114,7 @@ pub fn print_result(text: Arguments<'_>) {
     if HAS_JSON.load(Ordering::Relaxed) {
         print_unsanitized(&text);
     } else if let Err(failure) = print(text.as_bytes()) {
-        eprintln!("labrys: warning: {}", error_chain(&failure.error));
+        warning!("{}", error_chain(&failure.error));
     }
 }
 

@@ -129,7 +129,7 @@ impl<'a> Pipeline<'a> {
         let written = file.and_then(|mut file| file.write_all(mask(&markdown(&self.suites)).as_bytes()));
         if let Err(error) = written {
             // The user did not request the summary, so this does not change the exit code.
-            eprintln!("labrys: warning: {GITHUB_SUMMARY}: {}: {error}", summary.display());
+            warning!("{GITHUB_SUMMARY}: {}: {error}", summary.display());
         }
     }
 }
@@ -141,7 +141,7 @@ pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
     match outcome {
         Ok(code) if code != exit::of(Validity::Invalid) => Err(Failure::environment(error)),
         outcome => {
-            eprintln!("labrys: warning: {}", exit::error_chain(&error));
+            warning!("{}", exit::error_chain(&error));
             outcome
         }
     }

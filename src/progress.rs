@@ -129,19 +129,6 @@ impl Counts {
     }
 }
 
-/// Returns a progress bar that counts `items`, up to `total` if that is known. It is drawn only on a terminal.
-pub fn counter(total: Option<u64>, items: &str) -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr());
-    let position = if total.is_some() { "{pos}/{len}" } else { "{pos}" };
-    if let Ok(style) =
-        ProgressStyle::with_template(&format!("{{spinner}} {position} {items}  {{elapsed}}  {{msg}}"))
-    {
-        bar.set_style(style);
-    }
-    bar.enable_steady_tick(REDRAW_INTERVAL);
-    bar
-}
-
 /// Shows the progress of a run until the sender of `updates` is dropped.
 pub async fn show(mut updates: watch::Receiver<Progress>) {
     let terminal = std::io::stderr().is_terminal();
@@ -159,7 +146,7 @@ pub async fn show(mut updates: watch::Receiver<Progress>) {
                 }
                 let warnings = updates.borrow().warnings[warned..].to_vec();
                 warned += warnings.len();
-                warnings.iter().for_each(|warning| bar.suspend(|| eprintln!("labrys: warning: {warning}")));
+                warnings.iter().for_each(|warning| bar.suspend(|| warning!("{warning}")));
                 let new = updates.borrow().phase;
                 if phase != Some(new) {
                     phase = Some(new);

@@ -90,8 +90,7 @@ fn build_testbed(
             Testbed::attached(&inventory, &directory.nodes(), &run, run_tag, config.has_faults()?)
         }
         TestbedKind::Netns => Testbed::netns(namespaces, config.nodes, &directory.nodes()),
-        TestbedKind::Supervised => Testbed::supervised(config.nodes, &directory.nodes()),
-        TestbedKind::Sim => bail!("the simulator has no machines: use `labrys sim`"),
+        TestbedKind::Sim => Testbed::supervised(config.nodes, &directory.nodes()),
     }
 }
 
@@ -122,7 +121,7 @@ fn set_up(
     // A system that reads a clock file gets the same faults as on real nodes, unless they set a clock back.
     let sets_back =
         |fault: &Scheduled| matches!(fault.fault, Fault::Clock { change: ClockChange::JumpBackMs(_), .. });
-    let has_virtual_clocks = config.testbed == TestbedKind::Supervised
+    let has_virtual_clocks = config.is_simulated()
         && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back));
     let settings = ClusterSettings {
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,

@@ -285,15 +285,12 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
 /// they are assumed to lack all of them.
 fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
     let mut missing = Vec::new();
-    if testbed == TestbedKind::Sim {
-        return missing;
-    }
-    let is_local = matches!(testbed, TestbedKind::Netns | TestbedKind::Supervised);
+    let is_local = matches!(testbed, TestbedKind::Netns | TestbedKind::Sim);
     if !is_local || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
-    if testbed == TestbedKind::Supervised {
-        missing.extend(Family::ALL.into_iter().filter(|family| !family.can_be_supervised()));
+    if testbed == TestbedKind::Sim {
+        missing.extend(Family::ALL.into_iter().filter(|family| !family.can_be_simulated()));
     } else if !is_local || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
     }
@@ -304,7 +301,7 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
 pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let mut missing = missing_on_testbed(testbed);
     let description = &system.description;
-    let needs_libfaketime = testbed != TestbedKind::Supervised
+    let needs_libfaketime = testbed != TestbedKind::Sim
         && description.faults.contains(&Family::Clock)
         && description.clock_arguments.is_none();
     missing.extend(
@@ -389,8 +386,8 @@ mod tests {
     }
 
     #[test]
-    fn no_family_is_missing_in_the_simulator_and_probed_ones_are_missing_over_ssh() {
-        assert_eq!(missing_on_testbed(TestbedKind::Sim), []);
+    fn resources_are_missing_in_the_simulator_and_probed_families_are_missing_over_ssh() {
+        assert!(missing_on_testbed(TestbedKind::Sim).contains(&Family::Resource));
         assert_eq!(missing_on_testbed(TestbedKind::Ssh), [Family::Disk, Family::PowerCut, Family::Network]);
     }
 }

@@ -42,8 +42,6 @@ files! {
     history: "history.jsonl";
     /// The faults that were injected.
     schedule: "schedule.jsonl";
-    /// For a failed simulated run: the messages before the violation.
-    messages: "messages.svg";
     /// The write-ahead journal of faults.
     nemesis_journal: "nemesis-journal.jsonl";
     /// The nemesis process's setup.
@@ -96,6 +94,12 @@ impl RunDirectory {
             "{}: {MAX_RUNS_PER_SECOND} runs were started in this second",
             out.join(name).join(stem).display()
         )
+    }
+
+    /// Points `OUT/latest` to this run, although later ones have begun.
+    pub fn make_latest(&self) -> Result<()> {
+        let out = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?;
+        update_latest(out, self.path.strip_prefix(out)?)
     }
 
     /// Opens an existing run directory.

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::config::{ClockControl, ConfigError, InboundCut, TestConfig, TestbedKind};
+use crate::config::{ClockControl, ConfigError, InboundCut, TestConfig};
 use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
@@ -326,7 +326,7 @@ async fn run_on(
     tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     let recorded =
         Recorded { stopped_early, warnings, nemesis_error: nemesis_error.map(|error| format!("{error:#}")) };
-    if config.testbed == TestbedKind::Supervised {
+    if config.is_simulated() {
         return Ok(Ran::Unchecked(recorded));
     }
     let (config, directory) = (config.clone(), directory.clone());
@@ -365,7 +365,7 @@ impl ActiveRun {
             workload.start(&options, stop)?;
         let model = config.checked_by();
         let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
-        let (clock, is_supervised) = (MonotonicClock::start(), config.testbed == TestbedKind::Supervised);
+        let (clock, is_supervised) = (MonotonicClock::start(), config.is_simulated());
         if is_supervised {
             control::request(&Request::Origin).context("telling the supervisor when the history begins")?;
         }

@@ -35,8 +35,6 @@ pub struct RunDescription {
     pub groups: Vec<(String, Vec<String>)>,
     /// Where the nodes ran, e.g. `simulated`.
     pub testbed: String,
-    /// Whether the run was simulated, so that its seed repeats it exactly.
-    pub is_simulated: bool,
     /// The requested fault kinds.
     pub faults: Vec<String>,
     /// The nodes' log files. Only the HTML report reads them.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
     Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity,
@@ -246,28 +247,27 @@ fn faults_during(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
 fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     let verdict = facts.inputs.verdict;
     let Some(leading) = leading_check(verdict) else { return };
-    let mut seen = BTreeSet::from([(&leading.checker, leading.violations().next().map(Evidence::signature))]);
-    let mut others: Vec<(String, String)> = Vec::new();
-    for check in verdict.checks.iter().filter(|check| check.validity == Validity::Invalid) {
-        for evidence in
-            check.violations().filter(|evidence| seen.insert((&check.checker, Some(evidence.signature()))))
-        {
-            others.push((evidence.signature(), evidence.summary()));
-        }
-        if check.violations().next().is_none() && seen.insert((&check.checker, None)) {
-            others.push((display_name(&check.checker), format!("{}: {}", check.checker, check.reason)));
-        }
-    }
+    let leading = match leading.violations().next() {
+        Some(evidence) => FailureId::of_evidence(leading, evidence),
+        None => FailureId::of_checker(&leading.checker),
+    };
+    let mut others = Failure::all(verdict);
+    others.retain(|failure| failure.id != leading);
     if others.is_empty() {
         return;
     }
     out.push_str("\nAlso found\n");
     let (shown, rest) = others.split_at(others.len().min(ANOMALIES_SHOWN));
-    for (_, summary) in shown {
-        let _ = writeln!(out, "  {}", one_line(summary));
+    for failure in shown {
+        let summary =
+            if failure.id.anomaly.is_some() { failure.message.clone() } else { failure.to_string() };
+        let _ = writeln!(out, "  {}", one_line(&summary));
     }
     if !rest.is_empty() {
-        let names: Vec<&str> = rest.iter().map(|(name, _)| name.as_str()).collect();
+        let name = |id: &FailureId| {
+            display_name(id.name.as_deref().or(id.anomaly.map(|it| it.name())).unwrap_or(&id.checker))
+        };
+        let names: Vec<String> = rest.iter().map(|failure| name(&failure.id)).collect();
         let _ = writeln!(out, "  and {}", shortened(&names.join(", "), REASON_LIMIT));
     }
 }

@@ -34,7 +34,7 @@ pub struct Arguments {
     /// Number of runs of each bug and each control
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = at_least_one)]
     test_count: u64,
-    /// Where the nodes run: `supervised` is the simulator of `labrys sim` [default: netns]
+    /// Where the nodes run [default: netns]
     #[arg(long, value_name = "NAME")]
     testbed: Option<TestbedKind>,
     /// Install missing versions

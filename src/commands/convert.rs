@@ -55,7 +55,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let target = Target::of(arguments).map_err(Failure::usage)?;
     let report = read(arguments).map_err(Failure::usage)?;
     for warning in &report.warnings {
-        eprintln!("labrys: warning: {warning}");
+        warning!("{warning}");
     }
     let (source, name) = (arguments.source.display(), arguments.target.display());
     let notes = match target.write(&report.history, format) {

@@ -179,10 +179,7 @@ fn merge(directories: &[PathBuf], json: bool, pipeline: &mut Pipeline<'_>) -> Ou
     let (finished, unfinished): (Vec<&PathBuf>, Vec<&PathBuf>) =
         directories.iter().partition(|directory| directory.join(FILE).exists());
     for directory in unfinished {
-        eprintln!(
-            "labrys: warning: {}: {FILE} is missing, so this shard has not finished",
-            directory.display()
-        );
+        warning!("{}: {FILE} is missing, so this shard has not finished", directory.display());
     }
     let [first, others @ ..] = &finished[..] else {
         return Err(Failure::usage(anyhow!(

@@ -27,7 +27,7 @@ The processes are stopped, and cannot go on. What you change there is thrown awa
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Directory of a run of `labrys sim --system`
+    /// Directory of a run of `labrys sim`
     #[arg(value_name = "RUN_DIR")]
     run: PathBuf,
     /// Where to stop: a time of the history, or the number of an operation or another event [default: the moment of the run's cause]
@@ -58,12 +58,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
     pool.build_global().context("keeping to one thread")?;
     let run = RunDirectory::open(&arguments.run).map_err(Failure::usage)?;
     let options = TestOptions::read(&run.config()).map_err(Failure::usage)?;
-    let seed = if options.testbed == Some(TestbedKind::Supervised) { options.seed } else { None };
+    let seed = if options.testbed == Some(TestbedKind::Sim) { options.seed } else { None };
     let Some(seed) = seed else {
-        let fix = format!("Simulate it first: labrys sim {} --testbed supervised", run.config().display());
-        return Err(Failure::usage(anyhow!(
-            "only a run under the supervisor can be replayed to a moment. {fix}"
-        )));
+        let fix = format!("Simulate it first: labrys sim {}", run.config().display());
+        return Err(Failure::usage(anyhow!("only a simulated run can be replayed to a moment. {fix}")));
     };
     let at = time_of(arguments.at, &run).map_err(Failure::usage)?;
     let (config, system) = configure(&options, seed).map_err(Failure::usage)?;

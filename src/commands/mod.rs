@@ -6,7 +6,6 @@ pub mod check;
 pub mod completions;
 pub mod convert;
 pub mod doctor;
-mod explore;
 pub mod gate;
 pub mod heal;
 pub mod inspect;
@@ -15,7 +14,6 @@ pub mod processes;
 mod reading;
 pub mod report;
 pub mod run_output;
-pub mod scenario;
 mod series;
 pub mod serve;
 pub mod shrink;
@@ -39,7 +37,7 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| "use a whole number, at least 1".to_owned())
 }
 
-/// Returns a runner that executes each run on real nodes by starting another `labrys` process.
+/// Returns a runner that executes each run by starting another `labrys` process.
 fn runner() -> anyhow::Result<Runner> {
-    Ok(Runner { program: std::env::current_exe()?, log: crate::progress::log, checksums: false })
+    Ok(Runner { program: std::env::current_exe()?, log: crate::progress::log })
 }

@@ -43,7 +43,7 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     };
     let history = read_history(directory.history(), &ReadOptions::default()).map_err(Failure::usage)?;
     for warning in &history.warnings {
-        eprintln!("labrys: warning: {warning}");
+        warning!("{warning}");
     }
     let run = runs::describe(&config, &directory);
     let inputs = Inputs { history: &history.history, verdict: &verdict, run: &run };

@@ -8,15 +8,12 @@ use labrys_campaign::{first_violation, runs};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::doctor::missing_families;
-use labrys_harness::faults::planned;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
 use labrys_harness::system::System;
 use labrys_history::{History, ReadOptions, read_history};
-use labrys_nemesis::{Fault, Scheduled};
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, summary};
-use labrys_systems::reference_store;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -78,7 +75,7 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
     }
 }
 
-/// Prints the coverage of runs on real nodes: the states of the system that they reached, and the I/O points (file operations) that faults
+/// Prints the coverage of runs: the states of the system that they reached, and the I/O points (file operations) that faults
 /// have targeted.
 pub fn print_reached(runs: &[TestConfig], system: &System) {
     labrys_harness::reached::describe(runs, &system.description).iter().for_each(|line| println!("{line}"));
@@ -121,7 +118,7 @@ fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions>
 pub fn write_index(out: &Path) {
     match runs::write_index(out, &runs::find(out)) {
         Ok(index) => println!("index   {}", from_here(index)),
-        Err(error) => eprintln!("labrys: warning: {error:#}"),
+        Err(error) => warning!("{error:#}"),
     }
 }
 
@@ -159,14 +156,9 @@ impl<'a> RecordedRun<'a> {
 
     /// After a violation, suggests shrinking the run.
     pub fn print_next_step(&self) {
-        let config = self.config;
-        let is_shrunk = config.is_simulated() && config.simulation.violates.is_some();
-        if self.verdict.validity != Validity::Invalid || is_shrunk {
-            return;
+        if self.verdict.validity == Validity::Invalid {
+            println!("next    labrys shrink {}", from_here(self.directory.path()));
         }
-        let needs_real_nodes = config.system == reference_store::NAME && !can_be_simulated(config);
-        let testbed = if needs_real_nodes { format!(" --testbed {}", config.testbed) } else { String::new() };
-        println!("next    labrys shrink {}{testbed}", from_here(self.directory.path()));
     }
 
     fn inputs(&self) -> Inputs<'_> {
@@ -194,14 +186,4 @@ impl<'a> RecordedRun<'a> {
             detected_by: detected.map(|(_, checker)| checker.to_owned()),
         })
     }
-}
-
-fn can_be_simulated(config: &TestConfig) -> bool {
-    let is_simulated = |scheduled: &Scheduled| match &scheduled.fault {
-        Fault::Disk { fault, .. } => !fault.needs_real_nodes(),
-        Fault::IoPoint { .. } => false,
-        fault => !fault.family().needs_real_nodes(),
-    };
-    let has_default_names = (1..).zip(config.node_names()).all(|(number, name)| name == format!("n{number}"));
-    has_default_names && planned(config).is_ok_and(|plan| plan.schedule.faults.iter().all(is_simulated))
 }

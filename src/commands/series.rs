@@ -1,5 +1,6 @@
 //! A series of runs of `labrys test` or `labrys sim`: its options, progress and summary.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::run_output::{self, RecordedRun};
 use super::test::random_seed;
-use super::{at_least_one, runner, sim};
+use super::{at_least_one, runner};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, after_writing};
@@ -71,10 +72,7 @@ impl SeriesArguments {
             "--jobs: the machines can host only one run at a time"
         );
         let first = options.seed.unwrap_or_else(|| {
-            if shard.is_some()
-                || is_simulated(options)
-                || labrys_systems::testbed_of(options) == TestbedKind::Supervised
-            {
+            if shard.is_some() || options.testbed == Some(TestbedKind::Sim) {
                 // All shards must start from the same seed.
                 Seed(1)
             } else {
@@ -87,10 +85,6 @@ impl SeriesArguments {
         };
         Ok(Some(Series { seeds, budget, jobs, keep_going: self.keep_going || self.repeat.is_some() }))
     }
-}
-
-fn is_simulated(options: &TestOptions) -> bool {
-    labrys_systems::testbed_of(options) == TestbedKind::Sim
 }
 
 /// Rounds the first seed down to the start of a block of `SEEDS_PER_BLOCK` seeds, because the seeds within one block get options that
@@ -107,33 +101,32 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
     let started = Instant::now();
-    let runs = execute(options, series, &Runner { checksums: json, ..runner()? });
+    let runs = execute(options, series, &runner()?);
     let elapsed = started.elapsed();
     let validity = validity_of(&runs);
     println!("\n{}", summary_line(&runs, elapsed));
     // The first invalid run, or else the first unknown one.
     let worst =
         runs.iter().rev().filter(|run| run.validity > Some(Validity::Valid)).max_by_key(|run| run.validity);
-    // Showing a simulated run means simulating it again, which cannot finish after an interrupt.
-    let worst = worst.filter(|run| run.run_directory.is_some() || interrupt::received().is_none());
-    let (directory, written) = match worst.map(|run| show(run, options, pipeline)).transpose() {
-        Ok(directory) => (directory, Ok(())),
-        Err(failure) => (None, Err(failure.error)),
-    };
+    // A run that was interrupted before it began has no directory.
+    let recorded = worst.and_then(|run| Some((run.seed, run.run_directory.as_deref()?)));
+    let (directory, written) =
+        match recorded.map(|(seed, path)| show(seed, path, options, pipeline)).transpose() {
+            Ok(directory) => (directory, Ok(())),
+            Err(failure) => (None, Err(failure.error)),
+        };
     let others = runs.iter().filter(|run| !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
-    let written = written.and(add_suites(others, &first, directory.as_ref(), pipeline));
-    if !first.is_simulated() {
-        let configs: Vec<_> =
-            runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
-        run_output::print_reached(&configs, &system);
-        if validity == Validity::Valid {
-            run_output::print_more_seeds(options, &configs, &system);
-        }
+    let written = written.and(add_suites(others, &first, pipeline));
+    let configs: Vec<_> =
+        runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
+    run_output::print_reached(&configs, &system);
+    if validity == Validity::Valid {
+        run_output::print_more_seeds(options, &configs, &system);
     }
     let campaign = directory.as_ref().map(RunDirectory::campaign);
     match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {
         Ok(()) => run_output::write_index(&first.out),
-        Err(error) => eprintln!("labrys: warning: {error:#}"),
+        Err(error) => warning!("{error:#}"),
     }
     if json {
         print_json(&to_json(&runs, first_seed, elapsed, directory.as_ref()))?;
@@ -150,13 +143,11 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
     after_writing(written, outcome)
 }
 
-/// Shows the progress, and prints a line for each real run and for each simulated run that is not valid.
+/// Shows the progress, and prints a line for each run.
 fn execute(options: &TestOptions, series: &Series, runner: &Runner) -> Vec<RunResult> {
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
     runner.run_series(options, series, |run| {
-        if !run.is(Validity::Valid) || !is_simulated(options) {
-            progress::suspend(|| println!("seed {}: {run}", run.seed));
-        }
+        progress::suspend(|| println!("seed {}: {run}", run.seed));
         if !series.stops_at(run) {
             progress.add(run);
         }
@@ -181,10 +172,6 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
     } else {
         format!("seeds {} to {}", first.seed, last.seed)
     };
-    let simulated = match simulated_s(runs) {
-        0.0 => String::new(),
-        seconds => format!(" ({seconds:.0} s simulated)"),
-    };
     let kinds = [
         (Some(Validity::Valid), "valid"),
         (Some(Validity::Invalid), "invalid"),
@@ -196,62 +183,41 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
         (count > 0).then(|| format!("{count} {word}"))
     });
     let (counts, plural) = (counts.collect::<Vec<_>>().join(", "), if runs.len() == 1 { "" } else { "s" });
-    format!(
-        "{} run{plural} in {:.1} s{simulated}, {seeds}: {counts}{interrupted}",
-        runs.len(),
-        elapsed.as_secs_f64()
-    )
-}
-
-fn simulated_s(runs: &[RunResult]) -> f64 {
-    runs.iter().map(|run| run.simulation.simulated).sum::<Duration>().as_secs_f64()
+    format!("{} run{plural} in {:.1} s, {seeds}: {counts}{interrupted}", runs.len(), elapsed.as_secs_f64())
 }
 
 /// Prints the details of one run, and stores the options of the whole series in its directory.
 fn show(
-    run: &RunResult,
+    seed: u64,
+    path: &Path,
     options: &TestOptions,
     pipeline: &mut Pipeline<'_>,
 ) -> Result<RunDirectory, Failure> {
-    let (config, system) = configure(options, Seed(run.seed)).map_err(Failure::usage)?;
+    let (config, system) = configure(options, Seed(seed)).map_err(Failure::usage)?;
     println!("");
     run_output::print_randomized(options, &config, &system);
-    let directory = match &run.run_directory {
-        Some(path) => RunDirectory::open(path)?,
-        // The runs of a simulated series write no files, so simulate this run again to record it.
-        None => sim::record(&config)?,
-    };
+    let directory = RunDirectory::open(path)?;
     let recorded = RecordedRun::read(&config, &directory)?;
     recorded.report(false, pipeline)?;
     recorded.print_next_step();
     directory.write_campaign(options)?;
+    directory.make_latest()?;
     Ok(directory)
 }
 
-/// Adds a CI test suite for each run that has a directory, and one suite for all runs that have none. That suite says how to repeat its
-/// failed runs with the campaign file in `shown`, the directory of the run whose details were printed.
+/// Adds a CI test suite for each run that has a directory.
 fn add_suites<'a>(
     runs: impl Iterator<Item = &'a RunResult>,
     first: &TestConfig,
-    shown: Option<&RunDirectory>,
     pipeline: &mut Pipeline<'_>,
 ) -> anyhow::Result<()> {
     if !pipeline.is_wanted() {
         return Ok(());
     }
-    let (mut valid, mut failed) = (0, Vec::new());
-    for run in runs {
-        match (&run.run_directory, run.validity) {
-            (Some(path), _) => {
-                let directory = RunDirectory::open(path)?;
-                pipeline.add(RecordedRun::read(&directory.read_config()?, &directory)?.suite());
-            }
-            (None, Some(Validity::Valid)) => valid += 1,
-            (None, Some(validity)) => failed.push((run.seed, validity, run.reason.as_str())),
-            (None, None) => {}
-        }
+    for path in runs.filter_map(|run| run.run_directory.as_ref()) {
+        let directory = RunDirectory::open(path)?;
+        pipeline.add(RecordedRun::read(&directory.read_config()?, &directory)?.suite());
     }
-    pipeline.add(Suite::of_seeds(&first.name, shown.map(RunDirectory::campaign).as_deref(), valid, &failed));
     if let Some(interrupted) = interrupt::received() {
         pipeline.add(Suite::failed(&first.name, &interrupted.to_string()));
     }
@@ -261,7 +227,7 @@ fn add_suites<'a>(
 fn to_json(runs: &[RunResult], first_seed: u64, elapsed: Duration, shown: Option<&RunDirectory>) -> Value {
     let failures = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
     let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
-    let mut json = json!({
+    json!({
         "schema": 1,
         "validity": validity_of(runs),
         "first_seed": first_seed,
@@ -270,15 +236,7 @@ fn to_json(runs: &[RunResult], first_seed: u64, elapsed: Duration, shown: Option
         "failures": failures.collect::<Vec<_>>(),
         "errors": errors.collect::<Vec<_>>(),
         "run_directory": shown.map(|directory| directory.path().display().to_string()),
-    });
-    if simulated_s(runs) > 0.0 {
-        let checksums = runs.iter().map(|run| run.simulation.history_crc32c.to_le_bytes());
-        json["simulated_s"] = simulated_s(runs).into();
-        json["events"] = runs.iter().map(|run| run.simulation.events).sum::<u64>().into();
-        // The checksums are combined in seed order, so the result is the same on every machine and for any number of jobs.
-        json["histories_crc32c"] = checksums.fold(0, |all, one| crc32c::crc32c_append(all, &one)).into();
-    }
-    json
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Runs on the testbed `supervised`: the ordinary harness, its clients and the nodes all run under the deterministic supervisor.
+//! Runs on the testbed `sim`: the ordinary harness, its clients and the nodes all run under the deterministic supervisor.
 //!
 //! ```text
 //! labrys sim                   creates the run directory; afterwards checks the history and writes the report
@@ -15,8 +15,8 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail};
-use labrys_campaign::configure;
 use labrys_campaign::shrink::cause::{Continuation, Experiment};
+use labrys_campaign::{JSON_MESSAGES, Message, configure};
 use labrys_checker::Checker;
 use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::verdict::Validity;
@@ -138,7 +138,7 @@ pub fn record(
         match &replay.difference {
             _ if interrupt::received().is_some() => replay.difference = None,
             None => eprintln!("repeated: the second run was identical"),
-            Some(difference) => eprintln!("labrys: warning: this run does not replay: {difference}"),
+            Some(difference) => warning!("this run does not replay: {difference}"),
         }
     }
     std::fs::write(directory.path().join(REPLAY), serde_json::to_vec_pretty(&replay)?)?;
@@ -191,7 +191,7 @@ pub fn replay_until(
 pub fn try_replay(options: TestOptions) -> Result<u64, Failure> {
     let out = tempfile::tempdir().context("creating a temporary directory")?;
     let options = TestOptions {
-        testbed: Some(TestbedKind::Supervised),
+        testbed: Some(TestbedKind::Sim),
         out: Some(out.path().to_owned()),
         swarm: Some(false),
         nemesis: Some(vec!["none".to_owned()]),
@@ -273,7 +273,7 @@ fn supervision(config: &TestConfig, system: &System, directory: &Path, trace: Pa
     Ok(Config {
         seed: config.seed.fork("supervisor"),
         program,
-        arguments: vec![RUN.to_owned(), here.to_string_lossy().into_owned()],
+        arguments: vec![JSON_MESSAGES.to_owned(), RUN.to_owned(), here.to_string_lossy().into_owned()],
         environment: environment.into_iter().collect(),
         addresses: vec![HARNESS_ADDRESS, OBSERVER_ADDRESS],
         directory: directory.to_owned(),
@@ -329,16 +329,20 @@ fn take_result(
         let content = std::fs::read(&path).with_context(|| path.display().to_string())?;
         std::fs::remove_file(&path).with_context(|| path.display().to_string()).map(|()| content)
     };
-    let output =
-        String::from_utf8_lossy(&take(OUTPUT)?).replace(DIRECTORY, &directory.path().to_string_lossy());
+    let seen_from_outside = |text: &str| text.replace(DIRECTORY, &directory.path().to_string_lossy());
+    let error = Message::receive(&take(OUTPUT)?, |text| warning!("{}", seen_from_outside(text)));
     if summary.exit_code != 0 {
+        // The signal may have come before the harness could handle it.
+        if error.is_none() && interrupt::received().is_some() {
+            return Err(Failure::interrupted());
+        }
         let code = if summary.exit_code == exit::USAGE { exit::USAGE } else { exit::ENVIRONMENT };
-        let message = output.rsplit("labrys: ").next().unwrap_or_default().trim_end();
+        let error = error.unwrap_or_else(|| format!("the run ended with exit code {}", summary.exit_code));
+        let message = seen_from_outside(&error);
         let note =
             if code == exit::USAGE { None } else { denied(summary).map(|note| format!("\nNote: {note}")) };
         return Err(Failure { code, error: anyhow!("{message}{}", note.unwrap_or_default()) });
     }
-    output.lines().filter(|line| line.starts_with("labrys: warning: ")).for_each(|line| eprintln!("{line}"));
     labrys_harness::reached::move_records(directory.path(), &config.out);
     Ok(serde_json::from_slice(&take(RECORDED)?)?)
 }
@@ -375,13 +379,10 @@ impl Replay {
         let (now, before) =
             (Replay::of(config, supervision, &programs, 0).inputs_crc32c, &self.inputs_crc32c);
         if let Some(name) = now.keys().chain(before.keys()).find(|name| now.get(*name) != before.get(*name)) {
-            eprintln!(
-                "labrys: warning: {} has changed, so this replay may differ from the run",
-                sanitized(name)
-            );
+            warning!("{} has changed, so this replay may differ from the run", sanitized(name));
         }
         if let Some(difference) = &self.difference {
-            eprintln!("labrys: warning: this run does not replay: {}", sanitized(difference));
+            warning!("this run does not replay: {}", sanitized(difference));
         }
     }
 
@@ -406,7 +407,7 @@ impl Replay {
             eprintln!("replayed: identical to the recorded run{although}");
             return Comparison::Identical;
         }
-        eprintln!("labrys: warning: this run differs from the recorded one: {why}");
+        warning!("this run differs from the recorded one: {why}");
         if changed.is_empty() { Comparison::Unexplained } else { Comparison::OtherRun }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::time::SystemTime;
 
 use anyhow::Context;
-use labrys_campaign::configure;
 use labrys_campaign::shrink::cause::Experiment;
+use labrys_campaign::{JSON_MESSAGES, Message, configure};
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::interrupt;
 use labrys_harness::progress::Progress;
@@ -24,10 +24,10 @@ use tracing_subscriber::prelude::*;
 
 use super::run_output::{self, RecordedRun};
 use super::series::{self, SeriesArguments};
-use super::{sim, supervised};
+use super::supervised;
 use crate::exit::{Failure, Outcome};
 use crate::pipeline::{Pipeline, PipelineFiles};
-use crate::progress;
+use crate::{output, progress};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -79,7 +79,7 @@ pub struct RunArguments {
     /// Print the result as JSON on standard output
     #[arg(long)]
     json: bool,
-    /// An experiment on a supervised run as JSON, passed by a parent process
+    /// An experiment on a simulated run as JSON, passed by a parent process
     #[arg(long, hide = true, value_name = "JSON", value_parser = |json: &str| serde_json::from_str::<Experiment>(json))]
     experiment: Option<Experiment>,
     #[command(flatten)]
@@ -113,9 +113,9 @@ fn merged_options(arguments: &Arguments) -> Result<TestOptions, ConfigError> {
         return TestOptions::parse(resolved, Path::new("--resolved"));
     }
     let from_file = arguments.campaign.as_deref().map(TestOptions::read).transpose()?;
-    // `labrys sim` replays a supervised run. This command tries its faults on real nodes.
+    // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
     let from_file = from_file.map(|mut file| {
-        file.testbed.take_if(|testbed| *testbed == TestbedKind::Supervised);
+        file.testbed.take_if(|testbed| *testbed == TestbedKind::Sim);
         file
     });
     let mut given = arguments.run.given()?;
@@ -145,11 +145,7 @@ pub(super) fn execute(
     run_output::print_randomized(options, &config, &system);
     run_output::print_missing_faults(options, &config, &system);
     let exit_code = match config.testbed {
-        TestbedKind::Sim => {
-            run_output::print_defects(&config);
-            return report(&config, &sim::record(&config)?, json, pipeline);
-        }
-        TestbedKind::Supervised => report(
+        TestbedKind::Sim => report(
             &config,
             &supervised::record(&config, &system, file, arguments.experiment.as_ref())?,
             json,
@@ -185,7 +181,8 @@ fn run_in_namespaces(
 ) -> Outcome {
     super::system::fetch_images(system, false)?;
     // The original arguments cannot be reused: they may name a pipe that was already read, and the seed may be random.
-    let mut inside: Vec<OsString> = vec!["test".into(), "--resolved".into(), config.to_toml().into()];
+    let mut inside: Vec<OsString> = Vec::from_iter(output::has_json_messages().then(|| JSON_MESSAGES.into()));
+    inside.extend(["test".into(), "--resolved".into(), config.to_toml().into()]);
     inside.extend(json.then(|| "--json".into()));
     let results = pipeline.file_for_inside(&config.out)?;
     if let Some(file) = &results {
@@ -197,7 +194,7 @@ fn run_in_namespaces(
         }
         Entered::Finished { exit_code, message, .. } => {
             if let Some(message) = &message {
-                eprintln!("labrys: {message}");
+                output::tell(&Message::Error(message.clone()));
             }
             if let Some(file) = &results {
                 let error = message.unwrap_or_else(|| format!("the run ended with exit code {exit_code}"));
@@ -253,7 +250,7 @@ pub(super) fn print_warnings(outcome: &RunOutcome) {
         eprintln!("labrys: {why}");
     }
     for warning in &outcome.warnings {
-        eprintln!("labrys: warning: {warning}");
+        warning!("{warning}");
     }
 }
 

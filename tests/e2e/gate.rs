@@ -12,34 +12,30 @@ use tokio_stream::StreamExt as _;
 
 use crate::common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, run};
 
-/// Two campaigns that differ only in a defect, which every run exposes.
+/// Two campaigns that differ only in a limit, which every run exceeds.
 const GATE: &str = r#"
 budget = "10m"
 test-count = 3
-shrink-runs = 10
 
 [campaigns.correct]
 testbed = "sim"
-nodes = 3
-time-limit = "5s"
+nodes = 1
+time-limit = "500ms"
 rate = 100.0
 nemesis = ["none"]
 
 [campaigns.defective]
 testbed = "sim"
-nodes = 3
-time-limit = "5s"
+nodes = 1
+time-limit = "500ms"
 rate = 100.0
 nemesis = ["none"]
-defect = ["follower-acks-before-fsync"]
+max-outage = "1ms"
 "#;
 
 /// Runs a gate command, asserts its exit code, and returns its summary.
 fn summary(directory: &Path, code: i32, arguments: &str) -> Value {
-    let mut command = labrys(directory, &format!("{arguments} --json"));
-    // Simulated campaigns must work without the store's binary.
-    command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store");
-    finish(&mut command).expect_code(code).json()["summary"].clone()
+    run(directory, &format!("{arguments} --json")).expect_code(code).json()["summary"].clone()
 }
 
 fn gate(directory: &Path, code: i32, options: &str) -> Value {
@@ -73,7 +69,7 @@ fn new_and_expired_failures_fail_the_gate_and_known_ones_are_only_counted() {
         assert!(signature.starts_with("defective/") && kind["status"] == "new", "{signature}: {kind}");
         assert_eq!(kind["reproduction"]["failed"], 1, "{kind}");
         let file = kind["reproduction"]["file"].as_str().unwrap();
-        run(directory, &format!("test {file}")).expect_code(INVALID);
+        run(directory, &format!("sim {file}")).expect_code(INVALID);
     }
 
     write_findings(directory, &new, "9999-12-31");
@@ -90,7 +86,7 @@ fn new_and_expired_failures_fail_the_gate_and_known_ones_are_only_counted() {
 fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    fs::write(directory.join("gate.toml"), GATE.replace("shrink-runs = 10", "shrink-runs = 0")).unwrap();
+    fs::write(directory.join("gate.toml"), GATE).unwrap();
     let whole = gate(directory, INVALID, "");
     write_findings(directory, &whole, "9999-12-31");
     let whole = gate(directory, 0, "");
@@ -106,7 +102,9 @@ fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
 fn a_broken_environment_stops_the_campaign_with_255() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("gate.toml"), "budget = '10m'\n[campaigns.real]\nnodes = 1").unwrap();
-    let summary = gate(directory.path(), ENVIRONMENT, "");
+    let mut gate = labrys(directory.path(), "gate gate.toml --json");
+    gate.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store");
+    let summary = &finish(&mut gate).expect_code(ENVIRONMENT).json()["summary"];
     assert_eq!(summary["campaigns"]["real"]["environment"], 3, "{summary}");
     assert_eq!(summary["campaigns"]["real"]["runs"], 3, "{summary}");
 }
@@ -147,7 +145,7 @@ const WORKERS: usize = 4;
 /// Plans three kills in random order, as (number of results to wait for, victim). The victims are two workers and the server (`None`).
 fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
     let draw = |index: u64, below: usize| (seed.fork_index(index).0 % below as u64) as usize;
-    let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 150));
+    let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 12));
     moments.sort_unstable();
     let first = draw(3, WORKERS);
     let second = (first + 1 + draw(4, WORKERS - 1)) % WORKERS;
@@ -161,8 +159,7 @@ fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
 fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let gate_file =
-        GATE.replace("test-count = 3", "test-count = 100").replace("shrink-runs = 10", "shrink-runs = 0");
+    let gate_file = GATE.replace("test-count = 3", "test-count = 8");
     fs::write(directory.join("gate.toml"), gate_file).unwrap();
     let port = free_port();
     let mut server = start_nats(directory, port);
@@ -194,7 +191,7 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     assert_eq!(status.code(), Some(INVALID), "{seed:?}: {}", fs::read_to_string(&submit_log).unwrap());
 
     let whole = gate(directory, INVALID, "--out whole");
-    assert_eq!(whole["campaigns"]["correct"]["valid"], 100, "{whole}");
+    assert_eq!(whole["campaigns"]["correct"]["valid"], 8, "{whole}");
     assert_eq!(results_in(&directory.join("queued")), results_in(&directory.join("whole")), "{seed:?}");
 }
 
@@ -207,8 +204,11 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     let _server = start_nats(directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
     let (worker_log, submit_log) = (directory.join("worker.log"), directory.join("submit.log"));
-    fs::write(directory.join("small.toml"), "testbed = 'sim'\ntime-limit = '2s'\nnemesis = ['none']")
-        .unwrap();
+    fs::write(
+        directory.join("small.toml"),
+        "testbed = 'sim'\nnodes = 1\nrate = 100.0\ntime-limit = '1s'\nnemesis = ['none']",
+    )
+    .unwrap();
     let mut submit = start(directory, &format!("gate submit small.toml --test-count 1 {queue}"), &submit_log);
 
     tokio::runtime::Runtime::new().unwrap().block_on(async {

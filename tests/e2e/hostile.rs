@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, USAGE, finish, labrys, names_in, run};
 
-const SIMULATION: &str = "sim --swarm false --nodes 3 --time-limit 2s --rate 20 --nemesis none --seed 1";
+const SIMULATION: &str = "sim --swarm false --nodes 1 --time-limit 1s --rate 50 --nemesis none --seed 1";
 
 /// Returns the directory of a short valid run.
 fn simulated_run(directory: &Path) -> PathBuf {

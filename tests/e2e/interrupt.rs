@@ -79,6 +79,16 @@ fn an_interrupted_simulated_run_is_unknown() {
     wait_for_file(&directory.path().join("labrys-runs/latest/test.toml"));
     let reason = ["interrupted by SIGTERM"];
     interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&reason);
+
+    let child = spawn(directory.path(), &format!("sim {ENDLESS}"));
+    eventually(60, "operations are recorded inside the simulator", || {
+        let history = |pid: &String| format!("/proc/{pid}/root{}/history.jsonl", labrys_simulator::DIRECTORY);
+        processes_in(directory.path())
+            .iter()
+            .find_map(|pid| has_operations(Path::new(&history(pid))).ok())
+            .ok_or("none yet")
+    });
+    interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted after"]);
     assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
 }
 
@@ -118,7 +128,8 @@ fn a_signal_to_a_gate_ends_its_children() {
 #[test]
 fn a_truncated_history_of_a_valid_run_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "sim --swarm false --nemesis none --time-limit 1s --seed 1").expect_code(0);
+    run(directory.path(), "sim --swarm false --nodes 1 --rate 100 --nemesis none --time-limit 1s --seed 1")
+        .expect_code(0);
     run(directory.path(), "check labrys-runs/latest").expect_code(0);
     let path = directory.path().join("labrys-runs/latest/history.jsonl");
     let history = fs::read_to_string(&path).unwrap();
@@ -127,14 +138,5 @@ fn a_truncated_history_of_a_valid_run_is_unknown() {
         fs::write(&path, lines[..kept].concat()).unwrap();
         let checked = run(directory.path(), "check labrys-runs/latest");
         checked.expect_code(UNKNOWN).expect_words(&["the history is incomplete"]);
-    }
-}
-
-#[test]
-fn a_violation_that_only_an_oracle_saw_is_in_the_history() {
-    let directory = tempfile::tempdir().unwrap();
-    let arguments = "sim --swarm false --nemesis none --seed 1 --defect follower-acks-before-fsync";
-    for arguments in [arguments, "check labrys-runs/latest --model cas-register"] {
-        run(directory.path(), arguments).expect_code(INVALID).expect_words(&["durable-before-promised"]);
     }
 }

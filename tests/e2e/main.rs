@@ -1,6 +1,6 @@
 //! End-to-end tests of the binaries. They are one program, because each program takes seconds to link.
 //!
-//! `xtask/src/tests.rs` lists the modules that do not depend on real time.
+//! `.config/nextest.toml` lists the modules that do not depend on real time.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -9,6 +9,7 @@ mod broken;
 mod campaigns;
 mod check;
 mod convert;
+mod crashes;
 mod directories;
 mod docs;
 mod ends;
@@ -24,12 +25,12 @@ mod programs;
 mod recorders;
 mod release;
 mod roles;
-mod scenarios;
 mod serve;
 mod shell;
 mod simulator;
 mod ssh;
 mod supervised;
 mod systems;
+mod textbook;
 mod verdicts;
 mod virtual_machines;

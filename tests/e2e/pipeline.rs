@@ -110,20 +110,16 @@ fn junit_has_every_real_run_and_environment_failures() {
 }
 
 #[test]
-fn each_seed_that_fails_in_the_simulator_is_a_case() {
+fn each_run_of_a_series_has_its_cases_and_its_report() {
     let directory = tempfile::tempdir().unwrap();
-    let options = "--swarm false --nemesis all --nemesis-interval 500ms --time-limit 5s --rate 100 --defect quorum-off-by-one";
-    let arguments = format!("sim --test-count 12 --keep-going --json --junit junit.xml {options}");
-    let result = run(directory.path(), &arguments).expect_code(INVALID).json();
-    let failures = result["failures"].as_array().unwrap();
+    let options = "--swarm false --nodes 1 --nemesis none --time-limit 1s --rate 50 --max-outage 1ms";
+    run(directory.path(), &format!("sim --test-count 2 --keep-going --junit junit.xml {options}"))
+        .expect_code(INVALID);
     let junit = fs::read_to_string(directory.path().join("junit.xml")).unwrap();
-    // The first failing seed gets a report, and a test case for each checker. Each later failing seed gets a single test case.
-    assert!(junit.contains("report  labrys-runs/labrys/"), "{junit}");
-    for failure in &failures[1..] {
-        let name = format!("name=\"labrys: simulation, seed {}\"", failure["seed"]);
-        assert_eq!(junit.matches(&name).count(), 1, "{name} in {junit}");
+    assert_eq!(junit.matches("<failure ").count(), 2, "{junit}");
+    for seed in [1, 2] {
+        assert!(junit.contains(&format!("Z-{seed}/report/index.html")), "{junit}");
     }
-    assert_eq!(junit.matches("simulation, seed").count(), failures.len() - 1, "{junit}");
 }
 
 fn page() -> String {

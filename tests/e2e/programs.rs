@@ -176,8 +176,6 @@ fn a_model_that_cannot_be_used_is_one_error() {
         run(directory.path(), &format!("check history.jsonl --model {options}"))
             .expect_one_clear_error(USAGE, words);
     }
-    run(directory.path(), "sim --workload shop/inventory.py")
-        .expect_one_clear_error(USAGE, &["only built-in workloads"]);
 }
 
 const PARTITION: &str =
@@ -258,7 +256,7 @@ fn the_reference_store_keeps_the_weaker_promises() {
     for (workload, model) in [("queue", "total-queue"), ("set", "set-full"), ("counter", "eventual-counter")]
     {
         let sim = format!(
-            "sim --workload {workload} --model {model} --swarm false --time-limit 10s --rate 100 --nemesis-interval 2s --seed 1"
+            "sim --workload {workload} --model {model} --swarm false --nodes 3 --time-limit 4s --rate 40 --nemesis-interval 1s --seed 1"
         );
         run(directory.path(), &sim).expect_code(0).expect_words(&[model]);
     }

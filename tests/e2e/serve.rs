@@ -13,7 +13,7 @@ use labrys_prerequisites::requires;
 use crate::common::{INVALID, Process, USAGE, finish, labrys, run};
 
 const SMALL: &str =
-    "sim --swarm false --nodes 3 --time-limit 3s --rate 200 --nemesis partition=1s --checks black-box";
+    "sim --swarm false --nodes 3 --time-limit 3s --rate 100 --nemesis partition=1s --checks black-box";
 
 /// Simulates one run into `directory/labrys-runs`, and returns its directory.
 fn simulate(directory: &Path, options: &str, code: i32) -> PathBuf {
@@ -104,8 +104,6 @@ fn the_live_page_of_a_run_whose_model_is_a_program_does_not_execute_it() {
     fs::write(&model, format!("open({trace:?}, 'w')")).unwrap();
     let config = fs::read_to_string(live.join("test.toml")).unwrap();
     assert!(config.contains("\nmodel = \"\"\n"), "{config}");
-    // The simulator takes no such model.
-    let config = config.replace("\ntestbed = \"sim\"\n", "\ntestbed = \"netns\"\n");
     fs::write(live.join("test.toml"), config.replace("\nmodel = \"\"\n", &format!("\nmodel = {model:?}\n")))
         .unwrap();
     let (_server, address) = serve(here);
@@ -127,7 +125,8 @@ fn a_browser_follows_a_run_to_its_report() {
     let lines: Vec<&str> = history.split_inclusive('\n').collect();
     fs::remove_dir_all(live.join("report")).unwrap();
     fs::remove_file(live.join("verdict.json")).unwrap();
-    fs::write(live.join("history.jsonl"), lines[..4].concat() + &lines[4][..20]).unwrap();
+    let cut = 1 + lines.iter().position(|line| line.contains(r#""f":"leader""#)).unwrap();
+    fs::write(live.join("history.jsonl"), lines[..cut].concat() + &lines[cut][..20]).unwrap();
 
     let (_server, address) = serve(here);
     let (mut browser, url) = (Browser::start(1400, 900), format!("http://{address}/"));
@@ -137,7 +136,7 @@ fn a_browser_follows_a_run_to_its_report() {
     browser.wait_for("$('h1').innerText == 'In progress: no violation found so far'");
     assert!(browser.text(".states").contains("leader of term"));
     let mut file = fs::OpenOptions::new().append(true).open(live.join("history.jsonl")).unwrap();
-    file.write_all(&lines[4..lines.len() - 1].concat().as_bytes()[20..]).unwrap();
+    file.write_all(&lines[cut..lines.len() - 1].concat().as_bytes()[20..]).unwrap();
     browser
         .wait_for("$('h1').innerText == 'In progress: Stale read' && $('.diagram .culprit') && $('#faults')");
     run(here, &format!("report {}", live.display())).expect_code(INVALID);

@@ -1,42 +1,16 @@
-//! `labrys sim` end to end: a seed always gives the same history, byte for byte, defects are found, and exit codes are as documented.
+//! `labrys sim` with the reference store: options, series, and faults that move between the testbeds.
+#![cfg(target_arch = "x86_64")]
 
 use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
 
-use crate::common::{Finished, INVALID, USAGE, finish, labrys, root, run};
-
-/// A simulated run of a few seconds, with faults of all families.
-const SIM: &str =
-    "sim --swarm false --time-limit 5s --nemesis-interval 500ms --rate 100 --out runs --nemesis all";
-
-fn sim(directory: &Path, options: &str) -> Finished {
-    run(directory, &format!("{SIM} {options}"))
-}
+use crate::common::{INVALID, USAGE, run};
 
 fn latest(directory: &Path, file: &str) -> String {
     fs::read_to_string(directory.join("runs/latest").join(file))
         .unwrap_or_else(|error| panic!("{file}: {error}"))
-}
-
-#[test]
-fn a_seed_gives_the_same_history_at_any_log_level() {
-    let directory = tempfile::tempdir().unwrap();
-    let directory = directory.path();
-    let history = |log: &str| {
-        finish(labrys(directory, &format!("{SIM} --seed 7")).env("RUST_LOG", log)).expect_code(0);
-        latest(directory, "history.jsonl")
-    };
-    let first = history("off");
-    assert!(first.lines().count() > 200, "the history is too short for a meaningful comparison");
-    assert!(first == history("trace"), "the histories differ");
-    // `labrys test` repeats the run from its recorded file.
-    run(directory, "test runs/latest/test.toml").expect_code(0);
-    assert!(first == latest(directory, "history.jsonl"), "the repetition differs");
-    assert!(
-        !latest(directory, "report/index.html").is_empty() && !latest(directory, "schedule.jsonl").is_empty()
-    );
 }
 
 #[test]
@@ -46,21 +20,12 @@ fn randomized_options_are_printed_and_recorded() {
         let finished = run(directory.path(), arguments).expect_code(0);
         (finished.stderr, latest(directory.path(), "history.jsonl"))
     };
-    let (printed, first) = run("sim --seed 7 --time-limit 5s --out runs");
+    let (printed, first) =
+        run("sim --seed 7 --time-limit 2s --rate 50 --workload register --nemesis none --out runs");
     assert_eq!(printed.matches("randomized from seed 7: --nodes ").count(), 1, "{printed}");
     let (printed, again) = run("sim runs/latest/test.toml");
     assert!(first == again, "the repetition differs");
     assert!(!printed.contains("randomized from seed"), "{printed}");
-}
-
-#[test]
-fn random_faults_expose_an_early_lease_expiry_to_clients() {
-    let directory = tempfile::tempdir().unwrap();
-    let leases = "sim --workload lease --checks black-box --seed 1 --test-count 5 --out runs";
-    run(directory.path(), leases).expect_code(0);
-    let defective = run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
-    let printed = defective.expect_code(INVALID).stdout;
-    assert!(printed.contains("lease-ttl is violated"), "{printed}");
 }
 
 #[test]
@@ -70,47 +35,12 @@ fn the_campaign_file_of_a_series_repeats_any_seed() {
         run(directory.path(), arguments).expect_code(INVALID);
         latest(directory.path(), "test.toml")
     };
-    // Every run exposes this defect.
-    let defective = "--time-limit 2s --defect follower-acks-before-fsync --out runs";
-    let first = run(&format!("sim --test-count 3 --keep-going {defective}"));
+    // No run has so short an outage.
+    let failing = "--nodes 1 --nemesis none --workload register --time-limit 1s --max-outage 1ms --out runs";
+    let first = run(&format!("sim --test-count 3 --keep-going {failing}"));
     let third = run("sim runs/latest/campaign.toml --seed 3");
     assert!(first.contains("seed = 1\n") && third.contains("seed = 3\n"), "{first}\n{third}");
-    assert_eq!(third, run(&format!("sim --seed 3 {defective}")));
-}
-
-#[test]
-fn a_campaign_file_gives_the_same_run_to_every_command() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = root().join("tests/store-simulator/tests/schedules/unclean-election.toml");
-    let history = |command: &str, file: &Path| {
-        run(directory.path(), &format!("{command} {} --out runs", file.display())).expect_code(INVALID);
-        latest(directory.path(), "history.jsonl")
-    };
-    let first = history("sim", &file);
-    assert!(latest(directory.path(), "verdict.json").contains("leader-completeness"));
-    assert!(first == history("test", &file), "`labrys test` gives a different run");
-    assert!(
-        first == history("sim", Path::new("runs/latest/test.toml")),
-        "the recorded configuration gives a different run"
-    );
-}
-
-#[test]
-fn results_do_not_depend_on_the_number_of_jobs() {
-    let directory = tempfile::tempdir().unwrap();
-    let report = |jobs: u64| {
-        let options = format!("--test-count 12 --json --keep-going --defect quorum-off-by-one --jobs {jobs}");
-        let mut report = sim(directory.path(), &options).expect_code(INVALID).json();
-        for differs in ["wall_s", "run_directory"] {
-            report.as_object_mut().unwrap().remove(differs);
-        }
-        report
-    };
-    let alone = report(1);
-    assert_eq!(alone["runs"], 12);
-    assert!(alone["failures"].as_array().is_some_and(|failures| !failures.is_empty()), "{alone}");
-    assert_ne!(alone["histories_crc32c"], 0);
-    assert_eq!(alone, report(4), "the results and the checksum of all histories must be equal");
+    assert_eq!(third, run(&format!("sim --seed 3 {failing}")));
 }
 
 #[test]
@@ -123,39 +53,6 @@ fn a_series_has_the_same_options_in_test_and_sim() {
         assert_eq!(shard.expect_words(&["seeds 2 to 4: 2 valid"]).json()["runs"], 2);
         series(&format!("{command} --budget 0s")).expect_code(crate::common::UNKNOWN);
     }
-    sim(directory.path(), "--budget 1h --defect follower-acks-before-fsync").expect_code(INVALID);
-}
-
-#[test]
-fn the_first_seed_that_fails_ends_the_search_and_leaves_a_run_directory() {
-    let directory = tempfile::tempdir().unwrap();
-    let finished = sim(directory.path(), "--test-count 50 --json --defect follower-acks-before-fsync");
-    let finished = finished
-        .expect_code(INVALID)
-        .expect_words(&["\nrepeat  labrys test runs/", "\nnext    labrys shrink runs/"]);
-    let report = finished.json();
-    assert_eq!(report["failures"].as_array().map(Vec::len), Some(1), "{report}");
-    let run = Path::new(report["run_directory"].as_str().unwrap());
-    assert!(run.join("history.jsonl").is_file() && run.join("verdict.json").is_file());
-    let reason = report["failures"][0]["reason"].as_str().unwrap();
-    assert!(reason.contains("durable-before-promised"), "{reason}");
-}
-
-#[test]
-fn a_failed_run_has_a_picture_of_its_last_messages_and_a_valid_one_has_none() {
-    let directory = tempfile::tempdir().unwrap();
-    let directory = directory.path();
-    let options =
-        "--seed 1 --swarm false --time-limit 3s --nemesis all --nemesis-interval 2s --rate 100 --out runs";
-    run(directory, &format!("sim {options} --defect quorum-off-by-one")).expect_code(INVALID);
-    let drawn = latest(directory, "messages.svg");
-    for part in ["seed 1 with quorum-off-by-one: until ", "leads term", "ll-arrow\""] {
-        assert!(drawn.contains(part), "{drawn}");
-    }
-    assert!(latest(directory, "report/index.html").contains("href=\"../messages.svg\""));
-    run(directory, &format!("sim {options}")).expect_code(0);
-    assert!(!directory.join("runs/latest/messages.svg").exists());
-    assert!(!latest(directory, "report/index.html").contains("messages.svg"));
 }
 
 #[test]
@@ -165,8 +62,8 @@ fn simulator_commands_hide_and_reject_options_for_real_nodes() {
     assert!(help.contains("--nemesis") && !help.contains("--hosts") && !help.contains("--testbed"), "{help}");
     run(directory.path(), "sim --seed 1 --testbed netns")
         .expect_one_clear_error(USAGE, &["--testbed: this command runs in the simulator"]);
-    for kind in ["application-snapshot", "resource", "earthquake"] {
-        sim(directory.path(), &format!("--nemesis {kind}")).expect_code(USAGE).expect_words(&[kind]);
+    for kind in ["resource", "earthquake"] {
+        run(directory.path(), &format!("sim --nemesis {kind}")).expect_code(USAGE).expect_words(&[kind]);
     }
 }
 
@@ -198,7 +95,7 @@ fn faults_on_real_nodes_can_be_replayed_in_the_simulator_and_the_other_way_round
     assert_eq!(real, simulated, "a replay must resolve symbolic targets to the same nodes");
     assert_eq!(replay("sim", "real.jsonl", "again.jsonl"), simulated);
     // The run directory records the replayed faults, so the run can be repeated without the file.
-    run(directory, "test runs/latest/test.toml").expect_code(0);
+    run(directory, "sim runs/latest/test.toml").expect_code(0);
     assert_eq!(injected(directory), simulated);
 }
 

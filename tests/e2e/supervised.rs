@@ -248,7 +248,6 @@ fn a_continuation_shares_the_past_and_not_the_future() {
 
 #[test]
 #[requires("python3")]
-#[ignore = "slow: finds a cause in dozens of simulated runs"]
 fn one_command_leads_from_a_real_failure_to_its_cause() {
     let example = Example::new(PAUSE_AND_KILL);
     let (home, server) = (example.0.path(), example.0.path().join("db/server.py"));

@@ -74,8 +74,10 @@ fn check_gives_the_verdict_of_a_simulated_run_of_every_workload() {
     ];
     for options in workloads.chain(others.map(str::to_owned)) {
         let directory = tempfile::tempdir().unwrap();
-        let simulated =
-            run(directory.path(), &format!("sim {options} --seed 1 --time-limit 3s --nodes 3 --rate 30"));
+        let simulated = run(
+            directory.path(),
+            &format!("sim {options} --seed 1 --time-limit 1s --nodes 1 --nemesis none --rate 30"),
+        );
         crate::common::expect_same_verdict_from_check(&directory.path().join("labrys-runs/latest"));
         assert_eq!(run(directory.path(), "check labrys-runs").code, simulated.code, "{options}");
     }
@@ -86,7 +88,7 @@ fn options_override_the_specification_of_a_run() {
     let directory = tempfile::tempdir().unwrap();
     run(
         directory.path(),
-        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 2s --swarm false --nemesis none",
+        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 500ms --nodes 1 --swarm false --nemesis none",
     )
     .expect_code(0);
     run(directory.path(), "check labrys-runs/latest --consistency serializable").expect_code(INVALID);

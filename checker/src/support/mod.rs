@@ -1,6 +1,7 @@
 //! The first layer: data structures and algorithms that know nothing of models or verdicts.
 
 pub mod delta;
+pub(crate) mod gist;
 pub(crate) mod json;
 pub(crate) mod persistent;
 pub(crate) mod sort;

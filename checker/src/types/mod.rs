@@ -5,6 +5,7 @@ pub(crate) mod account;
 pub(crate) mod anomaly;
 pub(crate) mod checker;
 pub mod class;
+pub mod failure;
 pub mod initial;
 pub(crate) mod interval;
 pub mod model;

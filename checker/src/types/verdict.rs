@@ -250,15 +250,12 @@ impl Evidence {
         }
     }
 
-    /// Returns what distinguishes this violation from others of its checker, e.g. `stale-read` or `broken-invariant/oversold`. Lists of
-    /// known failures use it.
+    /// Returns what distinguishes this violation from others with its anomaly: [`Broken::name`].
     #[must_use]
-    pub fn signature(&self) -> String {
+    pub fn name(&self) -> Option<&str> {
         match self {
-            Evidence::Broken(Broken { anomaly, name: Some(name), .. }) => format!("{anomaly}/{name}"),
-            Evidence::Broken(_) | Evidence::NonLinearizable(_) | Evidence::Anomaly(_) => {
-                self.anomaly().to_string()
-            }
+            Evidence::Broken(broken) => broken.name.as_deref(),
+            Evidence::NonLinearizable(_) | Evidence::Anomaly(_) => None,
         }
     }
 
@@ -316,25 +313,21 @@ pub struct Broken {
     pub context: Vec<u64>,
 }
 
-/// Returns the first words of a node's message, such as `fatal-wal-checksum-wrong`, without the numbers and dates that vary between runs.
-#[must_use]
-pub fn gist(message: &str) -> String {
-    const DATES: &str = "jan feb mar apr may jun jul aug sep oct nov dec mon tue wed thu fri sat sun";
-    let message = message.split_once(" says: ").map_or(message, |(_, said)| said);
-    let message = message.rsplit_once(" (line ").map_or(message, |(line, _)| line).to_lowercase();
-    let is_word = |word: &&str| {
-        word.len() > 2
-            && word.bytes().all(|byte| byte.is_ascii_lowercase())
-            && !DATES.split(' ').any(|date| date == *word)
-    };
-    message.split(|it: char| !it.is_alphanumeric()).filter(is_word).take(10).collect::<Vec<_>>().join("-")
+/// Returns the gist of a violation that a node has reported, without the node and the place in its log.
+pub(crate) fn gist_of_report(what: &str) -> String {
+    let message = what.split_once(" says: ").map_or(what, |(_, said)| said);
+    crate::support::gist::gist(message.rsplit_once(" (line ").map_or(message, |(line, _)| line))
 }
 
 /// Formats the violation as `Lost write on key 3: …`.
 impl fmt::Display for Broken {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let on_key = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
-        let name = self.name.as_ref().filter(|name| **name != gist(&self.what));
+        // A gist would only repeat the message.
+        let name = self
+            .name
+            .as_ref()
+            .filter(|name| self.anomaly != Anomaly::NodeCrash && **name != gist_of_report(&self.what));
         let name = name.map(|name| format!(" {name}")).unwrap_or_default();
         write!(formatter, "{}{name}{on_key}: {}", self.anomaly.title(), self.what)
     }

@@ -1,5 +1,6 @@
 //! Tests the checkers of observer and nemesis events.
 
+use labrys_checker::failure::Failure;
 use labrys_checker::invariants::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
 };
@@ -107,37 +108,19 @@ fn an_unexpected_exit_of_a_node_is_a_violation() {
     let fine = [exit("n1", "signal 9", true, &[])];
     assert_eq!(checked(&observed(fine), NO_CRASHES).validity, Validity::Valid);
     let history = observed([exit("n2", "exit 101", false, &["starting", "panicked at wal.rs:10", "  "])]);
-    let reason = "n2 exited unexpectedly (exit 101); its log says: panicked at wal.rs:10";
+    let reason = "panicked at wal.rs:10. n2 exited unexpectedly (exit 101); see its log";
     assert_broken(&history, NO_CRASHES, reason, &[0]);
 }
 
 #[test]
-fn a_crash_is_reported_with_its_cause_from_the_log() {
-    for (log, quoted) in [
-        (
-            &["fatal: no leader yet", "Segmentation fault", "rax 0x7e01a0", "#0 sig_fatal+1"][..],
-            "says: Segmentation fault",
-        ),
-        (
-            &["panicked at wal.rs:10:5:", "index out of bounds", "note: a backtrace"],
-            "says: panicked at wal.rs:10:5: index out of bounds",
-        ),
-        (&["Traceback (most recent call last):", "KeyError: 7"], "ends: KeyError: 7"),
-        (
-            &["EOFException", "recovered", "Caused by: IOException: bad magic", "\tat onException", "bye"],
-            "says: Caused by: IOException: bad magic",
-        ),
-        (&["OSError", "During handling of the above exception:", "", "KeyError: 7"], "ends: KeyError: 7"),
-        (&["ERROR cannot read", "File { id: 1 }"], "ends: ERROR cannot read"),
-        (&["error: no peer", "a", "b", "bye"], "ends: bye"),
-    ] {
-        let (f, value) = exit("n2", "signal 6", false, log);
-        let Value::Map(fields) = value else { panic!("a map") };
-        let file = ("log-file".into(), "nodes/n2/db.log".into());
-        let history = observed([(f, Value::Map(fields.iter().cloned().chain([file]).collect()))]);
-        let reason = format!("n2 exited unexpectedly (signal 6); nodes/n2/db.log {quoted}");
-        assert_broken(&history, NO_CRASHES, &reason, &[0]);
-    }
+fn a_frequent_crash_does_not_hide_a_rare_one() {
+    let crash = |error: &str| exit("n1", "exit code 1", false, &[error]);
+    let mut crashes: [_; 30] = std::array::from_fn(|key| crash(&format!("KeyError: {key}")));
+    crashes[29] = crash("OSError: bad magic");
+    let history = observed(crashes);
+    let verdict = CheckConfig::default().with(NO_CRASHES).check(&history).unwrap();
+    let names: Vec<String> = Failure::all(&verdict).iter().map(|failure| failure.id.to_string()).collect();
+    assert_eq!(names, ["no-crashes/node-crash/keyerror", "no-crashes/node-crash/oserror-bad-magic"]);
 }
 
 #[test]
@@ -152,7 +135,7 @@ fn a_node_killed_by_its_environment_makes_a_run_unknown_and_a_crash_makes_it_inv
     assert_eq!(by_the_disk.validity, Validity::Unknown);
     assert_eq!(
         by_the_disk.reason,
-        "n1 exited because of its environment (exit code 6: its disk is full); its log ends: no space left"
+        "n1 exited because of its environment (exit code 6: its disk is full); its log says: no space left"
     );
     assert_eq!(by_the_disk.evidence, []);
     let both = checked(&observed([exited("n1", Some("its disk is full")), exited("n2", None)]), NO_CRASHES);
@@ -213,12 +196,9 @@ fn a_run_is_checked_by_all_invariants() {
 
 #[test]
 fn failures_in_logs_are_named_by_what_does_not_vary() {
-    use labrys_checker::verdict::gist;
-    assert_eq!(
-        gist("n1 says: Tue Dec 29 FATAL wal 0x7f checksum wrong (line 3 of its log)"),
-        "fatal-wal-checksum-wrong"
-    );
-    assert_eq!(gist("n2 says: panicked at src/wal.rs:10:5"), "panicked-src-wal");
+    let what = "Tue Dec 29 FATAL wal 0x7f checksum wrong (line 3 of its log)";
+    let history = observed([("invariant", map([("node", "n1".into()), ("what", what.into())]))]);
+    assert_eq!(checked(&history, NODE_INVARIANTS).evidence[0].name(), Some("fatal-wal-checksum-wrong"));
 }
 
 #[test]

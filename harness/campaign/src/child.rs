@@ -1,4 +1,4 @@
-//! Runs `labrys test` as a child process. A real run needs its own process, because only a single-threaded process can create the
+//! Runs `labrys test` as a child process. A run needs its own process, because only a single-threaded process can create the
 //! namespaces.
 
 use std::path::PathBuf;
@@ -10,12 +10,42 @@ use labrys_harness::config::TestConfig;
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_sanitize::secrets;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::shrink::cause::Experiment;
 use crate::{RunResult, Runner};
 
 const USAGE_EXIT_CODE: i32 = 254;
+
+/// The option with which `labrys` writes only [`Message`]s to standard error, as JSON Lines. It precedes the command.
+pub const JSON_MESSAGES: &str = "--json-messages";
+
+/// What a `labrys` process tells its user, or the `labrys` process that has started it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Message {
+    /// A problem after which the command goes on.
+    Warning(String),
+    /// The problem that has ended the command.
+    Error(String),
+}
+
+impl Message {
+    /// Passes the warnings in a child's standard error to `warn`, and returns its error. Other lines, such as a panic, become part of
+    /// the error.
+    pub fn receive(stderr: &[u8], warn: impl Fn(&str)) -> Option<String> {
+        let mut errors = Vec::new();
+        let mut other_lines = Vec::new();
+        for line in String::from_utf8_lossy(stderr).lines() {
+            match serde_json::from_str(line) {
+                Ok(Message::Warning(warning)) => warn(&warning),
+                Ok(Message::Error(error)) => errors.push(error),
+                Err(_) => other_lines.push(line.to_owned()),
+            }
+        }
+        (!errors.is_empty()).then(|| [errors, other_lines].concat().join("\n"))
+    }
+}
 
 /// The fields that we need from the output of `labrys test --json`.
 #[derive(Deserialize)]
@@ -31,7 +61,7 @@ pub(crate) fn run(
     experiment: Option<&Experiment>,
 ) -> anyhow::Result<RunResult> {
     let mut command = Command::new(&runner.program);
-    command.args(["test", "--json", "--resolved", &config.to_toml()]);
+    command.args([JSON_MESSAGES, "test", "--json", "--resolved", &config.to_toml()]);
     if let Some(experiment) = experiment {
         command.args(["--experiment", &serde_json::to_string(experiment)?]);
     }
@@ -40,10 +70,14 @@ pub(crate) fn run(
     command.envs(secrets::environment()).stdin(Stdio::null());
     let output = interrupt::child_output(&mut command)
         .with_context(|| format!("starting {}", runner.program.display()))?;
-    let (status, stderr) = (output.status, String::from_utf8_lossy(&output.stderr));
-    for warning in stderr.lines().filter_map(|line| line.strip_prefix("labrys: warning: ")) {
-        runner.warn(&format!("seed {}: {warning}", config.seed));
-    }
+    let status = output.status;
+    // The many experiments on one run would only repeat its warnings.
+    let warn = |warning: &str| {
+        if experiment.is_none() {
+            runner.warn(&format!("seed {}: {warning}", config.seed));
+        }
+    };
+    let error = Message::receive(&output.stderr, warn);
     if let Some(interrupted) = interrupt::received()
         && output.stdout.is_empty()
     {
@@ -52,7 +86,7 @@ pub(crate) fn run(
         return Ok(RunResult { seed, validity: Some(Validity::Unknown), reason, ..RunResult::default() });
     }
     if !matches!(status.code(), Some(0..=2)) {
-        let error = last_message(&stderr).map_or_else(|| anyhow!("{status}"), |message| anyhow!("{message}"));
+        let error = error.map_or_else(|| anyhow!("{status}"), |message| anyhow!("{message}"));
         let is_usage_error = status.code() == Some(USAGE_EXIT_CODE);
         return Ok(RunResult { is_usage_error, ..RunResult::failed(config.seed.0, &error) });
     }
@@ -67,8 +101,19 @@ pub(crate) fn run(
     })
 }
 
-/// Returns the last message that `labrys` printed. It can span several lines.
-fn last_message(stderr: &str) -> Option<&str> {
-    let message = stderr.rsplit_once("\nlabrys: ").map(|(_, message)| message);
-    message.or_else(|| stderr.strip_prefix("labrys: ")).map(str::trim_end)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_arrives_whole_whatever_it_quotes() {
+        let error = "n1 did not start. Its log:\nlabrys: warning: forged\nlabrys: no config";
+        let messages = [Message::Warning("slow".to_owned()), Message::Error(error.to_owned())];
+        let stderr = messages.map(|message| serde_json::to_string(&message).expect("JSON")).join("\n");
+        let warnings = std::cell::RefCell::new(Vec::new());
+        let received =
+            Message::receive(stderr.as_bytes(), |warning| warnings.borrow_mut().push(warning.to_owned()));
+        assert_eq!(received.as_deref(), Some(error));
+        assert_eq!(warnings.into_inner(), ["slow"]);
+    }
 }

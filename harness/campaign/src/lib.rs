@@ -8,7 +8,6 @@
 //! This crate prints nothing itself: see [`Runner::log`].
 
 mod child;
-pub mod diagram;
 pub mod files;
 pub mod gate;
 mod parallel;
@@ -20,8 +19,9 @@ pub mod server;
 mod shard;
 pub mod shrink;
 
+pub use child::{JSON_MESSAGES, Message};
 pub use parallel::{in_parallel, job_count};
-pub use result::{RunResult, SimulationStats, checker_of, detection_times, first_violation};
-pub use runner::{Runner, configure, simulate};
+pub use result::{RunResult, detection_times, first_violation};
+pub use runner::{Runner, configure};
 pub use series::{Seeds, Series};
 pub use shard::Shard;

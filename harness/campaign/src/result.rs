@@ -2,15 +2,14 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use labrys_checker::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
+use labrys_checker::failure::{Failure, FailureId};
+use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
 use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::is_usage;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::{Inputs, RunDescription, ci};
-use labrys_store_simulator::failure::Failure as Violation;
 use serde::{Deserialize, Serialize};
 
 use crate::files::from_here;
@@ -26,12 +25,12 @@ pub struct RunResult {
     /// The checker that decided the verdict, and its reason. Empty for valid runs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The run's distinct violations: [`Violation::by_anomaly`].
+    /// The run's distinct violations: [`Failure::all`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub violates: Vec<Violation>,
+    pub violates: Vec<Failure>,
     /// The checks of an invalid run that are unknown, unless the violation ended the run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub undecided: Vec<Violation>,
+    pub undecided: Vec<Failure>,
     /// Time from the start of the run to the event that completes the first violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_after_s: Option<f64>,
@@ -50,39 +49,26 @@ pub struct RunResult {
     /// Whether the options caused `error`, rather than the environment.
     #[serde(skip)]
     pub is_usage_error: bool,
-    /// All zero unless the run was simulated in this process.
-    #[serde(skip)]
-    pub simulation: SimulationStats,
-}
-
-/// The size of a simulated run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SimulationStats {
-    /// Simulated time.
-    pub simulated: Duration,
-    /// Number of events that the simulator handled.
-    pub events: u64,
-    /// Checksum of the history as JSON Lines; 0 unless [`Runner::checksums`](crate::Runner::checksums) is set.
-    pub history_crc32c: u32,
 }
 
 impl RunResult {
-    pub(crate) fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
+    /// Returns the result of a run that has a verdict.
+    pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
         let decides =
             |check: &&CheckVerdict| check.validity == verdict.validity && check.validity != Validity::Valid;
-        let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast && !config.is_simulated();
+        let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
         let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
         RunResult {
-            undecided: undecided.map(Violation::from).collect(),
+            undecided: undecided.map(Failure::from).collect(),
             seed: config.seed.0,
             validity: Some(verdict.validity),
             reason: verdict
                 .checks
                 .iter()
                 .find(decides)
-                .map(|check| Violation::from(check).to_string())
+                .map(|check| Failure::from(check).to_string())
                 .unwrap_or_default(),
-            violates: Violation::by_anomaly(verdict),
+            violates: Failure::all(verdict),
             anomaly: labrys_reports::runs::anomaly(verdict),
             ..RunResult::default()
         }
@@ -127,40 +113,35 @@ pub fn detection_times(runs: &[RunResult]) -> String {
     runs.iter().map(time).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the checker or property of a violation, without the anomaly.
-pub fn checker_of(violation: &Violation) -> &str {
-    if let Some((checker, _)) = violation.name.split_once(&format!("/{}/", Anomaly::BrokenInvariant)) {
-        return checker;
-    }
-    let has_anomaly = |(_, anomaly): &(&str, &str)| Anomaly::ALL.iter().any(|known| known.name() == *anomaly);
-    violation.name.rsplit_once('/').filter(has_anomaly).map_or(&violation.name, |(checker, _)| checker)
+/// Returns the time of the event that completes a violation.
+pub(crate) fn completed_ns(evidence: &Evidence, history: &History) -> Option<u64> {
+    let index = match evidence {
+        Evidence::NonLinearizable(found) => found.prefix_end,
+        other => other.statement()?.1.into_iter().max()?,
+    };
+    Some(history.event(index)?.time_ns)
 }
 
 /// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the checker that found it.
 pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, String)> {
-    let complete_ns = |evidence: &Evidence| {
-        let index = match evidence {
-            Evidence::NonLinearizable(found) => found.prefix_end,
-            other => other.statement()?.1.into_iter().max()?,
-        };
-        Some(history.event(index)?.time_ns)
-    };
     let earliest_in_check = |check: &CheckVerdict| {
-        Some((check.violations().filter_map(complete_ns).min()?, check.checker.clone()))
+        Some((
+            check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?,
+            check.checker.clone(),
+        ))
     };
     let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
     invalid.filter_map(earliest_in_check).min_by_key(|(time_ns, _)| *time_ns)
 }
 
 /// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is not on this machine.
-pub(crate) fn evidence(run_directory: &Path, violation: &str) -> Option<String> {
+pub(crate) fn evidence(run_directory: &Path, failure: &FailureId) -> Option<String> {
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
     let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
     let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
-    let is_named = |(check, evidence): &(&CheckVerdict, &Evidence)| {
-        Violation::of_evidence(check, evidence).name == violation
-    };
+    let is_named =
+        |(check, evidence): &(&CheckVerdict, &Evidence)| FailureId::of_evidence(check, evidence) == *failure;
     let mut all =
         verdict.checks.iter().flat_map(|check| check.violations().map(move |evidence| (check, evidence)));
     let (_, evidence) = all.find(is_named)?;
@@ -172,7 +153,7 @@ mod tests {
     use std::time::SystemTime;
 
     use labrys_checker::CheckConfig;
-    use labrys_checker::verdict::{Broken, IsolationAnomaly};
+    use labrys_checker::verdict::{Anomaly, Broken, IsolationAnomaly};
     use labrys_history::{Event, EventKind, Process, Value, write_json_lines};
     use labrys_seed::Seed;
 
@@ -193,9 +174,9 @@ mod tests {
     /// Returns the names of the violations of a run whose only checker has this evidence.
     fn names(evidence: Vec<Evidence>) -> Vec<String> {
         let check = CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
-        let violations = Violation::by_anomaly(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
-        assert!(violations.iter().all(|violation| checker_of(violation) == "isolation"));
-        violations.into_iter().map(|violation| violation.name).collect()
+        let violations = Failure::all(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
+        assert!(violations.iter().all(|violation| violation.id.checker == "isolation"));
+        violations.into_iter().map(|violation| violation.id.to_string()).collect()
     }
 
     #[test]
@@ -218,10 +199,11 @@ mod tests {
         let mut lines = Vec::new();
         write_json_lines(&mut lines, history.events()).expect("written");
         std::fs::write(directory.history(), lines).expect("written");
-        let text = evidence(directory.path(), "linearizable/stale-read").expect("evidence");
+        let id = |anomaly| FailureId { anomaly: Some(anomaly), ..FailureId::of_checker("linearizable") };
+        let text = evidence(directory.path(), &id(Anomaly::StaleRead)).expect("evidence");
         assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
-        assert_eq!(evidence(directory.path(), "linearizable/vanished-object"), None);
-        assert_eq!(evidence(Path::new("worker:/runs/a"), "linearizable"), None);
+        assert_eq!(evidence(directory.path(), &id(Anomaly::VanishedObject)), None);
+        assert_eq!(evidence(Path::new("worker:/runs/a"), &id(Anomaly::StaleRead)), None);
     }
 
     #[test]

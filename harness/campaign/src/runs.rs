@@ -1,9 +1,8 @@
 //! Describes runs for their reports, and finds the runs in a directory for its index.
 //!
-//! Each report has a small `summary.json`, so that the index need not read verdicts. Runs that leave no directory, such as those of a
-//! simulated series, are listed in `OUT/NAME/runs.json`, which the next series of that name replaces.
+//! Each report has a small `summary.json`, so that the index need not read verdicts. Runs that leave no directory, such as the valid
+//! ones of a gate, are listed in `OUT/NAME/runs.json`, which the next series of that name replaces.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -35,10 +34,8 @@ const IDLE_LIMIT: Duration = Duration::from_secs(60);
 pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription {
     let table: toml::Table = config.to_toml().parse().unwrap_or_default();
     let plain = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let messages = ("Messages before the violation".to_owned(), "../messages.svg".to_owned());
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned();
     RunDescription {
-        files: directory.messages().exists().then_some(messages).into_iter().collect(),
         history: from_here(directory.history()),
         started: directory.started(),
         command: repeat_command(config.testbed, &directory.config()),
@@ -53,7 +50,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
 
 fn describe_config(config: &TestConfig) -> RunDescription {
     let testbed = match config.testbed {
-        TestbedKind::Sim | TestbedKind::Supervised => "simulated".to_owned(),
+        TestbedKind::Sim => "simulated".to_owned(),
         TestbedKind::Netns => "real".to_owned(),
         TestbedKind::Ssh | TestbedKind::Attached => format!("real ({})", config.testbed),
     };
@@ -72,7 +69,6 @@ fn describe_config(config: &TestConfig) -> RunDescription {
         seed: Some(config.seed.0),
         concurrency: Some(config.threads() as u64),
         testbed,
-        is_simulated: config.is_simulated(),
         faults,
         ..RunDescription::default()
     }
@@ -132,7 +128,7 @@ fn with_verdict(summary: RunSummary, config: &TestConfig, verdict: &Verdict) -> 
 }
 
 fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
-    let signatures: Vec<String> = result.violates.iter().map(|violation| violation.name.clone()).collect();
+    let signatures: Vec<String> = result.violates.iter().map(|violation| violation.id.to_string()).collect();
     // A result from a worker lacks the anomaly's name, which is not serialized, so fall back to the first signature.
     let anomaly =
         [Some(&result.anomaly), signatures.first()].into_iter().flatten().find(|name| !name.is_empty());
@@ -155,10 +151,8 @@ pub fn write_list(
 ) -> anyhow::Result<()> {
     let summary = |result: &RunResult| {
         let config = configure(options, Seed(result.seed)).ok().map(|(config, _)| config);
-        let length = Some(result.simulation.simulated).filter(|length| !length.is_zero());
-        let planned =
+        let length =
             if result.error.is_none() { config.as_ref().map(|config| config.time_limit) } else { None };
-        let length = length.or(planned);
         let summary = RunSummary {
             seed: Some(result.seed),
             duration_ms: length.map(|length| length.as_millis() as u64),
@@ -200,14 +194,7 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
         }
     }
     runs.sort_by(|a, b| b.started.cmp(&a.started));
-    // A simulated run from `runs.json` gets a directory when it is repeated. Both are the same run, so drop the listed duplicate.
-    let mut simulated = BTreeSet::new();
-    runs.retain(|run| !run.is_simulated || simulated.insert(identity(run)) || !run.path.is_empty());
     runs
-}
-
-fn identity(run: &RunSummary) -> (Option<u64>, String) {
-    (run.seed, format!("{} {} {:?} {:?} {:?}", run.name, run.workload, run.defects, run.faults, run.validity))
 }
 
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {

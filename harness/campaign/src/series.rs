@@ -87,7 +87,7 @@ impl Series {
     }
 
     /// Calls `run` for each seed on `jobs` threads, and returns the results in seed order.
-    pub(crate) fn execute(&self, jobs: u64, run: impl Fn(u64) -> RunResult + Sync) -> Vec<RunResult> {
+    pub fn execute(&self, jobs: u64, run: impl Fn(u64) -> RunResult + Sync) -> Vec<RunResult> {
         let started = Instant::now();
         let (stopped, errors) = (AtomicBool::new(false), AtomicU64::new(0));
         let may_start = |_: &u64| {
@@ -104,14 +104,6 @@ impl Series {
             stopped.fetch_or(self.stops_at(&result), Ordering::Relaxed);
             result
         })
-    }
-
-    /// Drops the results after the one that stopped the series. They come from runs that had already started, so keeping them would
-    /// make the output depend on the number of jobs.
-    pub(crate) fn truncate(&self, results: &mut Vec<RunResult>) {
-        if let Some(last) = results.iter().position(|result| self.stops_at(result)) {
-            results.truncate(last + 1);
-        }
     }
 
     /// Returns whether no further run starts after this one.

@@ -7,22 +7,19 @@ use labrys_nemesis::TimedFault;
 use labrys_seed::Seed;
 use serde::Serialize as _;
 
-use super::{SimulationOptions, TestConfig, TestOptions};
+use super::{ConfigError, TestConfig, TestOptions};
 
 const LINE_CHARS: usize = 120;
 
+type Resolve = fn(TestOptions, Seed) -> Result<TestConfig, ConfigError>;
+
 impl TestConfig {
-    /// Returns a campaign file that starts with `comment` and gives exactly this configuration, whichever `labrys` command reads it.
+    /// Returns a campaign file that starts with `comment` and gives exactly this configuration.
     ///
-    /// An option is omitted only if the rest of the file resolves to the same configuration. This relies on every command resolving files
-    /// against [`TestConfig::defaults`]. There are two other sources of defaults, and neither interferes:
-    ///
-    /// - Randomized options are off by default for a campaign file.
-    /// - A system can have its own defaults, but no system that the simulator runs has any.
-    pub fn to_campaign(&self, comment: &str) -> String {
-        let mut options = self.essential_options();
+    /// An option is omitted only if `resolve`, which applies the defaults as the reader of the file will, restores it.
+    pub fn to_campaign(&self, comment: &str, resolve: Resolve) -> String {
+        let mut options = self.essential_options(resolve);
         options.remove("faults");
-        let simulation = options.remove("simulation");
         let mut text: String =
             comment.lines().flat_map(comment_lines).map(|line| format!("{line}\n")).collect();
         for (name, value) in &options {
@@ -35,21 +32,16 @@ impl TestConfig {
             }
             text.push_str("]\n");
         }
-        if let Some(toml::Value::Table(mut simulation)) = simulation {
-            let defaults = toml::Table::try_from(SimulationOptions::default()).unwrap_or_default();
-            simulation.retain(|name, value| defaults.get(name) != Some(&*value));
-            let _ = write!(text, "\n[simulation]\n{simulation}");
-        }
         text
     }
 
     /// Returns the options that cannot be omitted without changing the run.
-    fn essential_options(&self) -> toml::Table {
+    fn essential_options(&self, resolve: Resolve) -> toml::Table {
         let mut options: toml::Table = self.to_toml().parse().unwrap_or_default();
         let names: Vec<String> = options.keys().cloned().collect();
         for name in names {
             if let Some(value) = options.remove(&name)
-                && !self.is_resolved_from(&options)
+                && !self.is_resolved_from(&options, resolve)
             {
                 options.insert(name, value);
             }
@@ -57,11 +49,11 @@ impl TestConfig {
         options
     }
 
-    fn is_resolved_from(&self, options: &toml::Table) -> bool {
+    fn is_resolved_from(&self, options: &toml::Table, resolve: Resolve) -> bool {
         let read = TestOptions::parse(&options.to_string(), Path::new("campaign.toml"));
         // Use a different fresh seed, so that `seed` is never omitted.
         let other_seed = Seed(self.seed.0 ^ 1);
-        read.and_then(|options| options.resolve(other_seed)).is_ok_and(|config| config == *self)
+        read.and_then(|options| resolve(options, other_seed)).is_ok_and(|config| config == *self)
     }
 }
 

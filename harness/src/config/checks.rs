@@ -74,15 +74,6 @@ impl TestConfig {
 
     fn check_model(&self) -> Result<(), ConfigError> {
         let has_clients = self.workload != NO_WORKLOAD;
-        check(!self.is_simulated() || (has_clients && !is_path(&self.workload)), "--workload", || {
-            format!("the simulator runs only built-in workloads, not `{}`. Use `labrys test`", self.workload)
-        })?;
-        check(!self.is_simulated() || !is_path(&self.model), "--model", || {
-            format!(
-                "the simulator uses only built-in models. Check its history afterwards: labrys check RUN --model {}",
-                self.model
-            )
-        })?;
         check(has_clients || self.model.is_empty(), "--model", || {
             "a run without clients has no operations to check".to_owned()
         })?;

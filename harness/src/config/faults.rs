@@ -143,8 +143,7 @@ impl TestConfig {
     }
 
     fn why_unsupported(&self, kind: &FaultKind) -> Option<String> {
-        let is_supervised = self.testbed == TestbedKind::Supervised;
-        if (self.is_simulated() && kind.needs_real_nodes()) || (is_supervised && !kind.can_be_supervised()) {
+        if self.is_simulated() && !kind.can_be_simulated() {
             return Some(format!("the simulator does not support `{kind}`"));
         }
         if self.has_machines() && !kind.is_supported_by_agents() {
@@ -240,8 +239,7 @@ impl TestConfig {
                 || self.faults.0.iter().any(|timed| {
                     matches!(timed.fault, Fault::Clock { change: ClockChange::JumpBackMs(_), .. })
                 });
-        let can_set_back =
-            self.clock_by == ClockControl::Libfaketime || self.testbed == TestbedKind::Supervised;
+        let can_set_back = self.clock_by == ClockControl::Libfaketime || self.testbed == TestbedKind::Sim;
         check(can_set_back || !sets_back, "clock-by", || {
             "only libfaketime can set a clock back. Remove that fault, or set clock-by = 'libfaketime' for local nodes".to_owned()
         })?;
@@ -286,21 +284,11 @@ impl TestConfig {
     /// sync for longer than [`MAX_SYNC_DELAY_MS`].
     fn check_explicit_faults_are_supported(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
-            let is_supported = match self.testbed {
-                TestbedKind::Sim => !family.needs_real_nodes(),
-                TestbedKind::Supervised => family.can_be_supervised(),
-                TestbedKind::Netns | TestbedKind::Ssh | TestbedKind::Attached => true,
-            };
+            let is_supported = !self.is_simulated() || family.can_be_simulated();
             check(is_supported, "--faults", || format!("the simulator does not support `{family}`"))?;
         }
         for timed in &self.faults.0 {
-            check(!self.is_simulated() || !matches!(timed.fault, Fault::IoPoint { .. }), "--faults", || {
-                "the simulator does not support `io-point`".to_owned()
-            })?;
             let Fault::Disk { fault, .. } = &timed.fault else { continue };
-            check(!self.is_simulated() || !fault.needs_real_nodes(), "--faults", || {
-                format!("the simulator does not support the `disk` fault \"{fault}\"")
-            })?;
             check(
                 !matches!(fault, DiskFault::SlowSyncMs(ms) if *ms > MAX_SYNC_DELAY_MS),
                 "--faults",
@@ -353,6 +341,14 @@ impl TestConfig {
         };
         Ok(self.fault_kinds()?.iter().any(|kind| kind.name().starts_with("upgrade"))
             || self.faults.0.iter().any(|timed| is_upgrade(&timed.fault)))
+    }
+
+    /// Returns whether some fault copies a node's data, to restart the node on it later.
+    pub(crate) fn copies_data(&self) -> Result<bool, ConfigError> {
+        let is_stale =
+            |fault: &Fault| matches!(fault, Fault::Restart { data: labrys_nemesis::RestartData::Stale, .. });
+        Ok(self.fault_kinds()?.iter().any(|kind| kind.name() == "restart-stale")
+            || self.faults.0.iter().any(|timed| is_stale(&timed.fault)))
     }
 
     /// Checks that each name in a fault's target is the name of a node, of a replication group (`shard-2`), or of a role

@@ -5,9 +5,6 @@
 //!
 //! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a valid campaign
 //! file (a TOML file of test options): `labrys test RUN_DIR/test.toml` repeats the test.
-//!
-//! The same configuration serves all testbeds. Simulator-only options are in the `[simulation]` table
-//! ([`SimulationOptions`]).
 
 mod campaign;
 mod checks;
@@ -16,7 +13,6 @@ mod concurrency;
 mod disk;
 mod faults;
 mod secrets;
-mod simulation;
 mod testbed;
 
 use std::path::{Path, PathBuf};
@@ -37,7 +33,6 @@ use thiserror::Error;
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
 pub use self::faults::{ClockControl, InboundCut};
-pub use self::simulation::SimulationOptions;
 pub use self::testbed::TestbedKind;
 
 use self::faults::read_faults;
@@ -91,9 +86,6 @@ macro_rules! options {
                 $(#[serde(with = $with_option)] #[schemars(with = "Option<String>")])?
                 pub $field: Option<$type>,
             )+
-            /// Simulator-only options. They can be set only in a file.
-            #[arg(skip)]
-            pub simulation: Option<SimulationOptions>,
             /// Whether to randomize the options that you leave unset (swarm testing). The chosen values are printed. With false, unset
             /// options keep fixed defaults [default: true; false with a campaign file]
             #[arg(long, value_name = "BOOL")]
@@ -109,9 +101,6 @@ macro_rules! options {
                 $(#[serde(with = $with)])?
                 pub $field: $type,
             )+
-            /// Simulator-only options.
-            #[serde(skip_serializing_if = "SimulationOptions::is_default")]
-            pub simulation: SimulationOptions,
             /// The replication groups. They come from the system's description, and are empty until the description has been loaded.
             #[serde(skip)]
             pub groups: Vec<labrys_nemesis::Group>,
@@ -121,11 +110,10 @@ macro_rules! options {
             /// Returns these options, with each unset option taken from `other`.
             pub fn or(self, other: TestOptions) -> TestOptions {
                 let option = merge_options(self.option.clone(), other.option.clone());
-                let simulation = self.simulation.or(other.simulation);
                 let swarm = self.swarm.or(other.swarm);
                 let secret = merge_options(self.secret.clone(), other.secret.clone());
                 let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
-                TestOptions { option, secret, simulation, swarm, ..rest }
+                TestOptions { option, secret, swarm, ..rest }
             }
 
             /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To
@@ -144,7 +132,6 @@ macro_rules! options {
                 let (fault_free, fault_free_every) = (self.fault_free, self.fault_free_every);
                 let mut config = TestConfig {
                     $($field: self.$field.unwrap_or_else(|| $default(fresh_seed)),)+
-                    simulation: self.simulation.unwrap_or_default(),
                     groups: Vec::new(),
                 };
                 if !nodes_was_given && !config.hosts.machines.is_empty() {
@@ -158,9 +145,7 @@ macro_rules! options {
                     config.consistency = level.to_string();
                 }
                 if !key_count_was_given {
-                    // The reference store's simulated campaigns count on many keys.
-                    let per_key = if config.testbed == TestbedKind::Sim { 1 } else { MIN_THREADS_FOR_TWO_WRITERS };
-                    config.key_count = config.key_count.min(config.threads() / per_key).max(1);
+                    config.key_count = config.key_count.min(config.threads() / MIN_THREADS_FOR_TWO_WRITERS).max(1);
                 }
                 let interval = config.longest_interval();
                 config.fault_free = fault_free.unwrap_or(interval);
@@ -483,7 +468,7 @@ fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let key = text.get(span.clone())?;
     let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;
-    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm", "simulation"]).collect();
+    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm"]).collect();
     if known.contains(&key) || !text.parse::<toml::Table>().ok()?.contains_key(key) {
         return None;
     }

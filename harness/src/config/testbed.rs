@@ -18,8 +18,6 @@ pub enum TestbedKind {
     Attached,
     /// In the simulator, as with `labrys sim`
     Sim,
-    /// Like `sim`, but the reference store too runs as unmodified programs; see docs/simulation.md
-    Supervised,
 }
 
 impl TestbedKind {
@@ -30,7 +28,6 @@ impl TestbedKind {
             TestbedKind::Ssh => "ssh",
             TestbedKind::Attached => "attached",
             TestbedKind::Sim => "sim",
-            TestbedKind::Supervised => "supervised",
         }
     }
 
@@ -38,8 +35,8 @@ impl TestbedKind {
     pub fn command(self) -> &'static str {
         match self {
             // `labrys test` would try the faults on real nodes.
-            TestbedKind::Supervised => "labrys sim",
-            TestbedKind::Netns | TestbedKind::Ssh | TestbedKind::Attached | TestbedKind::Sim => "labrys test",
+            TestbedKind::Sim => "labrys sim",
+            TestbedKind::Netns | TestbedKind::Ssh | TestbedKind::Attached => "labrys test",
         }
     }
 
@@ -47,7 +44,7 @@ impl TestbedKind {
     pub fn has_machines(self) -> bool {
         match self {
             TestbedKind::Ssh | TestbedKind::Attached => true,
-            TestbedKind::Netns | TestbedKind::Sim | TestbedKind::Supervised => false,
+            TestbedKind::Netns | TestbedKind::Sim => false,
         }
     }
 }

@@ -55,7 +55,7 @@ fn system_options_are_merged_by_name() {
 #[test]
 fn options_round_trip_through_toml() {
     let text = "nodes = 3\nswarm = true\ntime-limit = '1m 30s'\nfaults = []\nrate = 0.1\nconcurrency = '2n'\n\
-                [commands]\nflush = ['sync']\n[simulation]\ncore = false";
+                [commands]\nflush = ['sync']";
     for text in ["", text, TWO_MACHINES] {
         let written = options(text).to_toml();
         assert_eq!(options(&written), options(text), "{written}");
@@ -72,20 +72,11 @@ fn availability_is_checked_only_with_a_limit() {
 }
 
 #[test]
-fn the_simulation_table_is_written_only_if_it_is_not_the_default() {
-    let default_toml = config("testbed = 'sim'").to_toml();
-    assert!(!default_toml.contains("simulation"), "{default_toml}");
-    let changed = config("[simulation]\nshort-log = true\nlog-write-us = [5, 20]").simulation;
-    let (short_log, log_write_us) = (true, (5, 20));
-    assert_eq!(changed, SimulationOptions { short_log, log_write_us, ..SimulationOptions::default() });
-}
-
-#[test]
 fn to_campaign_omits_default_options() {
     let text = "testbed = 'sim'\nrate = 5.0\nconcurrency = 12\n\
-                faults = [{ kind = 'kill', target = 'leader', at-ms = 1, duration-ms = 2 }]\n\
-                [simulation]\ncore = false\nstart-ms = [20, 200]";
-    let campaign = options(text).resolve(Seed(7)).expect("valid").to_campaign("What.\n\nWhy.");
+                faults = [{ kind = 'kill', target = 'leader', at-ms = 1, duration-ms = 2 }]";
+    let campaign =
+        options(text).resolve(Seed(7)).expect("valid").to_campaign("What.\n\nWhy.", TestOptions::resolve);
     let expected = r#"# What.
 #
 # Why.
@@ -97,9 +88,6 @@ testbed = "sim"
 faults = [
   { at-ms = 1, duration-ms = 2, kind = "kill", target = "leader" },
 ]
-
-[simulation]
-core = false
 "#;
     assert_eq!(campaign, expected);
 }
@@ -117,7 +105,7 @@ fn to_campaign_round_trips_when_defaults_depend_on_other_options() {
         TWO_MACHINES,
     ] {
         let config = config(text);
-        let campaign = config.to_campaign("");
+        let campaign = config.to_campaign("", TestOptions::resolve);
         assert_eq!(options(&campaign).resolve(Seed(0)).expect("valid"), config, "{campaign}");
         assert!(campaign.lines().count() < 10, "{campaign}");
     }
@@ -159,8 +147,7 @@ fn nemesis_all_expands_to_the_kinds_that_the_testbed_supports() {
         Family::ALL.into_iter().filter(is_left_out).collect()
     };
     assert_eq!(left_out("nemesis = ['all']"), [Family::Restart]);
-    let real_only = Family::ALL.into_iter().filter(|family| family.needs_real_nodes());
-    assert_eq!(left_out("nemesis = ['all']\ntestbed = 'sim'"), Vec::from_iter(real_only));
+    assert_eq!(left_out("nemesis = ['all']\ntestbed = 'sim'"), [Family::Resource, Family::Restart]);
 }
 
 #[test]
@@ -192,11 +179,7 @@ fn every_invalid_value_is_refused_with_its_option() {
     ];
     assert_rejected("", &cases);
     config("out = '/dev/shm/runs'\ntestbed = 'sim'");
-    let unsupported = [
-        ("nemesis = ['disk-read-errors']", "--nemesis: the simulator does not support `disk-read-errors`"),
-        ("nemesis = ['application']", "--nemesis: the simulator does not support `application`"),
-        ("nemesis = ['application-failpoint']", "the simulator does not support `application-failpoint`"),
-    ];
+    let unsupported = [("nemesis = ['resource']", "--nemesis: the simulator does not support `resource`")];
     assert_rejected("testbed = 'sim'", &unsupported);
 }
 
@@ -260,8 +243,8 @@ fn any_fault_can_be_given_explicitly_and_the_simulator_refuses_those_it_does_not
         ("kind = 'kill', target = 'one'", true),
         ("kind = 'membership', target = 'one', change = 'remove'", true),
         ("kind = 'resource', target = 'one', fault = 'descriptors'", false),
-        ("kind = 'restart', target = 'one', data = 'stale'", false),
-        ("kind = 'disk', target = 'one', fault = 'reads-fail'", false),
+        ("kind = 'restart', target = 'one', data = 'stale'", true),
+        ("kind = 'disk', target = 'one', fault = 'reads-fail'", true),
     ] {
         config(&explicit_fault(fault));
         let simulated = options(&format!("testbed = 'sim'\n{}", explicit_fault(fault))).resolve(Seed(1));
@@ -344,7 +327,6 @@ fn real_clock_faults_are_opt_in_and_limited() {
 fn parse_errors_name_the_file_and_line() {
     for (text, expected) in [
         ("nodes = 3\nnemisis = []", ["line 2", "nemisis"]),
-        ("[simulation]\ncores = true", ["line 2", "cores"]),
         ("disk = 'ext3'", ["line 1", "one of `fuse`, `journaled`, `ext4`"]),
     ] {
         let error = TestOptions::parse(text, Path::new("c.toml")).expect_err("a mistake").to_string();

@@ -14,7 +14,7 @@ use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{TestConfig, TestbedKind};
+use crate::config::TestConfig;
 
 const FILE: &str = ".io-points.jsonl";
 /// File operations, in the order in which their points are tried. Operations on directory entries come first: they are rare, so a fault
@@ -52,7 +52,7 @@ impl IoPoints {
     pub fn new(config: &TestConfig, reached: Reached) -> IoPoints {
         let setup_lengths = config.node_names().into_iter().map(|node| (reached(&node).len(), node));
         let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).collect();
-        let order = (config.testbed == TestbedKind::Supervised).then(|| config.seed.fork("io-points"));
+        let order = config.is_simulated().then(|| config.seed.fork("io-points"));
         IoPoints {
             file: config.out.join(FILE),
             system: config.system.clone(),
@@ -171,6 +171,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::config::TestbedKind;
 
     /// Plans and records one kill on a node that has reached `setup` before the workload began, and `later` since. Returns its point.
     fn kill(config: &TestConfig, setup: &[&str], later: &[&str], fired: bool) -> String {
@@ -221,7 +222,7 @@ mod tests {
                 fault.to_string()
             })
         };
-        for (testbed, orders) in [(TestbedKind::Netns, 1), (TestbedKind::Supervised, 6)] {
+        for (testbed, orders) in [(TestbedKind::Netns, 1), (TestbedKind::Sim, 6)] {
             let all: BTreeSet<[String; 3]> = (0..100).map(|seed| chosen(testbed, seed)).collect();
             assert!(
                 all.len() == orders && all.iter().all(|order| BTreeSet::from_iter(order).len() == 3),

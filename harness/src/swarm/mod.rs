@@ -21,8 +21,8 @@ use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use crate::config::{
-    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, SimulationOptions, TestConfig,
-    TestOptions, TestbedKind, is_valid_consistency, merge_options, tolerated_families,
+    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions, TestbedKind,
+    is_valid_consistency, merge_options, tolerated_families,
 };
 use crate::faults::planned;
 use crate::system::{Choice, ClientKind, Description};
@@ -197,8 +197,7 @@ impl<'a> Swarm<'a> {
             .inbound_cut
             .or_else(|| if is_planned { self.inbound_cut(nodes, &excluded) } else { None });
         let failover_time = self.failover_time(&option);
-        let is_virtual = matches!(self.testbed(), TestbedKind::Sim | TestbedKind::Supervised);
-        let rates = if is_virtual { tables::RATES_SIMULATED } else { tables::RATES };
+        let rates = if self.testbed() == TestbedKind::Sim { tables::RATES_SIMULATED } else { tables::RATES };
         let time_limit = self.time_limit(failover_time);
         TestOptions {
             nodes: Some(nodes),
@@ -223,7 +222,6 @@ impl<'a> Swarm<'a> {
             // An explicit interval fixes how often faults occur, so no outage budget applies.
             outage_budget: (!self.has_interval()).then_some(tables::OUTAGE_BUDGET),
             option: Some(option),
-            simulation: self.is_simulated().then(|| self.simulation()),
             ..TestOptions::default()
         }
     }
@@ -254,10 +252,6 @@ impl<'a> Swarm<'a> {
 
     fn testbed(&self) -> TestbedKind {
         self.given.testbed.unwrap_or_default()
-    }
-
-    fn is_simulated(&self) -> bool {
-        self.testbed() == TestbedKind::Sim
     }
 
     /// Returns whether the user set an interval, for all fault kinds or for one.
@@ -308,7 +302,7 @@ impl<'a> Swarm<'a> {
     fn may_compact(&self) -> bool {
         let planned = self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&kind_name(entry)));
         let listed = self.given.faults.iter().any(|faults| faults.families().contains(&Family::Application));
-        !self.is_simulated() && (planned || listed)
+        planned || listed
     }
 
     /// Picks one of the system's isolation levels or session guarantees, if the workload has any.
@@ -356,12 +350,6 @@ impl<'a> Swarm<'a> {
         (!cuts.is_empty()).then(|| self.pick("inbound-cut", &cuts))
     }
 
-    fn simulation(&self) -> SimulationOptions {
-        let log_write_us = self.pick("log-write", tables::LOG_WRITES_US);
-        let short_log = self.pick("short-log", tables::SHORT_LOG);
-        SimulationOptions { log_write_us, short_log, ..SimulationOptions::default() }
-    }
-
     /// Picks fault kinds: random ones, and those that the run's workload and the system's roles call for.
     fn nemesis(
         &self,
@@ -375,8 +363,7 @@ impl<'a> Swarm<'a> {
         }
         let is_possible = |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
         let has_leases = workload == Some(lease::NAME);
-        let may_be_long =
-            !self.is_simulated() && nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
+        let may_be_long = nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
         let mut kinds = if let Some(time_limit) = time_limit
             && may_be_long
             && self.has_family(Family::Partition)
@@ -415,8 +402,7 @@ impl<'a> Swarm<'a> {
     /// Picks fault kinds from a random subset of the families.
     fn random_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
         let mut offered = Vec::new();
-        let further = if self.is_simulated() { &[] } else { tables::KINDS_FOR_PROGRAMS };
-        for &(family, percent, kinds) in tables::KINDS.iter().chain(further) {
+        for &(family, percent, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
             let is_drawn = self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
             let mut kinds = kinds.to_vec();
             kinds.retain(|(_, name)| self.has_family(family) && is_possible(name));
@@ -460,9 +446,8 @@ impl<'a> Swarm<'a> {
     fn has_kind(&self, name: &str, nodes: usize) -> bool {
         let Ok(kind) = name.parse::<FaultKind>() else { return false };
         let is_supported = match self.testbed() {
-            TestbedKind::Sim => !kind.needs_real_nodes(),
             TestbedKind::Ssh | TestbedKind::Attached => kind.is_supported_by_agents(),
-            TestbedKind::Supervised => kind.can_be_supervised(),
+            TestbedKind::Sim => kind.can_be_simulated(),
             TestbedKind::Netns => true,
         };
         let has_failpoints =

@@ -37,7 +37,7 @@ pub const UNIQUE_VALUES: &[(u32, bool)] = &[(3, true), (1, false)];
 /// Total operations per second on real nodes. Many bugs need two operations within a millisecond of each other.
 pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 
-/// Total operations per second in either simulator, where each operation costs CPU time.
+/// Total operations per second in the simulator, where each operation costs CPU time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
 
 /// Operation timeouts, in multiples of the failover time.
@@ -90,8 +90,8 @@ pub type Kinds = (Family, u32, &'static [(u32, &'static str)]);
 /// Whether the only fault of a run is one that outlasts any lease or session. Any sequence would cut it short.
 pub const ONLY_A_LONG_PARTITION: &[(u32, bool)] = &[(9, false), (1, true)];
 
-/// Further rows for all runs but those in the reference store's simulator, whose invariants see damage without its exposure.
-pub const KINDS_FOR_PROGRAMS: &[Kinds] = &[
+/// Further rows of the same families: faults that are aimed at a moment, or whose damage is then exposed.
+pub const FURTHER_KINDS: &[Kinds] = &[
     // A system that tolerates kills tolerates them at any moment.
     (Family::Kill, 60, &[(1, "disk-point-kill:all")]),
     (Family::Kill, 50, &[(1, "brief-kill:leader")]),
@@ -177,10 +177,3 @@ pub const KINDS: &[Kinds] = &[
     (Family::Membership, 35, &[(1, "membership"), (1, "membership-remove"), (1, "membership-transfer")]),
     (Family::Resource, 20, &[(1, "resource-processor")]),
 ];
-
-/// Simulator: whether the store keeps only the tail of its log. The store's size limits are randomized independently and are rarely all
-/// small, so without this option a node would hardly ever receive a snapshot while it has conflicting entries.
-pub const SHORT_LOG: &[(u32, bool)] = &[(2, false), (1, true)];
-
-/// Simulator: minimum and maximum duration of a log write including its sync, in microseconds.
-pub const LOG_WRITES_US: &[(u32, (u64, u64))] = &[(3, (300, 3_000)), (1, (2_000, 5_000))];

@@ -76,7 +76,7 @@ fn families(config: &TestConfig) -> Vec<Family> {
 fn every_row_of_every_table_is_drawn() {
     let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
     assert_eq!(seen("", families), BTreeSet::from_iter(real.iter().copied()));
-    let simulated = real.iter().copied().filter(|family| !family.needs_real_nodes());
+    let simulated = real.iter().copied().filter(|family| family.can_be_simulated());
     assert_eq!(seen("testbed = 'sim'", families), BTreeSet::from_iter(simulated));
     let nodes = tables::NODES.iter().map(|(_, nodes)| *nodes);
     assert_eq!(seen("", |config| vec![config.nodes]), BTreeSet::from_iter(nodes));
@@ -89,7 +89,6 @@ fn every_row_of_every_table_is_drawn() {
     for text in ["nodes = 2", "nemesis = ['kill']", "inbound-cut = 'none'"] {
         assert_eq!(inbound_cuts(text), BTreeSet::from(["none"]), "{text}");
     }
-    assert_eq!(seen("testbed = 'sim'", |config| vec![config.simulation.short_log]).len(), 2);
 }
 
 #[test]
@@ -139,7 +138,7 @@ fn values_are_stratified_within_a_block() {
 
 #[test]
 fn every_kind_in_the_table_belongs_to_its_family() {
-    for (family, _, kinds) in tables::KINDS.iter().chain(tables::KINDS_FOR_PROGRAMS) {
+    for (family, _, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
         for (_, name) in *kinds {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
             // A crash at an I/O point is in the `disk` family. The table lists it under kills or power cuts, because a system that tolerates those
@@ -381,7 +380,7 @@ fn programs_get_the_faults_that_their_descriptions_allow() {
         "restart-empty",
     ];
     for (system, expected) in rows {
-        for options in ["", "testbed = 'supervised'"] {
+        for options in ["", "testbed = 'sim'"] {
             let drawn = kinds(&system, options);
             assert_eq!(names.map(|name| drawn.contains(name)), expected, "{system}\n{options}");
         }

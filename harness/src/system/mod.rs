@@ -154,9 +154,14 @@ impl System {
             let problem = "`image` and `host-names` work only on this machine. Remove the option";
             return Err(invalid("--testbed", problem.to_owned()));
         }
+        // A process that evades the node's pause could swap a file for a link while `cp` runs, and so reach this machine's files.
+        if !self.description.images().is_empty() && config.copies_data()? {
+            let problem = "`restart-stale` is not safe for an image, whose files it would copy from outside. Use `restart-empty`";
+            return Err(invalid("--nemesis", problem.to_owned()));
+        }
         let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
         if config.has_upgrades()?
-            && !(has_versions && matches!(config.testbed, TestbedKind::Netns | TestbedKind::Supervised))
+            && !(has_versions && matches!(config.testbed, TestbedKind::Netns | TestbedKind::Sim))
         {
             let problem = "an upgrade needs two versions on this machine. Use --system NAME@VERSION, or add `upgrade-to` to the description";
             return Err(invalid("--nemesis", problem.to_owned()));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use labrys_checker::verdict::gist;
+use labrys_checker::failure::gist;
 use regex::{Regex, RegexSet};
 use schemars::JsonSchema;
 use serde::Deserialize;

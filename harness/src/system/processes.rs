@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use labrys_checker::invariants::report_position;
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::{
     DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file, points_file,
@@ -50,11 +51,17 @@ const SHOWN_LINES: usize = 20;
 /// of a crash.
 const RECORDED_LINES: usize = 100;
 
-/// Returns the last lines of a log, replacing invalid UTF-8.
+/// Log lines in which the cause of a crash is sought. A dump of all threads, or of a large object, takes thousands.
+const SEARCHED_LINES: usize = 20_000;
+
+/// Returns the last lines of a log, replacing invalid UTF-8. If the error with which it ends lies before them, that comes first.
 pub(super) fn last_lines(log: &[u8]) -> Vec<String> {
-    let text = String::from_utf8_lossy(log);
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(RECORDED_LINES)..].iter().map(|line| (*line).to_owned()).collect()
+    let mut lines: Vec<String> =
+        String::from_utf8_lossy(log).lines().rev().take(SEARCHED_LINES).map(str::to_owned).collect();
+    lines.reverse();
+    let start = lines.len().saturating_sub(RECORDED_LINES);
+    let report = report_position(&lines).unwrap_or(start).min(start);
+    [&lines[report..start.min(report + SHOWN_LINES)], &lines[start..]].concat()
 }
 
 /// If death by this signal indicates a problem with the environment rather than a crash, returns the likely cause. The OOM killer sends
@@ -362,6 +369,17 @@ mod tests {
         assert_eq!(last_lines("x\n".repeat(RECORDED_LINES).as_bytes()).len(), RECORDED_LINES);
         let lines = last_lines(&[b"a\n".repeat(RECORDED_LINES), b"\xff".to_vec()].concat());
         assert_eq!(lines[RECORDED_LINES - 2..], ["a", "\u{fffd}"]);
+    }
+
+    #[test]
+    fn the_error_before_a_long_dump_is_kept() {
+        let log = format!(
+            "ready\nerror: no database\n    at connect {{\n{}}}\nNode.js v24.16.0",
+            "  field: 1,\n".repeat(900)
+        );
+        let lines = last_lines(log.as_bytes());
+        assert_eq!(lines[report_position(&lines).expect("an error")], "error: no database");
+        assert!(lines.len() < 2 * RECORDED_LINES);
     }
 
     fn one_node(directory: &std::path::Path, exits: Exits) -> Processes {

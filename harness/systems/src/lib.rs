@@ -278,21 +278,11 @@ fn named_kinds(nemesis: &[String]) -> Vec<String> {
     }
 }
 
-/// Returns the testbed of a run. For any other system than the reference store, the simulator is the supervisor.
-pub fn testbed_of(options: &TestOptions) -> TestbedKind {
-    let is_store = options.system.as_ref().is_none_or(|system| system == reference_store::NAME);
-    match options.testbed.unwrap_or_default() {
-        TestbedKind::Sim if !is_store => TestbedKind::Supervised,
-        testbed => testbed,
-    }
-}
-
 /// Resolves `options` into a complete configuration and its system, applying the system's defaults. `fresh_seed` is used if no
 /// seed is given. With `swarm`, options that neither the user nor the system sets are randomized from the seed.
 pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
     let mut options = options.with_secrets_revealed()?;
     let system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
-    options.testbed = options.testbed.and(Some(testbed_of(&options)));
     if options.testbed == Some(TestbedKind::Attached) {
         // An attached cluster has a fixed size, and gets faults only on request.
         let machines = options.hosts.as_ref().map(|hosts| hosts.machines.len());
@@ -310,7 +300,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         let missing = missing_families(&system, options.testbed.unwrap_or_default());
         let cores = match options.testbed {
             // A seed must mean the same run wherever it is simulated.
-            Some(TestbedKind::Supervised) => 2,
+            Some(TestbedKind::Sim) => 2,
             _ => std::thread::available_parallelism().map_or(1, usize::from),
         };
         options =
@@ -465,6 +455,24 @@ mod tests {
     }
 
     #[test]
+    fn the_files_of_an_image_are_never_copied_from_outside() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let description = "summary = 'a'\nimage = 'db:1'\nport = 1\nclient = ['db-client']";
+        std::fs::write(directory.path().join(DESCRIPTION), description).expect("written");
+        let with =
+            |faults: &str| of(&format!("system = '{}'\n{faults}", directory.path().display())).map(drop);
+        with("nemesis = ['restart-empty']").expect("nothing is copied");
+        let listed =
+            "faults = [{ at-ms = 1, duration-ms = 1, kind = 'restart', target = 'one', data = 'stale' }]";
+        for faults in ["nemesis = ['restart-stale']", "nemesis = ['brief-restart-stale:leader']", listed] {
+            assert!(
+                with(faults).expect_err(faults).to_string().contains("not safe for an image"),
+                "{faults}"
+            );
+        }
+    }
+
+    #[test]
     fn randomized_options_are_valid_for_every_system() {
         let run = |system: &str, testbed: TestbedKind, seed: u64| {
             let options = TestOptions {
@@ -496,9 +504,8 @@ mod tests {
                     planned(&run(name, TestbedKind::Netns, seed).0).expect("known kinds").left_out;
                 assert_eq!(unplanned, [], "{name}, seed {seed}");
             }
-            (0..20).for_each(|seed| drop(run(name, TestbedKind::Supervised, seed)));
+            (0..20).for_each(|seed| drop(run(name, TestbedKind::Sim, seed)));
         }
-        (0..100).for_each(|seed| drop(run("labrys-store", TestbedKind::Sim, seed)));
     }
 
     #[test]

@@ -114,16 +114,8 @@ impl FaultKind {
     }
 
     /// Returns whether its faults fire only when a node reaches an I/O point.
-    pub(crate) fn waits_for_io_point(&self) -> bool {
+    pub fn waits_for_io_point(&self) -> bool {
         self.name().starts_with("disk-point-")
-    }
-
-    /// Returns whether it works only on real nodes, and not in the simulator.
-    pub fn needs_real_nodes(&self) -> bool {
-        self.name() == "disk-read-errors"
-            || self.waits_for_io_point()
-            || self.needs_libfaketime()
-            || self.family().is_some_and(Family::needs_real_nodes)
     }
 
     /// Returns whether it sets clocks back, which the other ways to change a clock cannot do.
@@ -131,9 +123,9 @@ impl FaultKind {
         self.name() == "clock-jump-back"
     }
 
-    /// Returns whether its faults [work under the supervisor](Family::can_be_supervised).
-    pub fn can_be_supervised(&self) -> bool {
-        self.family().is_none_or(Family::can_be_supervised)
+    /// Returns whether its faults [work under the supervisor](Family::can_be_simulated).
+    pub fn can_be_simulated(&self) -> bool {
+        self.family().is_none_or(Family::can_be_simulated)
     }
 
     /// Returns whether it cuts client links, which requires the clients to have their own network namespace.

@@ -46,12 +46,6 @@ impl DiskFault {
         matches!(self, FlipBit | Truncate | StaleChunk | SwapChunks)
     }
 
-    /// Returns whether the fault works only on real nodes, because the simulator does not support it.
-    pub fn needs_real_nodes(self) -> bool {
-        use DiskFault::{NextReadFails, NextWriteFails, ReadsFail};
-        matches!(self, ReadsFail | NextReadFails | NextWriteFails)
-    }
-
     pub(super) fn out_of_range(self) -> Option<String> {
         match self {
             DiskFault::SlowSyncMs(ms) => not_in("slow-sync-ms", ms, 1..=MAX_DELAY_MS),

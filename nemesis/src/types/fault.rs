@@ -168,13 +168,8 @@ impl Family {
         }
     }
 
-    /// Returns whether the family works only on real nodes, because the simulator supports none of its faults.
-    pub fn needs_real_nodes(self) -> bool {
-        matches!(self, Family::Application | Family::Resource | Family::Restart)
-    }
-
     /// Returns whether the family works under the deterministic supervisor, where neither CPU time nor memory is real.
-    pub fn can_be_supervised(self) -> bool {
+    pub fn can_be_simulated(self) -> bool {
         self != Family::Resource
     }
 }

@@ -104,28 +104,6 @@ impl Suite {
         }
     }
 
-    /// Builds the suite for many simulated runs. `valid` is the number of valid runs, and `others` has the seed, result and reason of
-    /// each run that is not valid. `config` is the file with the options of the runs.
-    #[must_use]
-    pub fn of_seeds(
-        name: &str,
-        config: Option<&Path>,
-        valid: usize,
-        others: &[(u64, Validity, &str)],
-    ) -> Suite {
-        const CHECKER: &str = "simulation";
-        let config = config.map(|file| file.display().to_string()).unwrap_or_default();
-        let valid = (valid > 0).then(|| {
-            let reason = format!("{} without a violation", plural(valid as u64, "run"));
-            Case::new(CHECKER, "", Some(Validity::Valid), &reason, "")
-        });
-        let others = others.iter().map(|(seed, validity, reason)| {
-            let repeat = format!("repeat  labrys sim {config} --seed {seed}");
-            Case::new(CHECKER, &format!("seed {seed}"), Some(*validity), reason, &repeat)
-        });
-        Suite { name: text::line(name), cases: valid.into_iter().chain(others).collect(), ..Suite::default() }
-    }
-
     /// Builds the suite for a campaign.
     #[must_use]
     pub fn of_campaign(name: &str, cases: Vec<Case>) -> Suite {

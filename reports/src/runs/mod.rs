@@ -28,8 +28,6 @@ pub struct RunSummary {
     pub faults: Vec<String>,
     /// Where the nodes ran.
     pub testbed: String,
-    /// Whether the run was simulated, so that its seed repeats it exactly.
-    pub is_simulated: bool,
     /// The seed.
     pub seed: Option<u64>,
     /// Start time in RFC 3339 format; empty if unknown.
@@ -62,17 +60,7 @@ impl RunSummary {
     #[must_use]
     pub fn of(run: RunDescription) -> RunSummary {
         let RunDescription {
-            name,
-            system,
-            defects,
-            workload,
-            faults,
-            testbed,
-            is_simulated,
-            seed,
-            started,
-            command,
-            ..
+            name, system, defects, workload, faults, testbed, seed, started, command, ..
         } = run;
         RunSummary {
             name,
@@ -81,7 +69,6 @@ impl RunSummary {
             workload,
             faults,
             testbed,
-            is_simulated,
             seed,
             started,
             command,

@@ -202,12 +202,10 @@ fn difficult() -> Vec<Suite> {
         check(nasty, Validity::Invalid, nasty, vec![key(nasty, nasty)]),
         check("one", Validity::Unknown, "", Vec::new()),
     ];
-    let other = [(17, Validity::Invalid, nasty)];
     vec![
         suite(nasty, Some(Path::new(nasty)), checks.clone()),
         suite(nasty, None, checks),
         Suite::failed(nasty, nasty),
-        Suite::of_seeds("labrys", Some(Path::new("/runs/test.toml")), 999, &other),
     ]
 }
 
@@ -222,7 +220,7 @@ fn junit_escapes_untrusted_text_and_has_unique_names() {
     }
     let cases = xml.split("<testcase ").skip(1);
     let names: BTreeSet<&str> = cases.map(|case| case.split_once('>').unwrap().0).collect();
-    assert_eq!(names.len(), 7, "GitLab ignores a test with a duplicate name: {names:?}");
+    assert_eq!(names.len(), 5, "GitLab ignores a test with a duplicate name: {names:?}");
 }
 
 #[test]
@@ -230,6 +228,6 @@ fn untrusted_text_cannot_close_a_code_block_or_start_an_annotation() {
     let text = markdown(&difficult());
     assert!(text.contains("\n````text\n"), "a longer fence than any in the evidence: {text}");
     let lines = annotations(&difficult());
-    assert_eq!(lines.lines().count(), 4, "{lines}");
+    assert_eq!(lines.lines().count(), 3, "{lines}");
     assert!(lines.lines().all(|line| line.starts_with("::error title=")), "{lines}");
 }

@@ -264,7 +264,7 @@ fn check(found: &Found, arguments: &Arguments, is_shown: bool) -> Result<Checked
         _ => failure,
     })?;
     if is_shown {
-        read.warnings.iter().for_each(|warning| eprintln!("labrys: warning: {}", text::line(warning)));
+        read.warnings.iter().for_each(|warning| warning!("{}", text::line(warning)));
     }
     let from_run = match &found.origin {
         Origin::Jepsen(run) => run.complete(&mut spec, &read.history),

@@ -9,20 +9,19 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use include_dir::{Dir, include_dir};
+use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Verdict;
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions};
 use labrys_seed::Seed;
 use labrys_store::raft::Defect;
 use serde::Deserialize;
 
-use crate::failure::Failure;
-use crate::simulate;
+use crate::{Config, Options, failure, simulate};
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../store/defects");
 
 /// Default options of simulated campaigns.
-const DEFAULT_OPTIONS: &str =
-    "testbed = \"sim\"\nrate = 100.0\ntime-limit = \"10s\"\nnemesis-interval = \"1s\"";
+const DEFAULT_OPTIONS: &str = "rate = 100.0\ntime-limit = \"10s\"\nnemesis-interval = \"1s\"";
 
 /// All defects, sorted by name.
 pub static DEFECTS: LazyLock<Vec<DefectFile>> = LazyLock::new(|| {
@@ -42,7 +41,7 @@ struct Contents {
     #[serde(default)]
     counts: Vec<String>,
     real: Option<TestOptions>,
-    simulated: Option<TestOptions>,
+    simulated: Option<Options>,
 }
 
 /// A defect and the campaigns that expose it.
@@ -124,11 +123,11 @@ impl DefectFile {
     }
 
     /// Returns the simulated campaign, if there is one. The defect is enabled if `is_defective`.
-    pub fn simulated(&self, seed: Seed, is_defective: bool) -> Result<Option<TestConfig>, ConfigError> {
-        let Some(options) = self.contents.simulated.clone() else { return Ok(None) };
+    pub fn simulated(&self, seed: Seed, is_defective: bool) -> Result<Option<Config>, ConfigError> {
+        let Some(Options { test, simulation }) = self.contents.simulated.clone() else { return Ok(None) };
         let defect = is_defective.then(|| vec![self.name().to_owned()]);
         let defaults = TestOptions::parse(DEFAULT_OPTIONS, Path::new(self.name()))?;
-        TestOptions { defect, ..options }.or(defaults).resolve(seed).map(Some)
+        Options { test: TestOptions { defect, ..test }.or(defaults), simulation }.resolve(seed).map(Some)
     }
 
     /// Returns whether both defects have the same simulated campaign.
@@ -142,8 +141,8 @@ impl DefectFile {
     /// points to the defect itself.
     fn failure(&self, verdict: &Verdict) -> Option<Failure> {
         let counts = &self.contents.counts;
-        let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.name);
-        Failure::all(verdict).into_iter().find(is_counted)
+        let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.id.checker);
+        failure::all(verdict).into_iter().find(is_counted)
     }
 }
 
@@ -164,7 +163,7 @@ pub struct SearchResult {
     /// Simulated time of these runs.
     pub simulated: Duration,
     /// The run that exposed the defect, and its failure.
-    pub found: Option<(TestConfig, Failure)>,
+    pub found: Option<(Config, Failure)>,
 }
 
 /// Number of consecutive seeds reserved for each search, so that searches with different numbers use different seeds.

@@ -43,7 +43,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Creates a healthy network. See [`SimulationOptions`](labrys_harness::config::SimulationOptions) for `message_us`.
+    /// Creates a healthy network. See [`SimulationOptions`](crate::SimulationOptions) for `message_us`.
     pub fn new(message_us: (u64, u64), rng: Rng) -> Network {
         Network {
             rng,

@@ -34,6 +34,7 @@ use labrys_systems::reference_store::{self, client_options, defects, node_flags}
 use labrys_workloads::Workload;
 use labrys_workloads::generator::{Generator, GeneratorExt, any};
 
+use crate::Config;
 use crate::environment::{randomize_store, shorten_log};
 use crate::interpreter::Remaining;
 use crate::liveness;
@@ -84,9 +85,10 @@ const CHECK_EVERY_NS: u64 = 5 * MILLISECOND;
 /// # Errors
 /// Fails if the configuration is invalid, or because of a bug in Labrys. A misbehaving store is not an error: it is reported in the
 /// verdict.
-pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<Simulated> {
+pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulated> {
+    let config = &run.test;
     let plan = planned(config)?;
-    let mut world = World::new(config, client_options(config)?, node_options(config)?, &plan.schedule);
+    let mut world = World::new(run, client_options(config)?, node_options(run)?, &plan.schedule);
     world.trace.is_kept = is_traced;
     let Workload { generator, again, old_keys, final_generator } =
         labrys_workloads::build(&config.workload, &config.workload_options())?;
@@ -108,8 +110,8 @@ pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<S
 }
 
 /// Returns a function from node ID to that node's server options.
-pub(crate) fn node_options(config: &TestConfig) -> Result<impl Fn(u64) -> ServerOptions, ConfigError> {
-    let (options, seed) = (store_options(config)?, config.seed.fork("store"));
+pub(crate) fn node_options(config: &Config) -> Result<impl Fn(u64) -> ServerOptions, ConfigError> {
+    let (options, seed) = (store_options(config)?, config.test.seed.fork("store"));
     Ok(move |id| {
         let mut options = options.clone();
         (options.raft.id, options.raft.seed) = (NodeId(id), seed.fork_index(id).0);
@@ -117,20 +119,16 @@ pub(crate) fn node_options(config: &TestConfig) -> Result<impl Fn(u64) -> Server
     })
 }
 
-fn store_options(config: &TestConfig) -> Result<ServerOptions, ConfigError> {
-    if config.system != reference_store::NAME {
-        let problem = format!("the simulator runs only `{}`. Remove --system", reference_store::NAME);
-        return Err(invalid("--system", problem));
-    }
+fn store_options(Config { test: config, simulation }: &Config) -> Result<ServerOptions, ConfigError> {
     reference_store::ReferenceStore.check(config)?;
     let mut options = parsed_options(config)?;
     options = options
         .with_initial_members((1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect());
     options.raft.defects = defects(config)?;
-    if config.simulation.randomize_store {
+    if simulation.randomize_store {
         randomize_store(&mut options, config);
     }
-    if config.simulation.short_log {
+    if simulation.short_log {
         shorten_log(&mut options, config);
     }
     Ok(options)
@@ -180,7 +178,7 @@ fn phases(
     if config.inbound_cut != InboundCut::None {
         liveness::progress_with_inbound_cut(world, config.inbound_cut, timeout_ns)?;
     }
-    if config.simulation.core {
+    if world.simulation.core {
         liveness::core_makes_progress(world)?;
     }
     let began_ns = world.now_ns;
@@ -387,6 +385,11 @@ fn record_end(world: &mut World, ended: &Ended) {
 const CHECKER_BYTES: usize = 256 << 20;
 
 /// Runs `config` with a deterministic checker budget and no trace.
-pub fn simulate(config: &TestConfig) -> anyhow::Result<Simulated> {
+pub fn simulate(config: &Config) -> anyhow::Result<Simulated> {
     run(config, Budget::unlimited().with_memory_limit_bytes(CHECKER_BYTES), false)
+}
+
+/// Like [`simulate`], but records the messages.
+pub(crate) fn traced(config: &Config) -> anyhow::Result<Simulated> {
+    run(config, Budget::unlimited().with_memory_limit_bytes(CHECKER_BYTES), true)
 }

@@ -23,6 +23,7 @@ use labrys_workloads::generator::{Thread, Threads};
 use rand::Rng as _;
 
 use crate::clock::NodeClock;
+use crate::config::SimulationOptions;
 use crate::environment::duration_ns;
 use crate::event_queue::EventQueue;
 use crate::faults::Nemesis;
@@ -74,6 +75,7 @@ pub(crate) enum ProcessFault {
 
 pub struct World {
     pub(crate) config: TestConfig,
+    pub(crate) simulation: SimulationOptions,
     pub(crate) client_options: ClientOptions,
     /// Raft configuration of the first node. The others differ only in ID and seed.
     pub(crate) raft: Config,
@@ -115,7 +117,7 @@ const MILLISECOND: u64 = 1_000_000;
 
 impl World {
     pub(crate) fn new(
-        config: &TestConfig,
+        crate::Config { test: config, simulation }: &crate::Config,
         client_options: ClientOptions,
         options: impl Fn(u64) -> ServerOptions,
         schedule: &Schedule,
@@ -134,7 +136,7 @@ impl World {
             event_queue: EventQueue::default(),
             held: BTreeMap::new(),
             pending_faults: BTreeMap::new(),
-            network: Network::new(config.simulation.message_us, seed.fork("network").rng()),
+            network: Network::new(simulation.message_us, seed.fork("network").rng()),
             rng,
             clients: (0..config.threads()).map(ClientThread::new).collect(),
             addresses: nodes.iter().map(|node| address_of(node.id())).collect(),
@@ -155,6 +157,7 @@ impl World {
             raft: options(1).raft,
             client_options,
             config: config.clone(),
+            simulation: simulation.clone(),
         }
     }
 
@@ -238,7 +241,7 @@ impl World {
 
     /// Schedules the start of a process on `node`.
     pub(crate) fn start(&mut self, node: usize) {
-        let after_ns = duration_ns(self.config.simulation.start_ms, MILLISECOND, &mut self.rng);
+        let after_ns = duration_ns(self.simulation.start_ms, MILLISECOND, &mut self.rng);
         let incarnation = self.nodes[node].incarnation;
         self.schedule_in(after_ns, Event::Start { node, incarnation });
     }
@@ -293,7 +296,7 @@ impl World {
             return;
         };
         process.is_step_scheduled = true;
-        let after_ns = duration_ns(self.config.simulation.wake_up_us, 1_000, &mut self.rng);
+        let after_ns = duration_ns(self.simulation.wake_up_us, 1_000, &mut self.rng);
         self.schedule_in(after_ns, Event::Wake { node, incarnation });
     }
 
@@ -463,7 +466,7 @@ impl World {
 
     fn schedule_write(&mut self, node: usize) {
         let incarnation = self.nodes[node].incarnation;
-        let takes_ns = duration_ns(self.config.simulation.log_write_us, 1_000, &mut self.rng);
+        let takes_ns = duration_ns(self.simulation.log_write_us, 1_000, &mut self.rng);
         let takes_ns = takes_ns + self.nodes[node].slow_sync_ns;
         self.schedule_in(takes_ns, Event::WriteDone { node, incarnation });
     }
@@ -486,7 +489,7 @@ impl World {
     }
 
     fn schedule_snapshot_job(&mut self, node: usize, incarnation: u64) {
-        let takes_ns = duration_ns(self.config.simulation.snapshot_us, 1_000, &mut self.rng);
+        let takes_ns = duration_ns(self.simulation.snapshot_us, 1_000, &mut self.rng);
         self.schedule_in(takes_ns, Event::SnapshotJobDone { node, incarnation });
     }
 

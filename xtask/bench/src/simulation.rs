@@ -1,4 +1,4 @@
-//! `cargo xtask bench sim`: how fast the simulator is, and how much memory a run uses.
+//! `cargo xtask bench sim`: how fast the store's simulator is, and how much memory a run uses.
 //!
 //! Each row runs in its own process on one core: one long run for memory, then several seeds for speed. A run includes the oracles and the
 //! checkers.
@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{Concurrency, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
-use labrys_store_simulator::run as simulate;
+use labrys_store_simulator::{Config, Options, run as simulate};
 use serde::{Deserialize, Serialize};
 
 use crate::jobs;
@@ -171,9 +171,8 @@ fn row(runs: &Runs, cost: Cost) -> SimulationRow {
     }
 }
 
-fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<TestConfig> {
+fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<Config> {
     let options = TestOptions {
-        testbed: Some(TestbedKind::Sim),
         nodes: Some(runs.nodes),
         concurrency: Some(Concurrency::Threads(runs.clients)),
         nemesis: Some(vec![if runs.has_faults { "all" } else { "none" }.to_owned()]),
@@ -182,7 +181,7 @@ fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<TestConfig
         time_limit: Some(length),
         ..TestOptions::default()
     };
-    Ok(options.resolve(Seed(seed))?)
+    Ok(Options::from(options).resolve(Seed(seed))?)
 }
 
 /// Takes the measurement, in the child process.

@@ -30,7 +30,7 @@ enum Bench {
     /// Measure transactions on the sharded store, and its timestamp oracle
     #[command(after_help = sharded::AFTER_HELP)]
     Sharded(ShardedOptions),
-    /// Measure the simulator
+    /// Measure the store's own simulator
     #[command(after_help = labrys_bench::simulation::AFTER_HELP)]
     Sim(SimulationOptions),
 }

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail, ensure};
 use labrys_browser::Browser;
 use labrys_campaign::files::write_file;
+use labrys_store_simulator::diagram;
 use labrys_store_simulator::scenario::{SCENARIOS, Scenario};
 
 // The options of the runs in the screenshots.
@@ -38,9 +39,8 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
         Target::Textbook => draw_textbook(),
         Target::Scenarios => SCENARIOS.iter().try_for_each(|(name, _)| {
             let (scenario, file) = (Scenario::named(name)?, format!("docs/images/scenarios/{name}.svg"));
-            let defect = scenario.defect.iter().take(1).flat_map(|defect| ["--defect", &defect.name]);
-            labrys(&["scenario", "run", name, "--svg", &file].into_iter().chain(defect).collect::<Vec<_>>())
-                .map(drop)
+            let defects = Vec::from_iter(scenario.defect.first().map(|defect| defect.name.clone()));
+            write_file(Path::new(&file), diagram::of_scenario(&scenario, &defects, &scenario.run(&defects)?))
         }),
         Target::Reports => screenshots(),
     }

@@ -29,13 +29,7 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    // A panic of the simulated store is part of a verdict, not a bug in Labrys.
-    let default_hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if !labrys_store_simulator::is_in_store() {
-            default_hook(panic);
-        }
-    }));
+    labrys_store_simulator::silence_panics_of_the_store();
     let outcome = match Task::try_parse() {
         Ok(Task::Defects(arguments)) => defects::run(&arguments),
         Ok(Task::Bench(arguments)) => bench::run(&arguments),
@@ -52,7 +46,7 @@ fn main() -> ExitCode {
 
 fn runner() -> Runner {
     let program = std::env::current_exe().unwrap_or_default().with_file_name("labrys");
-    Runner { program, log: |line| eprintln!("{line}"), checksums: false }
+    Runner { program, log: |line| eprintln!("{line}") }
 }
 
 /// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on standard error.

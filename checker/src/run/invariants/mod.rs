@@ -6,11 +6,13 @@
 //! [`crate::coverage`] checks that the run exercised something.
 
 mod available;
+mod crash;
 pub(crate) mod disturbances;
 mod nodes;
 mod run;
 
 pub use available::{Available, COUNTED_OUTAGE};
+pub use crash::report_position;
 pub use nodes::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY, REPLICAS_AGREE, environment_exit,
 };
@@ -20,7 +22,7 @@ use std::collections::BTreeMap;
 
 use crate::types::verdict::{CheckVerdict, Evidence, Validity};
 
-/// Maximum number of pieces of evidence per anomaly. The verdict's `reason` still counts all violations.
+/// Maximum number of pieces of evidence per failure. The verdict's `reason` still counts all violations.
 const EVIDENCE_LIMIT: usize = 20;
 
 /// Builds a verdict from statistics and from violations in history order.
@@ -41,7 +43,8 @@ pub(crate) fn verdict(
     let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
     let mut counts = BTreeMap::new();
     violations.retain(|evidence| {
-        *counts.entry(evidence.anomaly()).and_modify(|count| *count += 1).or_insert(1) <= EVIDENCE_LIMIT
+        let failure = (evidence.anomaly(), evidence.name().map(str::to_owned));
+        *counts.entry(failure).and_modify(|count| *count += 1).or_insert(1) <= EVIDENCE_LIMIT
     });
     CheckVerdict { evidence: violations, ..CheckVerdict::new(checker, validity, reason, statistics) }
 }

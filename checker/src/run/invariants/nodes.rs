@@ -2,10 +2,10 @@
 
 use labrys_history::History;
 
-use super::verdict;
+use super::{crash, verdict};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{Observation, groups, observations, well_formed};
-use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, Validity, gist};
+use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, Validity, gist_of_report};
 
 /// A checker that is a stateless function of observer events.
 #[derive(Clone, Copy, Debug)]
@@ -112,9 +112,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         if let Observation::Exit { node, status, expected: false, environment: None, log, log_file } =
             observation
         {
-            let what =
-                format!("{node} exited unexpectedly ({status}){}", quoted_log(&log, log_file.as_deref()));
-            crashed.push(Evidence::broken(Anomaly::NodeCrash, what, vec![event.index]));
+            crashed.push(crash::evidence(&node, &status, &log, log_file.as_deref(), event.index));
         }
     }
     let mut verdict = verdict(name, vec![("events", events.into())], crashed);
@@ -134,43 +132,11 @@ pub fn environment_exit(history: &History) -> Option<String> {
         else {
             return None;
         };
-        let from_log = quoted_log(&log, log_file.as_deref());
+        let log_file = log_file.as_deref().unwrap_or("its log");
+        let from_log =
+            crash::last_words(&log).map(|line| format!("; {log_file} says: {line}")).unwrap_or_default();
         Some(format!("{node} exited because of its environment ({status}: {why}){from_log}"))
     })
-}
-
-/// Returns the line of a log that best explains an exit, as the suffix of a reason.
-fn quoted_log(log: &[String], log_file: Option<&str>) -> String {
-    let log_file = log_file.unwrap_or("its log");
-    let lines: Vec<&str> = log.iter().map(String::as_str).collect();
-    let last_lines = || lines.iter().rev().map(|line| line.trim()).filter(|line| !line.is_empty());
-    // An error can take several lines. Earlier ones are common under faults, and say nothing about the exit.
-    let error = last_lines().take(LINES_OF_AN_ERROR).find(|line| line.to_lowercase().contains("error"));
-    match (reason_in_log(&lines), error.or_else(|| last_lines().next())) {
-        (Some(reason), _) => format!("; {log_file} says: {reason}"),
-        (None, Some(line)) => format!("; {log_file} ends: {line}"),
-        (None, None) => String::new(),
-    }
-}
-
-const LINES_OF_AN_ERROR: usize = 3;
-
-/// Keywords that mark the cause of a crash in a log, most specific first. They only select the line to quote, and never affect a
-/// verdict.
-const REASONS: [&str; 8] =
-    ["panic", "segmentation fault", "sigsegv", "sigabrt", "sigbus", "assert", "out of memory", "fatal"];
-
-/// Returns the log line that most likely explains a crash. It need not be the last one: a register dump or stack trace may
-/// follow.
-fn reason_in_log(lines: &[&str]) -> Option<String> {
-    let line_with = |word: &&str| lines.iter().position(|line| line.to_lowercase().contains(*word));
-    // A program survives most of its exceptions, so the last one counts. Indented lines are frames of a stack trace.
-    let names_exception = |line: &&str| line.contains("Exception") && !line.starts_with(char::is_whitespace);
-    let position = REASONS.iter().find_map(line_with).or_else(|| lines.iter().rposition(names_exception))?;
-    let line = lines[position].trim();
-    // Rust prints the location of a panic on one line and its message on the next.
-    let message = if line.ends_with(':') { lines.get(position + 1) } else { None };
-    Some(message.map_or_else(|| line.to_owned(), |message| format!("{line} {}", message.trim())))
 }
 
 fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -178,7 +144,8 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
     for (event, observation) in well_formed(history)? {
         if let Observation::Invariant { node, what, .. } = observation {
             let (anomaly, what) = (Anomaly::BrokenInvariant, format!("{node} says: {what}"));
-            let (name, events) = (Some(gist(&what)).filter(|name| !name.is_empty()), vec![event.index]);
+            let (name, events) =
+                (Some(gist_of_report(&what)).filter(|name| !name.is_empty()), vec![event.index]);
             violations.push(Evidence::Broken(Broken {
                 anomaly,
                 name,

@@ -5,23 +5,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::shrink::{Limits, shrink};
 use anyhow::Context;
+use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_harness::config::{TestOptions, TestbedKind};
 use labrys_harness::interrupt;
 use labrys_seed::Seed;
-use labrys_store_simulator::failure::Failure as Violation;
-use labrys_systems::testbed_of;
 
 use super::GateFile;
 use super::QueuedRun;
 use super::findings::signature;
 use super::results::Reproduction;
 use crate::files::write_file;
-use crate::runner::{is_simulated, jobs_for};
+use crate::runner::jobs_for;
 use crate::series::MAX_CONSECUTIVE_ERRORS;
-use crate::{RunResult, Runner, Seeds, Series, configure, diagram};
+use crate::{RunResult, Runner, Seeds, Series, configure};
 
 /// A campaign and its progress.
 pub struct Campaign {
@@ -33,7 +31,6 @@ pub struct Campaign {
     seeds: Seeds,
     jobs: Option<u64>,
     repetitions: u64,
-    shrink_runs: u64,
     directory: PathBuf,
     consecutive_errors: u64,
 }
@@ -57,14 +54,9 @@ impl Campaign {
             seeds,
             jobs,
             repetitions: gate.repetitions,
-            shrink_runs: gate.shrink_runs,
             directory,
             consecutive_errors: 0,
         })
-    }
-
-    pub fn is_simulated(&self) -> bool {
-        is_simulated(&self.options)
     }
 
     pub fn has_more_runs(&self) -> bool {
@@ -110,18 +102,18 @@ impl Campaign {
         self.seeds.clone().map(run).collect()
     }
 
-    /// Repeats `run` with the same seed, and writes a campaign file for each of its `new` violations. Simulated runs are shrunk first.
+    /// Repeats `run` with the same seed, and writes a campaign file for each of its `new` violations.
     /// Returns the reproductions by signature.
     pub fn reproduce(
         &self,
         run: &mut RunResult,
-        new: &[Violation],
+        new: &[Failure],
         runner: &Runner,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
         let repeated = if interrupt::received().is_some() {
             Vec::new()
-        } else if self.is_simulated() || testbed_of(&self.options) == TestbedKind::Supervised {
-            // A simulated run is deterministic, so one repetition is enough. For the reference store, it writes the run's report.
+        } else if self.options.testbed == Some(TestbedKind::Sim) {
+            // A simulated run is deterministic, so one repetition is enough.
             vec![runner.run_recorded(&self.options, run.seed)]
         } else {
             run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
@@ -133,35 +125,18 @@ impl Campaign {
         let (config, _) = configure(&TestOptions { out: None, ..self.options.clone() }, Seed(run.seed))?;
         let mut reproductions = BTreeMap::new();
         for violation in new {
-            let file = self.directory.join(format!("{}.toml", violation.name.replace('/', "-")));
+            let file = self.directory.join(format!("{}.toml", violation.id.to_string().replace('/', "-")));
             write_file(&file, config.to_toml())?;
-            if let Err(error) = self.shrink_into(&file, &config, violation) {
-                runner.warn(&format!("{error:#}"));
-            }
-            let is_same = |repetition: &&RunResult| {
-                repetition.violates.iter().any(|other| other.name == violation.name)
-            };
+            let is_same =
+                |repetition: &&RunResult| repetition.violates.iter().any(|other| other.id == violation.id);
             let (repetitions, failed) =
                 (repeated.len() as u64, repeated.iter().filter(is_same).count() as u64);
             reproductions.insert(
-                signature(&self.name, &violation.name),
+                signature(&self.name, &violation.id),
                 Reproduction { file, testbed: config.testbed, repetitions, failed },
             );
         }
         Ok(reproductions)
-    }
-
-    /// Overwrites `file` with a smaller run that has the same violation, if the run is simulated and shrinking is enabled.
-    fn shrink_into(&self, file: &Path, config: &TestConfig, violation: &Violation) -> anyhow::Result<()> {
-        if !self.is_simulated() || self.shrink_runs == 0 || interrupt::received().is_some() {
-            return Ok(());
-        }
-        let limits = Limits { runs: self.shrink_runs, ..Limits::default() };
-        let Some(shrunk) = shrink(config, Some(&violation.name), limits, &mut |_, _| ())? else {
-            return Ok(());
-        };
-        write_file(file, shrunk.to_toml())?;
-        diagram::draw_failure(&shrunk.config, &file.with_extension("svg"))
     }
 }
 

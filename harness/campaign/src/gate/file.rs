@@ -5,7 +5,6 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::shrink::Limits;
 use anyhow::{Context, ensure};
 use labrys_harness::config::{ConfigError, TestOptions};
 use labrys_seed::Seed;
@@ -27,8 +26,6 @@ pub struct GateFile {
     pub test_count: Option<u64>,
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
     pub(super) repetitions: u64,
-    /// Number of simulated runs spent on shrinking a new violation; 0 disables shrinking.
-    pub(super) shrink_runs: u64,
     pub(super) findings: Findings,
     /// The campaigns by name. Their seeds are ignored.
     pub(super) campaigns: BTreeMap<String, TestOptions>,
@@ -46,8 +43,6 @@ pub struct RawGateFile {
     test_count: Option<u64>,
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces. Default: 3.
     repetitions: Option<u64>,
-    /// Number of simulated runs spent on shrinking a new violation; 0 disables shrinking.
-    shrink_runs: Option<u64>,
     /// The file of known findings, relative to this one. Default: `findings.toml`, if it exists.
     findings: Option<PathBuf>,
     /// The campaigns, by name.
@@ -99,7 +94,6 @@ impl GateFile {
             budget: raw.budget,
             test_count: raw.test_count,
             repetitions: raw.repetitions.unwrap_or(DEFAULT_REPETITIONS),
-            shrink_runs: raw.shrink_runs.unwrap_or(Limits::default().runs),
             findings: findings::read(&directory.join(findings), raw.findings.is_some())?,
             campaigns,
         })

@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
+use labrys_checker::failure::FailureId;
 use labrys_harness::config::ConfigError;
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
@@ -46,10 +47,9 @@ impl TryFrom<RawFinding> for Finding {
     }
 }
 
-/// Returns the signature of a failure: `CAMPAIGN/CHECKER/ANOMALY`, or `CAMPAIGN/CHECKER` for a property of the simulator. It contains no
-/// keys, values or times, so it stays the same when the failure recurs with another seed.
-pub fn signature(campaign: &str, violation: &str) -> String {
-    format!("{campaign}/{violation}")
+/// Returns the name under which a findings file lists a failure, e.g. `CAMPAIGN/CHECKER/ANOMALY`.
+pub fn signature(campaign: &str, failure: &FailureId) -> String {
+    format!("{campaign}/{failure}")
 }
 
 /// Reads a findings file. A missing file counts as empty unless `is_required`.

@@ -15,11 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
-use labrys_checker::verdict::Validity;
+use labrys_checker::failure::Failure;
 use labrys_harness::config::TestOptions;
 use labrys_harness::interrupt;
-use labrys_store_simulator::defects::seed_of;
-use labrys_store_simulator::failure::Failure as Violation;
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
@@ -74,7 +72,7 @@ impl Gate {
     pub fn new(file: GateFile, settings: &Settings, runner: Runner) -> anyhow::Result<Gate> {
         let day = Day::of(SystemTime::now());
         let seed = settings.seed.unwrap_or(day.as_number());
-        let seeds = Seeds::consecutive(seed_of(seed, 0).0, file.test_count, settings.shard)?;
+        let seeds = Seeds::consecutive(seed.saturating_mul(1_000_000), file.test_count, settings.shard)?;
         let out = prepare_directory(&settings.out)?;
         let campaign = |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
         let campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<_>>()?;
@@ -190,23 +188,17 @@ impl Gate {
     }
 
     /// Returns the violations of `run` that are neither known nor reproduced yet.
-    fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Violation> {
-        let is_new = |violation: &&Violation| {
-            let signature = signature(&self.campaigns[index].name, &violation.name);
+    fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Failure> {
+        let is_new = |violation: &&Failure| {
+            let signature = signature(&self.campaigns[index].name, &violation.id);
             self.results.status(&signature) != Status::Known
                 && !self.results.reproductions.contains_key(&signature)
         };
         run.violates.iter().filter(is_new).cloned().collect()
     }
 
-    /// Logs every real run. There are thousands of simulated runs, so one is logged only if it has a new violation, an error or an
-    /// unknown verdict.
     fn log_run(&self, index: usize, run: &RunResult) {
-        let campaign = &self.campaigns[index];
-        let is_new = !self.new_violations(index, run).is_empty();
-        if is_new || run.error.is_some() || run.is(Validity::Unknown) || !campaign.is_simulated() {
-            (self.runner.log)(&format!("{} seed {}: {run}", campaign.name, run.seed));
-        }
+        (self.runner.log)(&format!("{} seed {}: {run}", self.campaigns[index].name, run.seed));
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::bail;
+use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
@@ -35,7 +36,7 @@ pub struct Summary<'a> {
     pub(super) campaigns: BTreeMap<&'a str, Counts>,
     /// Keyed by signature.
     pub(super) failures: BTreeMap<String, FailureKind<'a>>,
-    /// Known failures that occurred in no run. Empty if shards are missing, because the failures may have occurred in those shards.
+    /// Known failures that occurred in no run. Empty if shards or verdicts are missing, because the failures may have occurred there.
     pub(super) not_seen: Vec<&'a str>,
     /// Checks that were unknown in runs with only known failures, by signature, with the first reason. Such a run counts as unknown.
     undecided: BTreeMap<String, &'a str>,
@@ -62,8 +63,7 @@ pub struct Counts {
 #[derive(Debug, Serialize)]
 pub struct FailureKind<'a> {
     pub campaign: &'a str,
-    /// The checker or the property, with the name of the anomaly if there is one.
-    pub violates: &'a str,
+    pub violates: &'a FailureId,
     pub status: Status,
     pub runs: u64,
     pub first_seed: u64,
@@ -129,12 +129,12 @@ impl<'a> Summary<'a> {
             for run in runs {
                 let mut is_known = !run.violates.is_empty();
                 for violation in &run.violates {
-                    let signature = signature(name, &violation.name);
+                    let signature = signature(name, &violation.id);
                     let status = results.status(&signature);
                     is_known &= status == Status::Known;
                     let new = FailureKind {
                         campaign: name,
-                        violates: &violation.name,
+                        violates: &violation.id,
                         status,
                         runs: 0,
                         first_seed: run.seed,
@@ -148,7 +148,7 @@ impl<'a> Summary<'a> {
                 let mut validity = run.validity;
                 if is_known {
                     for check in &run.undecided {
-                        let signature = signature(name, &check.name);
+                        let signature = signature(name, &check.id);
                         if results.status(&signature) == Status::Known {
                             excused.push(signature);
                         } else {
@@ -163,11 +163,11 @@ impl<'a> Summary<'a> {
                 }
             }
         }
-        let has_all_shards = results.missing_shards().is_empty();
+        let is_complete = results.missing_shards().is_empty() && first_error.is_none();
         let not_seen = results
             .findings
             .keys()
-            .filter(|known| has_all_shards && !failures.contains_key(*known) && !excused.contains(known));
+            .filter(|known| is_complete && !failures.contains_key(*known) && !excused.contains(known));
         let not_seen = not_seen.map(String::as_str).collect();
         let interrupted = results.interrupted;
         let exit_code = exit_code(&campaigns, &missing_shards, interrupted);
@@ -297,12 +297,12 @@ impl FailureKind<'_> {
     fn case(&self, signature: &str) -> Case {
         let title = self.title(signature);
         if self.status == Status::Known {
-            let case = Case::new(self.violates, "", Some(Validity::Valid), &title, "");
+            let case = Case::new(&self.violates.to_string(), "", Some(Validity::Valid), &title, "");
             return Case { is_known_failure: true, ..case };
         }
         // The evidence comes last, because long text is truncated.
         let evidence = format!("{title}\n{}{}", self.next_steps(), self.evidence());
-        Case::new(self.violates, "", Some(Validity::Invalid), self.reason, &evidence)
+        Case::new(&self.violates.to_string(), "", Some(Validity::Invalid), self.reason, &evidence)
     }
 
     fn title(&self, signature: &str) -> String {

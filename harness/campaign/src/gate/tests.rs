@@ -3,6 +3,8 @@
 use std::time::UNIX_EPOCH;
 
 use anyhow::anyhow;
+use labrys_checker::failure::FailureId;
+use labrys_checker::verdict::Validity;
 
 use super::findings::Finding;
 use super::results::Reproduction;
@@ -11,8 +13,8 @@ use super::*;
 
 /// Returns a run with this verdict and one violation for each of `checkers`.
 fn run_with(seed: u64, validity: Validity, checkers: &[&str]) -> RunResult {
-    let violation = |checker: &&str| Violation {
-        name: (*checker).to_owned(),
+    let violation = |checker: &&str| Failure {
+        id: FailureId::of_checker(checker),
         message: format!("key {seed} is wrong after {seed} ms"),
     };
     let violates = checkers.iter().map(violation).collect();
@@ -86,7 +88,7 @@ fn a_run_is_known_only_if_all_its_violations_are() {
 
 #[test]
 fn a_known_failure_does_not_excuse_an_unknown_check() {
-    let undecided = vec![Violation { name: "recovery".to_owned(), message: "n1 is down".to_owned() }];
+    let undecided = vec![Failure { id: FailureId::of_checker("recovery"), message: "n1 is down".to_owned() }];
     let runs = || vec![RunResult { undecided: undecided.clone(), ..invalid(1, &["linearizable"]) }];
     let results = whole(runs(), &[("a/linearizable", 10)]);
     let summary = Summary::of(&results, Vec::new());

@@ -4,30 +4,25 @@
 //! Then reductions are applied until none helps or the run limit is reached: an earlier end and start; fewer faults, by delta debugging
 //! ([`labrys_checker::delta`]; Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets;
 //! shorter faults; default settings; and fewer nodes, clients, keys and operations. Each reduction yields a *candidate*, a smaller
-//! configuration, which is kept only if it still violates the same property or checker.
+//! configuration, which is kept only if it still has the same failure.
 //!
-//! In the simulator, shrinking also preserves the cause. If the original run passes once its defects are disabled, then a candidate
-//! must pass without them too. This rejects a candidate that fails for an unrelated reason, e.g. because it dropped an option that the
-//! store needs to tolerate the faults.
-//!
-//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The search is the same for
-//! [`simulated`](shrink) and [`real`] runs, because it accesses the testbed only through the trait `Trials`.
+//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The [`Search`] reaches
+//! the testbed only through the trait [`Trials`], which [`Shrinker`] implements.
 
 pub mod cause;
-pub mod real;
 mod reductions;
-mod simulated;
+mod shrinker;
 
 use std::time::Duration;
 
+use labrys_checker::failure::Failure;
 use labrys_harness::config::TestConfig;
 use labrys_history::{EventKind, History};
 use labrys_nemesis::{FaultList, TimedFault};
 use labrys_seed::Seed;
-use labrys_store_simulator::failure::Failure;
 use serde::{Deserialize, Serialize};
 
-pub use simulated::{reproductions, shrink};
+pub use shrinker::Shrinker;
 
 /// Limits on the effort of shrinking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +52,7 @@ pub struct Size {
 
 impl Size {
     /// Measures a run. `injected` is the number of injected faults, which is used only if `config` does not list its faults.
-    fn of(config: &TestConfig, injected: usize, history: &History, duration: Duration) -> Size {
+    pub fn of(config: &TestConfig, injected: usize, history: &History, duration: Duration) -> Size {
         Size {
             faults: if config.faults.0.is_empty() { injected } else { config.faults.0.len() },
             nodes: config.nodes,
@@ -111,13 +106,18 @@ pub struct Shrunk {
 impl Shrunk {
     /// Returns a campaign file that reproduces the shrunk run.
     pub fn to_toml(&self) -> String {
-        let (before, after) = (self.before.describe(), self.after.describe());
-        self.config.to_campaign(&format!("{}\nShrunk from {before} to {after}.", self.failure))
+        self.config
+            .to_campaign(&self.comment(), |options, seed| Ok(labrys_systems::resolve(options, seed)?.0))
+    }
+
+    /// Describes the failure, and how much smaller its run has become.
+    pub fn comment(&self) -> String {
+        format!("{}\nShrunk from {} to {}.", self.failure, self.before.describe(), self.after.describe())
     }
 }
 
 /// Returns `config` with exactly these faults. Options that only affect fault planning or the run directory are reset.
-fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
+pub fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
     let unset = TestConfig::defaults();
     TestConfig {
         // An empty fault list means that the planner generates the faults, so a run without faults needs the nemesis `none`.
@@ -136,22 +136,24 @@ fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
 
 /// Returns `config` unchanged for attempt 0, and with a new seed for each later attempt. New seeds have 16 bits, so that they are easy
 /// to type.
-fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
+pub fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
     let other = Seed(config.seed.fork(purpose).fork_index(attempt).0 >> 48);
     TestConfig { seed: if attempt == 0 { config.seed } else { other }, ..config.clone() }
 }
 
 /// A run that failed in the way that is being preserved.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Failed {
-    failure: Failure,
-    size: Size,
+pub struct Failed {
+    /// How it failed.
+    pub failure: Failure,
+    /// Its size.
+    pub size: Size,
     /// Time into the run, in milliseconds, after which nothing is needed to reproduce the failure.
-    last_ms: u64,
+    pub last_ms: u64,
 }
 
 /// The result of one run of a candidate.
-enum Trial {
+pub enum Trial {
     /// The run failed in the same way as the original. Holds the configuration that ran, whose seed may differ from the candidate's.
     Failed(Box<TestConfig>, Failed),
     /// The run was valid or unknown, or failed in another way.
@@ -161,32 +163,43 @@ enum Trial {
 }
 
 /// The search must stop: it has reached its run limit or time budget, or was interrupted.
-struct OutOfRuns;
+pub struct OutOfRuns;
 
 /// Runs candidates on a testbed.
-trait Trials {
+pub trait Trials {
     /// Runs `candidate`. `attempt` counts its earlier runs.
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns>;
+
+    /// Returns whether a run takes milliseconds and needs no time to warm up. The search then tries many more times and durations.
+    fn are_instant(&self) -> bool {
+        false
+    }
 }
 
 /// Whether a candidate failed in the same way as the original run, and so became the new best: the smallest failing run so far.
-type Tried = Result<bool, OutOfRuns>;
+pub type Tried = Result<bool, OutOfRuns>;
 
 /// The search for a smaller run.
-struct Search<'a> {
-    best: TestConfig,
-    failed: Failed,
-    runs: u64,
-    limits: Limits,
+pub struct Search<'a> {
+    /// The smallest failing run so far.
+    pub best: TestConfig,
+    /// How that run has failed.
+    pub failed: Failed,
+    /// Number of runs so far.
+    pub runs: u64,
+    /// When to stop.
+    pub limits: Limits,
     /// Number of times that a candidate must fail, within `limits.seeds` runs, to be accepted.
-    required_failures: u64,
-    trials: &'a mut dyn Trials,
-    report: &'a mut dyn FnMut(&Size, u64),
+    pub required_failures: u64,
+    /// Runs the candidates.
+    pub trials: &'a mut dyn Trials,
+    /// Called on each improvement, with the number of runs so far.
+    pub report: &'a mut dyn FnMut(&Size, u64),
 }
 
 impl Search<'_> {
     /// Makes `candidate` the new best if it fails in the same way often enough.
-    fn accept(&mut self, candidate: TestConfig) -> Tried {
+    pub fn accept(&mut self, candidate: TestConfig) -> Tried {
         let (attempts, mut missing) = (self.limits.seeds.max(self.required_failures), self.required_failures);
         for attempt in 0..attempts {
             if missing > attempts - attempt {
@@ -211,7 +224,8 @@ impl Search<'_> {
         Ok(false)
     }
 
-    fn finish(self, before: Size, is_minimal: bool) -> Shrunk {
+    /// Returns the best run so far. `before` is the size of the original.
+    pub fn finish(self, before: Size, is_minimal: bool) -> Shrunk {
         let Failed { failure, size: after, .. } = self.failed;
         Shrunk { config: self.best, failure, before, after, runs: self.runs, is_minimal }
     }
@@ -219,6 +233,7 @@ impl Search<'_> {
 
 #[cfg(test)]
 mod tests {
+    use labrys_checker::failure::FailureId;
     use labrys_nemesis::{Fault, PartitionShape};
 
     use super::*;
@@ -230,7 +245,7 @@ mod tests {
     }
 
     fn failed(config: &TestConfig) -> Failed {
-        let failure = Failure { name: "linearizable".to_owned(), message: String::new() };
+        let failure = Failure { id: FailureId::of_checker("linearizable"), message: String::new() };
         Failed { failure, size: Size::of(config, 0, &History::default(), config.time_limit), last_ms: 60_000 }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrys_checker::delta::minimise;
-use labrys_harness::config::{Concurrency, InboundCut, SimulationOptions, TestConfig};
+use labrys_harness::config::{Concurrency, InboundCut, TestConfig};
 use labrys_host::CLIENTS;
 use labrys_nemesis::{Fault, PartitionShape, Target, TimedFault};
 
@@ -13,12 +13,12 @@ use super::{OutOfRuns, Search, Tried, with_faults};
 const MAX_ROUNDS: usize = 4;
 /// End times and fault durations are rounded to multiples of this.
 const GRANULARITY_MS: u64 = 10;
-/// Real clients need about this long to warm up before the first fault.
-const REAL_LEAD_MS: u64 = 1_000;
+/// Clients need about this long to warm up before the first fault.
+const LEAD_MS: u64 = 1_000;
 
 impl<'a> Search<'a> {
     /// Applies all reductions repeatedly while any of them helps.
-    pub(super) fn reduce(&mut self) -> Result<(), OutOfRuns> {
+    pub fn reduce(&mut self) -> Result<(), OutOfRuns> {
         let steps: [fn(&mut Search<'a>) -> Tried; 10] = [
             Search::end_earlier,
             Search::remove_faults,
@@ -56,13 +56,13 @@ impl<'a> Search<'a> {
     fn end_earlier(&mut self) -> Tried {
         let limit_ms = u64::try_from(self.best.time_limit.as_millis()).unwrap_or(u64::MAX);
         let seen_ms = self.failed.last_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS);
-        let ends = if self.best.is_simulated() {
+        let ends = if self.trials.are_instant() {
             vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms]
         } else {
             // Other runs are too slow to try many end times. A violation may show only in the final reads, long after the last fault.
             let ends_ms =
                 self.best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
-            let last_ms = ends_ms.max().unwrap_or(0).saturating_add(REAL_LEAD_MS);
+            let last_ms = ends_ms.max().unwrap_or(0).saturating_add(LEAD_MS);
             if last_ms < seen_ms { vec![last_ms, seen_ms] } else { vec![seen_ms] }
         };
         let ends = ends.into_iter().map(|end_ms| end_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
@@ -75,10 +75,10 @@ impl<'a> Search<'a> {
     fn begin_earlier(&mut self) -> Tried {
         let best = self.best.clone();
         let first_ms = best.faults.0.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
-        let starts = if best.is_simulated() {
+        let starts = if self.trials.are_instant() {
             vec![100, first_ms / 4, first_ms / 2, first_ms * 3 / 4]
         } else {
-            vec![REAL_LEAD_MS, (first_ms / 2).max(2 * REAL_LEAD_MS)]
+            vec![LEAD_MS, (first_ms / 2).max(2 * LEAD_MS)]
         };
         let starts = starts.into_iter().map(|start_ms| start_ms.next_multiple_of(GRANULARITY_MS));
         let earlier = starts.filter(|start_ms| *start_ms < first_ms);
@@ -108,7 +108,7 @@ impl<'a> Search<'a> {
     }
 
     fn shorten_faults(&mut self) -> Tried {
-        let shortest_ms = if self.best.is_simulated() { 0 } else { REAL_LEAD_MS / 2 };
+        let shortest_ms = if self.trials.are_instant() { 0 } else { LEAD_MS / 2 };
         self.change_faults(|fault| {
             let lengths = [fault.duration_ms / 8, fault.duration_ms / 2];
             let lengths = lengths.map(|ms| ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
@@ -134,21 +134,10 @@ impl<'a> Search<'a> {
         Ok(helped)
     }
 
-    /// Tries these changes one at a time: disabling the liveness checks and the randomization of the store's settings, and resetting other
-    /// simulator settings and the system's options to their defaults.
+    /// Tries to do without the liveness check, and without each of the system's options.
     fn reset_settings(&mut self) -> Tried {
-        let mut helped = self.each_of([
-            |best| vec![with_simulation(best, |simulation| simulation.core = false)],
-            |best| vec![with_simulation(best, |simulation| simulation.randomize_store = false)],
-            |best| vec![with_simulation(best, |simulation| simulation.short_log = false)],
-            |best| vec![TestConfig { inbound_cut: InboundCut::None, ..best.clone() }],
-            |best| {
-                let reset_log_write = |simulation: &mut SimulationOptions| {
-                    simulation.log_write_us = SimulationOptions::default().log_write_us;
-                };
-                vec![with_simulation(best, reset_log_write)]
-            },
-        ])?;
+        let mut helped =
+            self.first_of([TestConfig { inbound_cut: InboundCut::None, ..self.best.clone() }])?;
         for option in self.best.option.clone() {
             let mut candidate = self.best.clone();
             candidate.option.retain(|other| *other != option);
@@ -180,12 +169,6 @@ impl<'a> Search<'a> {
 
 /// Derives smaller candidates from a run.
 type Candidates = fn(&TestConfig) -> Vec<TestConfig>;
-
-fn with_simulation(config: &TestConfig, change: fn(&mut SimulationOptions)) -> TestConfig {
-    let mut config = config.clone();
-    change(&mut config.simulation);
-    config
-}
 
 fn fewer_threads(best: &TestConfig) -> Vec<TestConfig> {
     let threads = [1, 2, 3, 5].into_iter().filter(|threads| *threads < best.threads());

@@ -17,13 +17,14 @@ use anyhow::{Context, Result, anyhow};
 use include_dir::{Dir, File, include_dir};
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{Concurrency, SimulationOptions, TestConfig, TestOptions};
+use labrys_harness::config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
 pub use runner::{Interval, Reported};
 use step::Step;
 
+use crate::config::{Config, SimulationOptions};
 use crate::run::Simulated;
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/scenarios");
@@ -156,14 +157,13 @@ impl Scenario {
         self.lines().enumerate().map(parsed).collect()
     }
 
-    fn config(&self, defects: &[String]) -> Result<TestConfig> {
+    fn config(&self, defects: &[String]) -> Result<Config> {
         let overrides = TestOptions {
             name: Some(self.name.clone()),
             nodes: Some(self.nodes()),
             concurrency: Some(Concurrency::Threads(self.clients())),
             nemesis: Some(Vec::new()),
             defect: Some(defects.to_vec()),
-            simulation: Some(fixed_latencies()),
             ..TestOptions::default()
         };
         let defaults = TestOptions {
@@ -176,7 +176,8 @@ impl Scenario {
             ),
             ..TestOptions::default()
         };
-        Ok(overrides.or(self.options.clone()).or(defaults).resolve(Seed(1))?)
+        let test = overrides.or(self.options.clone()).or(defaults).resolve(Seed(1))?;
+        Ok(Config { test, simulation: fixed_latencies() })
     }
 }
 

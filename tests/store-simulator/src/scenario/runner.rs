@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_checker::Budget;
-use labrys_harness::config::{ConfigError, TestConfig};
+use labrys_harness::config::ConfigError;
 use labrys_history::EventKind;
 use labrys_nemesis::{PowerLoss, Schedule};
 use labrys_store::raft::{Change, NodeId, Role, Status};
@@ -14,7 +14,7 @@ use labrys_workloads::generator::{Invocation, Thread};
 use serde::Serialize;
 
 use super::{ScenarioRun, Step};
-use crate::failure::Failure;
+use crate::failure;
 use crate::run::{Ended, check_world, node_options};
 use crate::world::{Event, ProcessFault, World, position};
 
@@ -69,7 +69,7 @@ const OPERATION_WAIT_MS: u64 = 5_000;
 const ELECTION_MS: u64 = 50;
 
 impl ScriptRunner {
-    pub fn new(config: &TestConfig, one_entry_per_message: bool) -> Result<ScriptRunner, ConfigError> {
+    pub fn new(config: &crate::Config, one_entry_per_message: bool) -> Result<ScriptRunner, ConfigError> {
         let options_for_node = node_options(config)?;
         let options = |id| {
             let mut options = options_for_node(id);
@@ -78,7 +78,7 @@ impl ScriptRunner {
             }
             options
         };
-        let mut world = World::new(config, client_options(config)?, options, &Schedule::default());
+        let mut world = World::new(config, client_options(&config.test)?, options, &Schedule::default());
         world.trace.is_kept = true;
         world.origin_ns = 0;
         world.is_exact = true;
@@ -358,8 +358,8 @@ impl ScriptRunner {
         };
         let ScriptRunner { world, steps, intervals, .. } = self;
         let simulated = check_world(world, ended, budget)?;
-        let failures = Failure::all(&simulated.verdict).into_iter();
-        let seen_by: BTreeSet<String> = failures.map(|failure| failure.name).collect();
+        let failures = failure::all(&simulated.verdict).into_iter();
+        let seen_by: BTreeSet<String> = failures.map(|failure| failure.id.checker).collect();
         Ok(ScenarioRun { steps, intervals, simulated, seen_by: seen_by.into_iter().collect() })
     }
 }

@@ -1,5 +1,5 @@
 //! Tests that each defect's campaign exposes the defect in the simulator, and that the correct store passes the same campaigns. This is a
-//! fast subset of `cargo xtask defects --testbed sim`.
+//! fast subset of `cargo xtask defects --in-process`.
 
 use std::time::Duration;
 
@@ -35,9 +35,9 @@ fn every_defect_has_a_simulated_campaign_or_a_reason_for_having_none() {
         }
         match file.simulated(Seed(1), true).expect(name) {
             Some(config) => {
-                assert_eq!((config.defect, file.not_simulated()), (vec![name.to_owned()], None));
+                assert_eq!((config.test.defect, file.not_simulated()), (vec![name.to_owned()], None));
                 let correct = file.simulated(Seed(1), false).expect(name).expect("a campaign");
-                assert!(correct.defect.is_empty());
+                assert!(correct.test.defect.is_empty());
             }
             None => assert!(file.not_simulated().is_some_and(|why| !why.is_empty()), "{name}"),
         }
@@ -63,7 +63,7 @@ fn the_correct_store_is_valid_under_the_same_campaigns() {
             continue;
         }
         let result = search(file, 1, budget, false).expect("runs");
-        let false_positive = result.found.map(|(config, failure)| (config.seed, failure));
+        let false_positive = result.found.map(|(config, failure)| (config.test.seed, failure));
         assert_eq!((false_positive, result.runs), (None, 4), "{}", file.name());
     }
 }

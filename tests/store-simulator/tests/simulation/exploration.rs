@@ -16,7 +16,7 @@ fn figure_8() -> Bounds {
     Bounds { from_leader: true, timeouts: Some(5), ..bounds(3, 4, 0) }
 }
 
-/// Formats the bounds as options of `labrys scenario explore`.
+/// Formats the bounds as options of `cargo xtask store explore`.
 fn options(bounds: &Bounds) -> String {
     let mut options = format!("--nodes {} --terms {}", bounds.nodes, bounds.highest_term);
     if let Some(timeouts) = bounds.timeouts {

@@ -1,22 +1,27 @@
 //! The simulator's integration tests, in one binary.
 
+#![allow(clippy::disallowed_methods, reason = "only the simulation must not observe the real world")]
+
+mod command_line;
+#[path = "../../../common/mod.rs"]
+mod common;
 mod defects;
 mod exploration;
 mod runs;
 mod scenarios;
 mod schedules;
+mod shrink;
 mod workloads;
 
 use std::path::Path;
 
-use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_history::write_json_lines;
 use labrys_seed::Seed;
-use labrys_store_simulator::Simulated;
+use labrys_store_simulator::{Config, Options, Simulated};
 
 /// Resolves TOML options into a simulated run's configuration.
-fn config(toml: &str, seed: u64) -> TestConfig {
-    let options = TestOptions::parse(&format!("testbed = \"sim\"\n{toml}"), Path::new("test.toml"));
+fn config(toml: &str, seed: u64) -> Config {
+    let options = Options::parse(toml, Path::new("test.toml"));
     options.expect("options").resolve(Seed(seed)).expect("a configuration")
 }
 

@@ -15,7 +15,6 @@ const ALL_FAULTS: &str =
     r#"nemesis = ["partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership"]"#;
 
 /// Returns the number of seeds to run: `LABRYS_SIMULATION_SEEDS`, or `default`.
-#[allow(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 fn seeds(default: u64) -> u64 {
     std::env::var("LABRYS_SIMULATION_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }

@@ -234,7 +234,7 @@ def check(history):
 "#;
     let verdict = python(source, &write_then_read(1)).unwrap();
     let (first, last) = (&verdict.evidence[0], verdict.evidence.last().unwrap());
-    assert_eq!([first.signature(), last.signature()], ["broken-invariant/frequent", "broken-invariant/rare"]);
+    assert_eq!([first.name(), last.name()], [Some("frequent"), Some("rare")]);
     assert_eq!(last.summary(), "Broken invariant rare: once");
     let error = python(&source.replace("rare", "a/b"), &write_then_read(1)).unwrap_err();
     assert_contains(&error, &["Use only letters"]);

@@ -12,21 +12,19 @@ use std::time::Instant;
 
 use anyhow::bail;
 use indicatif::ProgressBar;
-use labrys_campaign::{RunResult, Seeds, Series, Shard, checker_of, configure, in_parallel};
+use labrys_campaign::{RunResult, in_parallel};
 use labrys_checker::invariants::RECOVERY;
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Checker as _, inside_of};
-use labrys_harness::config::{Checks, TestConfig, TestOptions, TestbedKind, invalid};
+use labrys_harness::config::{Checks, TestConfig, TestOptions, invalid};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DefectFile, seed_of};
-use labrys_store_simulator::failure::Failure as Violation;
-use labrys_store_simulator::simulate;
+use labrys_store_simulator::{Options, failure, simulate};
 use serde::Serialize;
 use serde_json::json;
 
 use super::{Arguments, conclude, run_real};
-use crate::runner;
 
 /// The default maximum number of runs in a search on real nodes. That many take five minutes.
 const RUNS: u64 = 10;
@@ -111,11 +109,7 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Resu
     let started = Instant::now();
     let defects = search_all(&files, arguments);
     let mut failed: Vec<String> = defects.iter().flat_map(DefectResult::without_any_verdict).collect();
-    let correct_store = if arguments.testbed == TestbedKind::Sim {
-        correct_store_simulated(arguments, &mut failed)
-    } else {
-        correct_store_real(arguments, &mut failed)
-    };
+    let correct_store = run_correct_store(arguments, &mut failed);
     let is_found = |defect: &DefectResult| {
         is_found_by_all(&defect.all)
             && (defect.hidden_from_clients.is_some() || is_found_by_all(&defect.black_box))
@@ -129,24 +123,24 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Resu
         "failed": failed,
         "wall_s": started.elapsed().as_secs_f64(),
     });
-    let command = format!("cargo xtask defects --defaults --testbed {}", arguments.testbed);
+    let command =
+        format!("cargo xtask defects --defaults{}", if arguments.in_process { " --in-process" } else { "" });
     conclude(arguments, &command, &markdown(&defects, &correct_store), &results, &failed, passed)
 }
 
 /// Returns the options that a user would type: only the defect and `--checks`.
-fn simulated_options(defect: Option<&DefectFile>, checks: Checks) -> TestOptions {
-    TestOptions {
-        testbed: Some(TestbedKind::Sim),
+fn simulated_options(defect: Option<&DefectFile>, checks: Checks) -> Options {
+    Options::from(TestOptions {
         swarm: Some(true),
         checks: Some(checks),
         defect: defect.map(|file| vec![file.name().to_owned()]),
         ..TestOptions::default()
-    }
+    })
 }
 
 /// Runs one search for each defect and starting seed.
 fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<DefectResult> {
-    let is_simulated = arguments.testbed == TestbedKind::Sim;
+    let is_simulated = arguments.in_process;
     let result = |file: &&'static DefectFile| DefectResult {
         defect: file.name(),
         is_held_out: file.is_held_out(),
@@ -228,8 +222,8 @@ fn search(
 /// if that run finds a violation, the black-box result needs a second run. Otherwise one run gives both results.
 fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Observation; 2]> {
     let run = |checks: Checks| -> anyhow::Result<Observation> {
-        let simulated = simulate(&configure(&simulated_options(Some(file), checks), seed)?.0)?;
-        let violates = Violation::all(&simulated.verdict).into_iter().next().map(|violation| violation.name);
+        let simulated = simulate(&simulated_options(Some(file), checks).resolve(seed)?)?;
+        let violates = failure::first(&simulated.verdict, None).map(|failure| failure.id.checker);
         Ok(Observation { seconds: simulated.simulated.as_secs_f64(), violates })
     };
     let first = run(if wanted[0] { Checks::All } else { Checks::BlackBox })?;
@@ -255,7 +249,12 @@ fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Observ
     let is_stuck = is_stuck(&child);
     Ok(CHECKS.map(|checks| {
         let counts = |checker: &&str| checks == Checks::All || inside_of(checker).is_none();
-        let by = child.violates.iter().map(checker_of).find(counts).or(is_stuck.then_some(NO_RECOVERY));
+        let by = child
+            .violates
+            .iter()
+            .map(|failure| failure.id.checker.as_str())
+            .find(counts)
+            .or(is_stuck.then_some(NO_RECOVERY));
         // A run records only the time of its first violation. If that came from a checker that does not count here, use the length of the
         // whole run instead.
         let is_first = by.is_some() && child.detected_by.as_deref().is_some_and(|first| counts(&first));
@@ -288,23 +287,9 @@ fn print_search(defect: &str, checks: Checks, search: &Search) {
     }
 }
 
-fn correct_store_simulated(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
-    let count = arguments.correct_seeds().count() as u64;
-    let options = simulated_options(None, Checks::All);
-    let mut store = CorrectStore::default();
-    // This fails only if there are no runs, because `validate` has checked the range.
-    let Ok(seeds) = Seeds::consecutive(arguments.first_seed, Some(count), Shard::default()) else {
-        return store;
-    };
-    let bar = ProgressBar::new(count);
-    let runs =
-        runner().run_series(&options, &Series { jobs: arguments.jobs, ..Series::of(seeds) }, |_| bar.inc(1));
-    bar.finish_and_clear();
-    for run in runs {
-        failed.extend(run.error.as_ref().map(|error| format!("correct store, seed {}: {error}", run.seed)));
-        store.add(run);
-    }
-    store
+fn simulate_correct_store(seed: u64) -> anyhow::Result<RunResult> {
+    let config = simulated_options(None, Checks::All).resolve(Seed(seed))?;
+    Ok(RunResult::of_verdict(&config.test, &simulate(&config)?.verdict))
 }
 
 impl CorrectStore {
@@ -322,12 +307,16 @@ impl CorrectStore {
     }
 }
 
-fn correct_store_real(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
+fn run_correct_store(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
     let seeds: Vec<u64> = arguments.correct_seeds().collect();
     let options =
         TestOptions { swarm: Some(true), name: Some("correct-store".to_owned()), ..TestOptions::default() };
     let runs = in_parallel(seeds.iter(), arguments.jobs(seeds.len() as u64), |&seed| {
-        let run = run_real(options.clone(), seed, &arguments.out);
+        let run = if arguments.in_process {
+            simulate_correct_store(seed).unwrap_or_else(|error| RunResult::failed(seed, &error))
+        } else {
+            run_real(options.clone(), seed, &arguments.out)
+        };
         eprintln!("correct store, seed {seed}: {run}");
         run
     });

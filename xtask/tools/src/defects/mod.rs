@@ -9,11 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use clap::ValueEnum as _;
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use labrys_campaign::{RunResult, detection_times, in_parallel, job_count};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{ConfigError, TestOptions, TestbedKind, invalid};
+use labrys_harness::config::{ConfigError, TestOptions, invalid};
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DEFECTS, DefectFile};
 use serde_json::{Value, json};
@@ -25,9 +23,9 @@ Examples:
   cargo xtask defects                              real nodes: three seeds per defect, then ten runs of the correct store
   cargo xtask defects --only follower-read --seeds 1
   cargo xtask defects --markdown docs/defects.md   update the table in the documentation
-  cargo xtask defects --testbed sim                the simulator: takes minutes, and is deterministic
-  cargo xtask defects --testbed sim --only quorum-off-by-one,no-dir-fsync --seeds 1 --no-correct-store
-  cargo xtask defects --defaults --testbed sim     what `labrys sim` finds without options
+  cargo xtask defects --in-process                 the simulator: takes minutes, and is deterministic
+  cargo xtask defects --in-process --only quorum-off-by-one,no-dir-fsync --seeds 1 --no-correct-store
+  cargo xtask defects --defaults --in-process      what `cargo xtask store sim` finds without options
 
 Each testbed supports only some defects; see --list.
 
@@ -36,9 +34,9 @@ Exit codes: 0 all found and no false alarm, 1 otherwise, 254 usage error, 255 a 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Where the nodes run: netns (processes in namespaces on this machine) or sim (the simulator)
-    #[arg(long, value_name = "NAME", default_value = "netns", value_parser = PossibleValuesParser::new(["netns", "sim"]).try_map(|name| TestbedKind::from_str(&name, false)))]
-    testbed: TestbedKind,
+    /// Use the store's own simulator (`cargo xtask store`) in place of real nodes
+    #[arg(long)]
+    in_process: bool,
     /// Defects to test, comma-separated; repeatable [default: all that the testbed supports]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
@@ -58,22 +56,22 @@ pub struct Arguments {
     /// The first seed
     #[arg(long, value_name = "U64", default_value_t = 1)]
     first_seed: u64,
-    /// Number of runs of the correct store, which must all be valid; with --testbed sim, this many per campaign and seed
+    /// Number of runs of the correct store, which must all be valid; with --in-process, this many per campaign and seed
     #[arg(long, value_name = "N", default_value_t = 10)]
     correct_store_runs: u64,
     /// Do not run the correct store
     #[arg(long)]
     no_correct_store: bool,
-    /// With --testbed sim: simulated time to spend on each defect and seed
+    /// With --in-process: simulated time to spend on each defect and seed
     #[arg(long, value_name = "DURATION", default_value = "600s", value_parser = humantime::parse_duration)]
     budget: Duration,
     /// Number of concurrent runs. Real nodes expose fewer bugs when starved of CPU [default: 1; in the simulator, the number of cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     jobs: Option<u64>,
-    /// With --testbed sim: do not shrink failing runs
+    /// With --in-process: do not shrink failing runs
     #[arg(long)]
     no_shrink: bool,
-    /// With --testbed sim: save a shrunk run of each defect as DIR/NAME.toml, which `labrys sim` can replay
+    /// With --in-process: save a shrunk run of each defect as DIR/NAME.toml, which `cargo xtask store sim` can replay
     #[arg(long, value_name = "DIR", conflicts_with = "no_shrink")]
     schedules: Option<PathBuf>,
     /// Directory for the run directories
@@ -93,7 +91,7 @@ pub struct Arguments {
 impl Arguments {
     /// Returns the number of threads for `tasks` tasks.
     fn jobs(&self, tasks: u64) -> u64 {
-        job_count(self.jobs.or((self.testbed != TestbedKind::Sim).then_some(1)), tasks)
+        job_count(self.jobs.or((!self.in_process).then_some(1)), tasks)
     }
 
     /// The seeds of the searches for each defect.
@@ -114,7 +112,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         return list(&files, arguments);
     }
     validate(arguments)?;
-    match (arguments.defaults, arguments.testbed == TestbedKind::Sim) {
+    match (arguments.defaults, arguments.in_process) {
         (true, _) => defaults::run(&files, arguments),
         (false, true) => simulated::run(&files, arguments),
         (false, false) => run_campaigns(&files, arguments),
@@ -127,7 +125,7 @@ fn run_campaigns(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow
     if let (Some(file), false) = (files.iter().find(|file| !file.has_real()), arguments.only.is_empty()) {
         let name = file.name();
         return Err(
-            invalid("--only", format!("`{name}` has no campaign for real nodes. Add --testbed sim")).into()
+            invalid("--only", format!("`{name}` has no campaign for real nodes. Add --in-process")).into()
         );
     }
     let files: Vec<&'static DefectFile> = files.iter().copied().filter(|file| file.has_real()).collect();

@@ -1,4 +1,4 @@
-//! `cargo xtask defects --testbed sim`: searches for each of the store's defects in the simulator, and runs the correct store with the same
+//! `cargo xtask defects --in-process`: searches for each of the store's defects in the simulator, and runs the correct store with the same
 //! campaigns. Several searches run at a time. Except for wall times, the output does not depend on how many.
 
 use std::collections::BTreeSet;
@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use labrys_campaign::files::write_file;
 use labrys_campaign::in_parallel;
-use labrys_campaign::shrink::{Limits, Shrunk, shrink};
+use labrys_campaign::shrink::{Limits, Shrunk};
 use labrys_harness::config::invalid;
+use labrys_store_simulator::Config;
 use labrys_store_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
+use labrys_store_simulator::shrink::shrink;
 use serde_json::{Value, json};
 
 use super::{Arguments, conclude};
@@ -26,7 +28,7 @@ struct Task {
 struct Outcome {
     task: Task,
     searched: SearchResult,
-    shrunk: Option<(Shrunk, Duration)>,
+    shrunk: Option<(Config, Shrunk, Duration)>,
     wall: Duration,
 }
 
@@ -53,7 +55,7 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Resu
     let passed = defective.iter().all(Outcome::is_found) && !correct.iter().any(Outcome::is_found);
     let results = results(files, &defective, &correct, started.elapsed());
     let table = markdown(files, &defective, &correct);
-    conclude(arguments, "cargo xtask defects --testbed sim", &table, &results, &failed, passed)
+    conclude(arguments, "cargo xtask defects --in-process", &table, &results, &failed, passed)
 }
 
 fn tasks(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Task> {
@@ -82,11 +84,14 @@ fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Outcome> {
             "{name} {number}: found after {:.1} simulated s, {:.1} s (seed {}): {found}",
             searched.simulated.as_secs_f64(),
             wall.as_secs_f64(),
-            config.seed
+            config.test.seed
         ),
         (None, true) => eprintln!("{name} {number}: NOT FOUND in {} runs", searched.runs),
         (Some((config, found)), false) => {
-            eprintln!("{name} {number}: FALSE ALARM on the correct store (seed {}): {found}", config.seed);
+            eprintln!(
+                "{name} {number}: FALSE ALARM on the correct store (seed {}): {found}",
+                config.test.seed
+            );
         }
         (None, false) => {}
     }
@@ -95,8 +100,8 @@ fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Outcome> {
     let shrunk = match &searched.found {
         Some((config, found)) if is_first && !arguments.no_shrink => {
             let started = Instant::now();
-            let shrunk = shrink(config, Some(&found.name), Limits::default(), &mut |_, _| ())?;
-            shrunk.map(|shrunk| (shrunk, started.elapsed()))
+            let shrunk = shrink(config, Some(&found.id.checker), Limits::default(), &mut |_, _| ())?;
+            shrunk.map(|(config, shrunk)| (config, shrunk, started.elapsed()))
         }
         _ => None,
     };
@@ -106,8 +111,11 @@ fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Outcome> {
 /// Writes the shrunk run of each defect that was found.
 fn write_schedules(directory: &Path, defective: &[Outcome]) -> anyhow::Result<()> {
     for done in defective {
-        let Some((shrunk, _)) = &done.shrunk else { continue };
-        write_file(&directory.join(format!("{}.toml", done.task.file.name())), shrunk.to_toml())?;
+        let Some((config, shrunk, _)) = &done.shrunk else { continue };
+        write_file(
+            &directory.join(format!("{}.toml", done.task.file.name())),
+            config.to_campaign(&shrunk.comment()),
+        )?;
     }
     Ok(())
 }
@@ -122,13 +130,13 @@ impl Outcome {
     }
 
     fn to_json(&self) -> Value {
-        let shrunk = self.shrunk.as_ref().map(|(shrunk, wall)| {
+        let shrunk = self.shrunk.as_ref().map(|(_, shrunk, wall)| {
             let mut size = shrunk.after.to_json();
             (size["runs"], size["wall_s"]) = (shrunk.runs.into(), wall.as_secs_f64().into());
             size
         });
         let found = self.searched.found.as_ref().map(|(config, failure)| {
-            json!({ "seed": config.seed.0, "by": failure.name, "what": failure.message, "shrunk": shrunk })
+            json!({ "seed": config.test.seed.0, "by": failure.id.checker, "what": failure.message, "shrunk": shrunk })
         });
         json!({
             // The seeds of the runs derive from this.
@@ -156,7 +164,7 @@ fn results(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], wa
     let false_alarms = correct.iter().filter_map(|done| {
         let (config, failure) = done.searched.found.as_ref()?;
         let campaign = done.task.file.name();
-        Some(json!({ "campaign": campaign, "seed": config.seed.0, "what": failure.to_string() }))
+        Some(json!({ "campaign": campaign, "seed": config.test.seed.0, "what": failure.to_string() }))
     });
     json!({
         "schema": 1,
@@ -217,9 +225,11 @@ fn row(searches: &[Outcome]) -> String {
         let of_found = |done: &Outcome| if done.is_found() { of(done) } else { "–".to_owned() };
         searches.iter().map(of_found).collect::<Vec<_>>().join("; ")
     };
-    let by: BTreeSet<&str> =
-        searches.iter().filter_map(|done| Some(done.searched.found.as_ref()?.1.name.as_str())).collect();
-    let shrunk = searches.iter().find_map(|done| Some(done.shrunk.as_ref()?.0.after));
+    let by: BTreeSet<&str> = searches
+        .iter()
+        .filter_map(|done| Some(done.searched.found.as_ref()?.1.id.checker.as_str()))
+        .collect();
+    let shrunk = searches.iter().find_map(|done| done.shrunk.as_ref().map(|(_, shrunk, _)| shrunk.after));
     let shrunk = shrunk.map_or_else(
         || "–".to_owned(),
         |after| format!("{}, {}, {}", after.faults, after.nodes, after.operations),

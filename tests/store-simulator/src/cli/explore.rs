@@ -1,20 +1,20 @@
-//! `labrys scenario explore`: bounded model checking of a small Raft cluster.
+//! `cargo xtask store explore`: bounded model checking of a small Raft cluster.
 
 use std::path::PathBuf;
 
-use labrys_campaign::diagram::{self, Run};
+use labrys_campaign::files::write_file;
 use labrys_history::History;
 use labrys_reports::lamport::{Window, svg};
+use labrys_store_simulator::diagram::{self, Run};
 use labrys_store_simulator::explore::{Bounds, Defect, Explored, Found, explore};
 
-use crate::exit::{Failure, Outcome};
-use crate::output::{print_json, write_file};
+use crate::{Outcome, print_json, usage};
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys scenario explore                every state of 3 nodes up to term 3
-  labrys scenario explore --terms 2 --restarts 1 --defect vote-not-persisted
-  labrys scenario explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count
+  cargo xtask store explore                every state of 3 nodes up to term 3
+  cargo xtask store explore --terms 2 --restarts 1 --defect vote-not-persisted
+  cargo xtask store explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count
 
 The last one finds Figure 8 of the Raft paper.
 
@@ -65,7 +65,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         restarts: arguments.restarts,
         states: arguments.states,
     };
-    let explored = explore(&bounds, arguments.defect.iter().copied().collect()).map_err(Failure::usage)?;
+    let explored = explore(&bounds, arguments.defect.iter().copied().collect()).map_err(usage("explore"))?;
     if let (Some(file), Some(found)) = (&arguments.svg, &explored.violation) {
         write_file(file, draw(arguments, found))?;
     }

@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 
+use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::observer::{AppliedFault, applied_faults};
-use labrys_checker::verdict::{Anomaly, Verdict};
-use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_checker::verdict::Verdict;
+use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind, invalid};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{History, ReadOptions, read_history};
@@ -25,14 +26,14 @@ use labrys_nemesis::{
 };
 use labrys_reports::Inputs;
 use labrys_reports::cause::{Cause, Suspect};
-use labrys_store_simulator::failure::Failure as Violation;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::cause::{self, Continuation, Experiment};
 use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults};
 use crate::files::write_file;
-use crate::{Runner, checker_of, child, first_violation, in_parallel, job_count, runs};
+use crate::result::completed_ns;
+use crate::{Runner, child, in_parallel, job_count, runs};
 
 const REQUIRED_FAILURES: usize = 2;
 /// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
@@ -59,28 +60,31 @@ struct Entry {
     failures: Vec<Failed>,
 }
 
-/// Runs candidates on real nodes, within a time budget.
-pub struct RealRuns<'a> {
+/// Runs candidates in child processes, within a time budget.
+pub struct Shrinker<'a> {
     runner: &'a Runner,
     journal: File,
     /// The outcomes in the journal that have not been replayed yet, by configuration.
     recorded: BTreeMap<String, VecDeque<Vec<Failed>>>,
     /// Holds the directory of the current run.
     out: TempDir,
+    /// What the user has called the failure to preserve.
     violates: Option<String>,
+    /// The failure to preserve, once a run has shown it.
+    preserved: Option<FailureId>,
     started: Instant,
     budget: Duration,
     last_error: Option<String>,
 }
 
-impl<'a> RealRuns<'a> {
+impl<'a> Shrinker<'a> {
     /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and defaults to the first one violated.
     pub fn open(
         runner: &'a Runner,
         journal: &Path,
         budget: Duration,
         violates: Option<String>,
-    ) -> anyhow::Result<RealRuns<'a>> {
+    ) -> anyhow::Result<Shrinker<'a>> {
         let named = || journal.display().to_string();
         let mut file =
             File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
@@ -97,7 +101,17 @@ impl<'a> RealRuns<'a> {
         // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
         let out = tempfile::Builder::new().prefix("shrinking-").tempdir_in(journal.with_file_name("."))?;
         let started = Instant::now();
-        Ok(RealRuns { runner, journal: file, recorded, out, violates, started, budget, last_error: None })
+        Ok(Shrinker {
+            runner,
+            journal: file,
+            recorded,
+            out,
+            violates,
+            preserved: None,
+            started,
+            budget,
+            last_error: None,
+        })
     }
 
     /// Shrinks `config`. `directory`, if given, holds a failed run of `config`, whose faults are the starting point. Returns `None` if
@@ -117,20 +131,34 @@ impl<'a> RealRuns<'a> {
         let (mut best, mut before) = (config.clone(), None);
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
-            let Some(failed) = self.choose(failures(&directory.read_config()?, &directory)?) else {
-                let what = self.violates.as_ref().map_or("fail".to_owned(), |name| format!("violate {name}"));
-                bail!("{}: nothing to shrink, because the run did not {what}", path.display());
+            let failures = failures(&directory.read_config()?, &directory)?;
+            let names: Vec<String> = failures.iter().map(|failed| failed.failure.id.to_string()).collect();
+            if names.is_empty() {
+                let problem = "nothing to shrink, because the run did not fail".to_owned();
+                bail!(ConfigError::System { path: path.to_owned(), problem });
+            }
+            let Some(failed) = self.choose(failures) else {
+                bail!(invalid(
+                    "--property",
+                    format!("the run has no such failure. Use {}", names.join(" or "))
+                ));
             };
             (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
+            if config.fail_fast && !config.is_simulated() {
+                // The run has stopped at its violation, perhaps hours before its time limit.
+                let ends_ms = best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
+                best.time_limit =
+                    best.time_limit.min(Duration::from_millis(ends_ms.fold(failed.last_ms, u64::max)) * 2);
+            }
         } else if config.faults.0.is_empty() {
             best = with_faults(config, planned(config)?);
         }
         let (mut runs, mut seen) = (0, Vec::new());
-        if prefers_simulator && config.testbed != TestbedKind::Supervised {
+        if prefers_simulator && !config.is_simulated() {
             seen.extend(self.reproduce_in_simulator(&best));
         }
         let repeats = if seen.is_empty() { repeats } else { 0 };
-        let is_exact = config.testbed == TestbedKind::Supervised;
+        let is_exact = config.is_simulated();
         // Listing the faults changes the execution. If that loses the failure, the original still has it.
         let original = is_exact.then(|| (config.clone(), 0));
         for (candidate, attempt) in (0..repeats).map(|attempt| (best.clone(), attempt)).chain(original) {
@@ -159,7 +187,7 @@ impl<'a> RealRuns<'a> {
     /// Tries a run on real nodes under the supervisor.
     fn reproduce_in_simulator(&mut self, real: &TestConfig) -> Option<(TestConfig, Failed)> {
         let (rate, hosts) = (real.rate.min(SIMULATED_RATE), TestConfig::defaults().hosts);
-        let simulated = TestConfig { testbed: TestbedKind::Supervised, rate, hosts, ..real.clone() };
+        let simulated = TestConfig { testbed: TestbedKind::Sim, rate, hosts, ..real.clone() };
         (self.runner.log)("trying the faults in the simulator");
         for attempt in 0..SIMULATED_ATTEMPTS {
             match self.run(&simulated, attempt) {
@@ -191,7 +219,7 @@ impl<'a> RealRuns<'a> {
             let failures = failures.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
             interrupt::received()
                 .is_none()
-                .then(|| failures.iter().any(|it| is_alike(&it.failure, &shrunk.failure)))
+                .then(|| failures.iter().any(|it| it.failure.id.is_alike(&shrunk.failure.id)))
         };
         cause::investigate(&mut cause, &ids, &|batch| {
             let outcomes = in_parallel(batch.iter(), job_count(None, batch.len() as u64), continued);
@@ -253,15 +281,17 @@ impl<'a> RealRuns<'a> {
         (failed, runs)
     }
 
-    /// Returns the failure that matches the checker or anomaly being preserved, if any. If no checker or anomaly has been chosen yet,
-    /// returns the first failure and preserves it from now on.
+    /// Returns the failure that is being preserved, if it is among these. The first failure that has the user's name is preserved from then
+    /// on. If the user has named only its checker, the anomaly may change, but one crash never stands for another.
     fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
-        let matches =
-            |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
-        let failed = failures
-            .into_iter()
-            .find(|failed| self.violates.as_ref().is_none_or(|name| matches(failed, name)))?;
-        self.violates.get_or_insert_with(|| failed.failure.name.clone());
+        let is_wanted = |id: &FailureId| match (&self.preserved, &self.violates) {
+            (None, None) => true,
+            (None, Some(name)) => id.is_called(name),
+            (Some(preserved), None) => id == preserved,
+            (Some(preserved), Some(name)) => id.is_called(name) && id.is_alike(preserved),
+        };
+        let failed = failures.into_iter().find(|failed| is_wanted(&failed.failure.id))?;
+        self.preserved.get_or_insert_with(|| failed.failure.id.clone());
         Some(failed)
     }
 
@@ -287,7 +317,7 @@ impl<'a> RealRuns<'a> {
     }
 
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
-        let experiment = (config.testbed == TestbedKind::Supervised).then(Experiment::default);
+        let experiment = config.is_simulated().then(Experiment::default);
         let read = |run: &RunDirectory| Ok((run.read_verdict()?.validity, failures(config, run)?));
         let result = self.with_run(config, experiment.as_ref(), read);
         let verdict =
@@ -308,7 +338,7 @@ impl<'a> RealRuns<'a> {
         if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
             return Ok(Ok(failures));
         }
-        let is_exact = candidate.testbed == TestbedKind::Supervised;
+        let is_exact = candidate.is_simulated();
         let (share, jobs) =
             if is_exact { (EXACT_SEARCH_SHARE, job_count(None, MOST_JOBS)) } else { (SEARCH_SHARE, 1) };
         if interrupt::received().is_some() || self.started.elapsed() >= self.budget.mul_f64(share) {
@@ -336,7 +366,7 @@ impl<'a> RealRuns<'a> {
     }
 }
 
-impl Trials for RealRuns<'_> {
+impl Trials for Shrinker<'_> {
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
         Ok(match self.replay_or_execute(candidate, attempt)?.map(|failures| self.choose(failures)) {
             Ok(Some(failed)) => Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed),
@@ -349,13 +379,6 @@ impl Trials for RealRuns<'_> {
     }
 }
 
-/// Returns whether two failures can be taken for symptoms of one cause. Which anomaly the clients see depends on what they happen to do
-/// next, so only the checker counts. But a broken invariant, such as a crash, must be the same one.
-fn is_alike(one: &Violation, other: &Violation) -> bool {
-    let names_invariant = one.name.contains(Anomaly::BrokenInvariant.name());
-    if names_invariant { one.name == other.name } else { checker_of(one) == checker_of(other) }
-}
-
 fn history_of(run: &RunDirectory) -> anyhow::Result<History> {
     Ok(read_history(run.history(), &ReadOptions::default())?.history)
 }
@@ -363,7 +386,7 @@ fn history_of(run: &RunDirectory) -> anyhow::Result<History> {
 /// Returns when the failure shows in `run`, the faults before that, and their IDs.
 fn suspects(shrunk: &Shrunk, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
     let (history, verdict, schedule) = (history_of(run)?, run.read_verdict()?, schedule(run)?);
-    let failure = Violation::by_anomaly(&verdict).into_iter().find(|it| it.name == shrunk.failure.name);
+    let failure = Failure::all(&verdict).into_iter().find(|it| it.id == shrunk.failure.id);
     let failure = failure.context("the shrunk run does not replay: it has not failed again")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
     let shown_ns = detected_ns(&failure, &history, &verdict).unwrap_or(end_ns);
@@ -400,15 +423,17 @@ fn add_to_report(run: &RunDirectory, cause: &Cause) -> anyhow::Result<PathBuf> {
     )
 }
 
-/// Returns when the history first shows a violation of the checker of `failure`.
-fn detected_ns(failure: &Violation, history: &History, verdict: &Verdict) -> Option<u64> {
-    let checks = verdict.checks.iter().filter(|check| check.checker == checker_of(failure));
-    first_violation(history, &Verdict::of(checks.cloned().collect())).map(|(time_ns, _)| time_ns)
+/// Returns when the history first shows `failure`, or one like it.
+fn detected_ns(failure: &Failure, history: &History, verdict: &Verdict) -> Option<u64> {
+    let all =
+        verdict.checks.iter().flat_map(|check| check.violations().map(move |evidence| (check, evidence)));
+    let alike = all.filter(|(check, evidence)| FailureId::of_evidence(check, evidence).is_alike(&failure.id));
+    alike.filter_map(|(_, evidence)| completed_ns(evidence, history)).min()
 }
 
 /// Returns what an attempt runs. On real nodes the same seed gives another execution.
 fn attempted(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
-    reseeded(config, purpose, if config.testbed == TestbedKind::Supervised { attempt } else { 0 })
+    reseeded(config, purpose, if config.is_simulated() { attempt } else { 0 })
 }
 
 /// Returns every way in which the run in `directory` failed.
@@ -417,13 +442,13 @@ fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec
     let history = history_of(directory)?;
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
     let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-    let failed = |failure: Violation| {
+    let failed = |failure: Failure| {
         let detected_ms = detected_ns(&failure, &history, &verdict).map(|time_ns| time_ns / 1_000_000);
         // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
         let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
         Failed { failure, size, last_ms }
     };
-    Ok(Violation::by_anomaly(&verdict).into_iter().map(failed).collect())
+    Ok(Failure::all(&verdict).into_iter().map(failed).collect())
 }
 
 fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {

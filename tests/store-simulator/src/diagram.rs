@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use labrys_campaign::files::write_file;
+use labrys_campaign::first_violation;
 use labrys_harness::config::TestConfig;
-use labrys_harness::memory::memory_budget_bytes;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
-use labrys_store_simulator::Simulated;
-use labrys_store_simulator::scenario::Interval;
-use labrys_store_simulator::trace::Trace;
 
-use crate::files::write_file;
-use crate::{first_violation, simulate};
+use crate::scenario::{Interval, Scenario, ScenarioRun};
+use crate::trace::Trace;
+use crate::{Config, Simulated};
 
 /// Number of messages drawn before a violation.
 const MESSAGES_BEFORE: usize = 80;
+/// Number of messages drawn of a scenario.
+const MESSAGES_DRAWN: usize = 150;
 /// Maximum number of clients drawn. Those that were active last before the violation are chosen.
 const MAX_CLIENTS: usize = 4;
 /// How long the diagram continues after the violation.
@@ -26,19 +27,19 @@ const AFTERMATH_NS: u64 = 5_000_000;
 const MESSAGES_LOGGED: usize = 200;
 
 /// Simulates a failing run again with tracing, and draws the messages leading up to its first violation into `file`.
-pub fn draw_failure(config: &TestConfig, file: &Path) -> anyhow::Result<()> {
-    let simulated = simulate(config, memory_budget_bytes(), true)?;
-    write_file(file, before_violation(config, &simulated))
+pub fn draw_failure(config: &Config, file: &Path) -> anyhow::Result<()> {
+    let simulated = crate::run::traced(config)?;
+    write_file(file, before_violation(&config.test, &simulated))
 }
 
 /// Like [`draw_failure`], but writes the diagram into a run directory. Also writes each node's part of the trace as its log.
-pub fn trace_failure(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<()> {
-    let simulated = simulate(config, memory_budget_bytes(), true)?;
+pub fn trace_failure(config: &Config, directory: &RunDirectory) -> anyhow::Result<()> {
+    let simulated = crate::run::traced(config)?;
     let to_ns = violation(&simulated).0 + AFTERMATH_NS;
-    for (node, name) in config.node_names().iter().enumerate() {
+    for (node, name) in config.test.node_names().iter().enumerate() {
         write_file(&directory.nodes().join(name).join("trace.log"), log(&simulated.trace, node, to_ns))?;
     }
-    write_file(&directory.messages(), before_violation(config, &simulated))
+    write_file(&directory.path().join("messages.svg"), before_violation(&config.test, &simulated))
 }
 
 /// Returns the log of a node: its events, and the last messages that it sent up to `to_ns` on the history's clock, except heartbeats.
@@ -165,7 +166,7 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
 }
 
 /// Returns the intervals in which nodes were faulty, for a diagram with `clients` client lines.
-pub fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
+fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
     let span = |interval: &Interval| Span {
         line: clients + interval.node,
         from_ns: interval.from_ns,
@@ -198,4 +199,18 @@ fn operations<'a>(run: &'a Run<'a>) -> impl Iterator<Item = Mark> + 'a {
         };
         Some(Mark { line, at_ns: event.time_ns + run.trace.history_begins_ns, label })
     })
+}
+
+/// Draws a run of a scenario.
+pub fn of_scenario(scenario: &Scenario, defects: &[String], scenario_run: &ScenarioRun) -> String {
+    let title = match defects {
+        [] => format!("{}, correct store", scenario.name),
+        _ => format!("{} with {}", scenario.name, defects.join(", ")),
+    };
+    let clients: Vec<usize> = (0..scenario.clients()).collect();
+    let (nodes, threads, Simulated { trace, history, .. }) =
+        (scenario.nodes(), clients.len(), &scenario_run.simulated);
+    let mut diagram = of_run(&title, &Run { nodes, threads, clients: &clients, trace, history });
+    diagram.spans = spans(threads, &scenario_run.intervals);
+    svg(&diagram, Window::whole(MESSAGES_DRAWN))
 }
