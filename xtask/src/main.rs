@@ -3,6 +3,7 @@
 //! This package has almost no dependencies, so that it builds in seconds. Tasks that need the Labrys libraries are in `tools/`.
 
 mod book;
+mod demo;
 mod dist;
 mod packages;
 mod tests;
@@ -17,26 +18,20 @@ use anyhow::{Context, Result, ensure};
 const HELP: &str = "\
 Usage: cargo xtask TASK [ARGS]
 
-  demo       Test a correct Raft store and a buggy one under faults, and show the violation
+  demo       Test a correct Raft store and a buggy one under faults, and replay the violation
   test       Run the tests, or those whose names contain one of ARGS
-  test --all Also run the slow tests, and fail if a prerequisite is missing
+  test --all Also run the variations, the benchmarks and the slow tests, and fail if a prerequisite is missing
   lint       Check the Rust, the JavaScript, the workflows and the book; warnings are errors
   book       Build the documentation in target/book, and check its links
   dist       Build the files of a release in target/dist
   setup      Install the system packages that Labrys and its tests need (uses sudo apt-get)
+  store      Test the reference store in its own simulator: random runs, scenarios, model checking
   defects    Check that Labrys finds the known defects of the reference store
-  bench      Measure the checker, the reference store or the simulator
+  bench      Measure the checker, the reference store or its simulator
   docs       Regenerate tables and pictures in docs/
 
-The last three accept --help.
+The last four accept --help.
 ";
-
-/// The options that both runs of the demo share.
-const DEMO: &str =
-    "test --swarm false --workload register --nemesis partition,pause --nemesis-interval 2s --time-limit 15s";
-
-/// Followers lag behind the leader even without faults, so every run exposes this defect.
-const DEMO_DEFECT: &str = "follower-read";
 
 fn main() -> ExitCode {
     run().unwrap_or_else(|error| {
@@ -52,8 +47,9 @@ fn run() -> Result<ExitCode> {
     let args: Vec<String> = env::args().skip(2).collect();
     match task.as_str() {
         "defects" | "bench" | "docs" => return run_tool(&task, &args),
+        "store" => return run_store_simulator(&args),
         "test" => test(&args)?,
-        "demo" if args.is_empty() => demo()?,
+        "demo" if args.is_empty() => demo::run()?,
         "setup" if args.is_empty() => packages::install_for_tests(false)?,
         "book" if args.is_empty() => book::build()?,
         "dist" if args.is_empty() => dist::build()?,
@@ -67,43 +63,19 @@ fn run() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn demo() -> Result<()> {
-    packages::install_for_labrys()?;
-    println!("Building Labrys. This takes a few minutes the first time.");
-    succeed(&mut cargo(&["build", "--profile", "quick"]))?;
-    println!("\n1/2: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
-    demo_run("--name demo-correct", 0)?;
-    println!("\n2/2: The same test, but followers serve reads from their own state. Expected: invalid.");
-    demo_run(&format!("--name demo-buggy --defect {DEMO_DEFECT}"), 1)?;
-    let report = Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
-    println!("\nBoth runs ended as expected: Labrys passed the correct store and caught the bug.");
-    println!("timeline  {}", report.join("timeline.svg").display());
-    println!("report    {}", report.join("index.html").display());
-    Ok(())
-}
-
-fn demo_run(options: &str, expected_code: i32) -> Result<()> {
-    let args = format!("{DEMO} {options}");
-    println!("$ labrys {args}\n");
-    let mut labrys = Command::new(built("quick/labrys"));
-    let status = labrys.args(args.split(' ')).status().context("starting labrys")?;
-    ensure!(status.code() == Some(expected_code), "expected exit status {expected_code}, but got {status}");
-    Ok(())
-}
-
 fn test(args: &[String]) -> Result<()> {
-    let (options, filters): (Vec<String>, Vec<String>) =
-        args.iter().cloned().partition(|arg| arg.starts_with('-'));
-    ensure!(options.iter().all(|option| option == "--all"), "the only option of `test` is --all");
-    let selection = tests::Selection { is_all: !options.is_empty(), filters };
-    packages::install_for_tests(selection.is_all)?;
-    let is_everything = selection.is_all && selection.filters.is_empty();
+    let is_all = args.iter().any(|arg| arg == "--all");
+    let others: Vec<&String> = args.iter().filter(|arg| *arg != "--all").collect();
+    packages::install_for_tests(is_all)?;
+    let is_everything = is_all && others.is_empty();
     if is_everything {
         // The tests of the release install these files.
         dist::build()?;
     }
-    tests::run(&selection)?;
+    tests::run(is_all, &others)?;
     if is_everything {
+        // It is the only build without the default features.
+        demo::run()?;
         // The example is outside the workspace, so it also tests the Rust library without its features.
         let mut example =
             cargo(&["test", "--locked", "--manifest-path", "sdk/rust/turmoil-example/Cargo.toml"]);
@@ -115,7 +87,10 @@ fn test(args: &[String]) -> Result<()> {
 fn lint() -> Result<()> {
     succeed(&mut cargo(&["fmt", "--all", "--check"]))?;
     book::build()?;
-    succeed(tools::actionlint()?.args([".github/workflows/ci.yml", ".github/workflows/release.yml"]))?;
+    succeed(
+        tools::actionlint()?
+            .args(["ci", "nightly", "release"].map(|name| format!(".github/workflows/{name}.yml"))),
+    )?;
     packages::install_for_lints()?;
     for npm in [&["ci", "--silent"][..], &["run", "--silent", "check"]] {
         succeed(Command::new("npm").args(npm).current_dir("reports"))?;
@@ -127,8 +102,17 @@ fn lint() -> Result<()> {
 /// Builds `labrys-tools` and the `labrys` binary that it starts, runs the task, and returns its exit code.
 fn run_tool(task: &str, args: &[String]) -> Result<ExitCode> {
     succeed(&mut cargo(&["build", "--release", "-p", "labrys", "-p", "labrys-tools"]))?;
-    let mut tools = Command::new(built("release/labrys-tools"));
-    let status = tools.arg(task).args(args).status().context("starting labrys-tools")?;
+    exit_code_of(Command::new(built("release/labrys-tools")).arg(task).args(args))
+}
+
+fn run_store_simulator(args: &[String]) -> Result<ExitCode> {
+    // Asking for its tests selects the features with which `cargo xtask test` builds, so the two share their work.
+    succeed(cargo(&["build", "--test", "simulation"]).args(tests::PACKAGES))?;
+    exit_code_of(Command::new(built("debug/store-simulator")).args(args))
+}
+
+fn exit_code_of(command: &mut Command) -> Result<ExitCode> {
+    let status = command.status().with_context(|| format!("starting {}", command.get_program().display()))?;
     Ok(ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(255)))
 }
 

@@ -1,4 +1,4 @@
-//! Finds or installs the programs that lint and build the documentation, which Debian does not package.
+//! Finds or installs the programs that test, lint and build the documentation, which Debian does not package.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,6 +11,14 @@ use crate::{built, cargo, succeed};
 pub fn mdbook() -> Result<Command> {
     tool("mdbook", "mdbook=0.5", |prefix| {
         let mut install = cargo(&["install", "--locked", "--debug", "mdbook@0.5.2", "--root"]);
+        install.arg(prefix);
+        install
+    })
+}
+
+pub fn nextest() -> Result<Command> {
+    tool("cargo-nextest", "cargo-nextest", |prefix| {
+        let mut install = cargo(&["install", "--locked", "--debug", "cargo-nextest@0.9.120", "--root"]);
         install.arg(prefix);
         install
     })

@@ -7,7 +7,7 @@
 
 use std::process::{Command, Stdio};
 
-use proc_macro::TokenStream;
+use proc_macro::{TokenStream, TokenTree};
 
 /// Prerequisites other than programs, each with a shell command that succeeds if it is met.
 const PROBES: &[(&str, &str)] = &[
@@ -23,6 +23,10 @@ const PROBES: &[(&str, &str)] = &[
 /// A prerequisite is a name from `PROBES`, a path relative to the test's package (`"../../shared"`), or a program in `PATH`.
 #[proc_macro_attribute]
 pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
+    // A second `#[ignore]` would be a warning.
+    if test.clone().into_iter().any(is_ignore) {
+        return test;
+    }
     let list = prerequisites.to_string();
     let mut names = list.split(',').map(|name| name.trim().trim_matches('"'));
     let Some(missing) = names.find(|name| !is_met(name)) else { return test };
@@ -30,6 +34,11 @@ pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
         format!("#[ignore = \"requires {missing}\"]").parse().expect("prerequisites are string literals");
     ignored.extend(test);
     ignored
+}
+
+fn is_ignore(token: TokenTree) -> bool {
+    let TokenTree::Group(attribute) = token else { return false };
+    attribute.stream().into_iter().next().is_some_and(|name| name.to_string() == "ignore")
 }
 
 fn is_met(name: &str) -> bool {
