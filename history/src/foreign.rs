@@ -2,6 +2,7 @@
 
 use crate::event::MISSING;
 use crate::keys::split_key;
+use crate::results::Places;
 use crate::times::Time;
 use crate::{Details, Event, EventKind, Process, Text, Value};
 
@@ -22,6 +23,7 @@ pub(crate) struct ForeignEvent {
     /// Whether `value` might be one level deeper than the depth limit. The reader must then check it, because only a `[key value]` pair is
     /// allowed that extra level.
     pub(crate) may_be_too_deep: bool,
+    pub(crate) places: Places,
 }
 
 impl ForeignEvent {

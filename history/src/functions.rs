@@ -48,13 +48,19 @@ pub fn is_read(f: &str) -> bool {
 }
 
 /// Returns whether `f` has a result but no argument.
-pub(crate) fn only_returns(f: &str) -> bool {
+#[must_use]
+pub fn only_returns(f: &str) -> bool {
     is_read(f) || matches!(f, "dequeue" | "drain" | "pop" | "remove-min" | "generate")
 }
 
 /// Returns whether `f` stores its argument.
 pub(crate) fn stores_argument(f: &str) -> bool {
     matches!(f, "write" | "w" | "put" | "append" | "cas" | "enqueue" | "push" | "insert" | "transfer")
+}
+
+/// Returns whether `f` means nothing without an argument.
+pub(crate) fn needs_argument(f: &str) -> bool {
+    stores_argument(f) || matches!(f, "add" | "broadcast" | "contains" | "echo" | "send")
 }
 
 /// Returns whether the built-in models expect no result from `f`, other than an acknowledgement.

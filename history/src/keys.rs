@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 
 use crate::diagnostic::visible;
 use crate::functions::{is_transaction, only_returns};
-use crate::{Event, EventKind, Format, History, Process, Value};
+use crate::{Event, EventKind, Format, History, Process, Value, is_read};
 
 /// The assumption of a history whose keys were taken out of its values.
 pub(crate) const ASSUMPTION: &str = "each value is [key value], and the keys are independent";
@@ -95,9 +95,14 @@ impl History {
         let mut source = self.source().clone();
         // Labrys's own format has a field for the key, so a pair there is just a value.
         let may_have_pairs = source.format.is_some_and(|format| format != Format::JsonLines);
-        // A client knows the key when it invokes a read, so only an invocation that the reader added can lack it.
+        // A client may choose the key of a read after invoking it. Every result then begins with that key.
+        let mut results =
+            self.events().iter().filter(|event| event.kind == EventKind::Ok && is_read(&event.f)).peekable();
+        let results_have_keys = results.peek().is_some()
+            && results.all(|event| parts(event).is_some_and(|(key, _)| key.as_sequence().is_none()));
         let fits = |event: &Event| {
-            may_have_key(event) || source.lacks_real_time && event.key.is_none() && lacks_argument(event)
+            let may_lack_key = source.lacks_real_time || results_have_keys && is_read(&event.f);
+            may_have_key(event) || may_lack_key && event.key.is_none() && lacks_argument(event)
         };
         if !may_have_pairs
             || !invocations(self.events()).all(fits)

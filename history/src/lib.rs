@@ -38,6 +38,7 @@ mod proposal;
 mod read;
 mod record;
 mod recorder;
+mod results;
 mod source;
 mod times;
 mod unpack;
@@ -52,15 +53,15 @@ pub use clock::{Clock, ManualClock, MonotonicClock};
 pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
-pub use functions::{FUNCTIONS, Step, is_read};
+pub use functions::{FUNCTIONS, Step, is_read, only_returns};
 pub use history::{Completion, History, Operation};
 pub use items::Items;
 pub use json::with_exact_numbers;
 pub use normalize::FOUND;
 pub use notation::{Notation, NotationGuard};
-pub use options::{Outcome, ReadOptions, argument, code};
+pub use options::{Outcome, ReadOptions, TRANSACTION_ORDER, argument, code};
 pub use order::OrderBy;
-pub use proposal::{Advice, Proposal};
+pub use proposal::{Advice, Need, Proposal};
 pub use read::{
     File, Location, ReadError, ReadReport, Warning, read_bytes, read_history, read_joined, read_start,
     read_value,

@@ -6,7 +6,6 @@
 //! | lists of micro-operations, under any function | transactions, if the history has nothing else |
 //! | completions without any invocations | operations that are ordered only within each process |
 //! | `info` events without a value, of a non-standard function that has no other events | nothing |
-//! | an argument that only the completion has | the argument of the invocation too |
 //! | a read that failed with `not-found` | a read of nil |
 //! | `false` from `cas`, `acquire`, `release` or `delete` | a failure |
 //! | `true` or `"ok"` from an update | an acknowledgement |
@@ -21,10 +20,11 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::diagnostic::{Diagnostic, visible};
 use crate::drain::operations;
 use crate::event::MISSING;
-use crate::functions::{argument_of, can_be_transaction, is_update, only_returns, standard, stores_argument};
+use crate::functions::{argument_of, can_be_transaction, is_update, only_returns, standard};
 use crate::order::RawEvents;
 use crate::proposal::Need;
-use crate::record::guess;
+use crate::record::meanings;
+use crate::results::{remove_fields, says_ok, settle_codes, settle_unacknowledged};
 use crate::{Details, Event, EventKind, Outcome, Process, ReadOptions, Step, Text, Value, is_read};
 
 /// Extra field that is set to false on a read of nil if the response explicitly said that the key is absent.
@@ -68,15 +68,19 @@ pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOption
 }
 
 /// Gives each completion an invocation, if the file has no invocations at all, as in Elle's examples. Returns whether any were added.
-pub(crate) fn add_invocations(raw: &mut RawEvents) -> bool {
+/// If the file `lacks_clients`, nothing orders its operations, so each gets a process of its own.
+pub(crate) fn add_invocations(raw: &mut RawEvents, lacks_clients: bool) -> bool {
     let is_result = |event: &Event| event.process.is_client() && event.kind == EventKind::Ok;
     if raw.events.iter().any(is_invocation) || !raw.events.iter().any(is_result) {
         return false;
     }
     let RawEvents { events, offsets } = std::mem::take(raw);
     for (completion, offset) in events.into_iter().zip(offsets) {
-        let completion = Event { index: MISSING, time_ns: 0, ..completion };
+        let mut completion = Event { index: MISSING, time_ns: 0, ..completion };
         if completion.process.is_client() {
+            if lacks_clients {
+                completion.process = Process::Client(raw.events.len() as u64 / 2);
+            }
             let value = argument_of(&completion.f, &completion.value);
             raw.push(
                 Event { kind: EventKind::Invoke, value, details: Details::default(), ..completion.clone() },
@@ -204,12 +208,10 @@ pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
         let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke) else {
             continue;
         };
-        if outcome == Outcome::NotFound && is_read(&event.f) {
-            (event.kind, event.value) = (EventKind::Ok, Value::Nil);
-            event.details = Details::new(None, event.extra().to_vec());
-            event.add_extra(FOUND, Value::Bool(false));
-        } else if outcome.is_observation() && error.as_text() != Some(outcome.name()) {
-            fail(event, outcome);
+        if outcome == Outcome::NotFound && is_read(&event.f)
+            || outcome.is_observation() && error.as_text() != Some(outcome.name())
+        {
+            set_outcome(event, outcome);
         } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
             // The user says that this error reveals nothing about the state.
             event.kind = outcome.kind();
@@ -217,6 +219,18 @@ pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
         } else {
             event.kind = outcome.kind();
         }
+    }
+}
+
+pub(crate) fn set_outcome(completion: &mut Event, outcome: Outcome) {
+    if outcome == Outcome::NotFound && is_read(&completion.f) {
+        (completion.kind, completion.value) = (EventKind::Ok, Value::Nil);
+        completion.details = Details::new(None, completion.extra().to_vec());
+        completion.add_extra(FOUND, Value::Bool(false));
+    } else if outcome.is_observation() {
+        fail(completion, outcome);
+    } else {
+        completion.kind = outcome.kind();
     }
 }
 
@@ -231,6 +245,17 @@ pub(crate) fn match_completions(
     raw: &mut RawEvents,
     options: &ReadOptions,
 ) -> Result<Option<(Need, usize)>, Diagnostic> {
+    for (f, field) in options.ignore_fields.iter().filter_map(|ignored| ignored.split_once(':')) {
+        for event in clients(&mut raw.events).filter(|event| &*event.f == f) {
+            remove_fields(event, |name| name == field);
+        }
+    }
+    if !options.keep_fields
+        && let Some(need) =
+            settle_codes(&mut raw.events, options).or_else(|| settle_unacknowledged(&mut raw.events, options))
+    {
+        return Ok(Some(need));
+    }
     for (invoked, completed) in operations(&raw.events, |event| event.process.is_client()) {
         let Some(completed) = completed else { continue };
         let (before, after) = raw.events.split_at_mut(completed);
@@ -285,27 +310,18 @@ fn match_completion(
             (completion.kind, completion.value) = (EventKind::Fail, Value::Nil)
         }
         ("acquire" | "release", Value::Bool(true)) => completion.value = Value::Nil,
-        (f, _) if invocation.value.is_nil() && (stores_argument(f) || f == "add") => {
-            invocation.value = completion.value.clone()
-        }
         (f, Value::Bool(true)) if is_update(f) && f != "delete" => {
             completion.value = invocation.value.clone()
         }
-        (f, result)
-            if is_update(f)
-                && result
-                    .as_text()
-                    .is_some_and(|text| text.is_empty() || text.eq_ignore_ascii_case("ok")) =>
-        {
+        (f, result) if is_update(f) && (says_ok(result) || result.as_text() == Some("")) => {
             completion.value = invocation.value.clone();
         }
         // `[key nil]` may be the removal of any value from a bag. A model that would ignore the result refuses it.
         ("remove", _) if matches!(invocation.value.as_sequence(), Some([_, Value::Nil])) => {}
         (f, result) if is_update(f) || f == "remove" && !invocation.value.is_nil() => {
             match options.outcomes.get(&crate::code(result)).copied() {
-                None | Some(Outcome::Invoke) => return Ok(Some(guess::result(f, result, options))),
-                Some(outcome) if outcome.is_observation() => fail(completion, outcome),
-                Some(outcome) => completion.kind = outcome.kind(),
+                None | Some(Outcome::Invoke) => return Ok(Some(meanings::result(f, result, options))),
+                Some(outcome) => set_outcome(completion, outcome),
             }
             completion.value = invocation.value.clone();
         }

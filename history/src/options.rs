@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{EventKind, Format, OrderBy, Value};
 
+/// The completion field with an integer that the database assigned to the transaction, such as its commit timestamp.
+/// Writes to a key are ordered by it. Elle has an option of the same name.
+pub const TRANSACTION_ORDER: &str = "transaction-order";
+
 /// How to read a history. The default reads files that use only the standard names, and refuses all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -81,7 +85,7 @@ impl ReadOptions {
     }
 
     pub(crate) fn model_reads(&self, name: &str) -> bool {
-        self.model_fields.iter().any(|known| is_same_name(known, name))
+        name == TRANSACTION_ORDER || self.model_fields.iter().any(|known| is_same_name(known, name))
     }
 
     /// Returns the outcome that a type, status or error stands for: the user's mapping, or else a standard code.

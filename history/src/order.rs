@@ -1,7 +1,7 @@
 //! The real-time order of a file's events.
 //!
-//! - If every event has an index, the indices decide, as in Jepsen. Times are only displayed.
-//! - Otherwise the order of the lines decides, provided that the times agree with it. If they do not, the file may be several logs
+//! - The recorded order is that of the indices if every event has one, and otherwise that of the lines.
+//! - The recorded order decides, provided that the times agree with it. If they do not, the file may be several logs
 //!   concatenated, or its clock may have jumped. Both orders are then kept ([`History::ordered_by_time`]), and a verdict must hold in both.
 //! - If each record is a whole operation with a start and an end, the order of the lines means nothing, so the times decide.
 //!
@@ -14,6 +14,8 @@
 //!
 //! O(n log n) if events have to be sorted, otherwise O(n).
 
+use std::ops::Range;
+
 use rustc_hash::{FxHashMap, FxHashSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::diagnostic::Diagnostic;
 use crate::event::{MISSING, unsigned};
 use crate::times::{Scale, Time};
-use crate::{Event, EventKind, History, Process, Source, Value};
+use crate::{Event, EventKind, Format, History, Process, Source, Value};
 
 /// The source of the order between operations of different clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
@@ -75,6 +77,41 @@ impl History {
     }
 }
 
+/// Gives each file clients of its own, if a client does not continue where its namesake in an earlier file stopped, as it does in
+/// rotated logs. They may still be one client with several logs, so the clients then count as unknown.
+///
+/// `records` has the offset, the process and the times of each record, in file order. `files` has the offset of each file.
+pub(crate) fn separate_clients(
+    mut records: Vec<(usize, &mut Process, Range<u64>)>,
+    files: &[usize],
+    source: &mut Source,
+) {
+    let file_of = |offset: usize| files.partition_point(|start| *start <= offset);
+    records.retain(|(_, process, _)| process.is_client());
+    let mut stopped_ns: FxHashMap<&Process, u64> = FxHashMap::default();
+    let (mut is_shared, mut continues) = (false, true);
+    for file in records.chunk_by(|a, b| file_of(a.0) == file_of(b.0)) {
+        for (_, process, times_ns) in file {
+            if let Some(stopped_ns) = stopped_ns.get(&**process) {
+                is_shared = true;
+                continues &= *stopped_ns <= times_ns.start || *stopped_ns == MISSING;
+            }
+        }
+        for (_, process, times_ns) in file {
+            let stopped_ns = stopped_ns.entry(process).or_default();
+            *stopped_ns = times_ns.end.max(*stopped_ns);
+        }
+    }
+    if !continues {
+        source.lacks_clients = true;
+        for (offset, process, _) in records {
+            *process = Process::Named(format!("{process} of file {}", file_of(offset)).into());
+        }
+    } else if is_shared {
+        source.assumptions.push("clients with the same name in several files are one client".to_owned());
+    }
+}
+
 impl RawEvents {
     pub(crate) fn push(&mut self, event: Event, offset: usize) {
         self.events.push(event);
@@ -107,8 +144,7 @@ impl RawEvents {
         if wanted == Some(OrderBy::Time) {
             return self.sort_by_time();
         }
-        let is_undecided = wanted.is_none() && !is_indexed;
-        if is_undecided && source.untimed > 0 && self.is_one_log_per_client() {
+        if wanted.is_none() && !is_indexed && source.untimed > 0 && self.is_one_log_per_client() {
             let message = "the events of each client form one block, and times are missing, so the order between clients is unknown. \
                            Record times, or add --order-by record if the clients really ran one after the other";
             return Err(self.error_at(0, message));
@@ -116,11 +152,18 @@ impl RawEvents {
         let client_times =
             self.events.iter().filter(|event| event.process.is_client()).map(|event| event.time_ns);
         if !client_times.filter(|time| *time != MISSING).is_sorted() {
-            source.is_order_ambiguous = is_undecided && self.check_times().is_ok();
-            if is_undecided && source.untimed > 0 {
-                let message = "the times step back and some are missing, so the order is unknown. Record all times, or add \
-                               --order-by record if the lines are in real-time order";
-                return Err(self.error_at(0, message));
+            // Jepsen's threads read the clock a moment before they get an index, so its times often step back a little.
+            let is_jitter = is_indexed && source.format == Some(Format::Edn) && !self.reverses_operations();
+            source.is_order_ambiguous = wanted.is_none() && !is_jitter;
+            if source.is_order_ambiguous
+                && let Err(mut error) = self.check_times()
+            {
+                error.message = format!(
+                    "the times contradict the order of the lines, and cannot replace it: {}. If the lines are in real-time order, add \
+                     --order-by record. If the file consists of several logs, check those with --files joined",
+                    error.message
+                );
+                return Err(error);
             }
             if !source.is_order_ambiguous {
                 source.assumptions.push(
@@ -130,6 +173,39 @@ impl RawEvents {
         }
         self.make_times_monotonic();
         Ok(OrderBy::Record)
+    }
+
+    /// Returns whether an operation is recorded wholly after another, but by its times lies wholly before it.
+    fn reverses_operations(&self) -> bool {
+        // The latest start of a completed operation; and for each open operation, its start and what that latest start was then.
+        let (mut latest_ns, mut open) = (0, FxHashMap::default());
+        for event in self.events.iter().filter(|event| event.process.is_client() && event.time_ns != MISSING)
+        {
+            if event.kind == EventKind::Invoke {
+                open.insert(&event.process, (event.time_ns, latest_ns));
+            } else if let Some((start_ns, earlier_ns)) = open.remove(&event.process) {
+                if event.time_ns < earlier_ns {
+                    return true;
+                }
+                latest_ns = latest_ns.max(start_ns);
+            }
+        }
+        false
+    }
+
+    /// Applies [`separate_clients`] to the events, unless their indices show that they are one recording.
+    pub(crate) fn separate_clients(&mut self, files: &[usize], source: &mut Source) {
+        let mut indices = FxHashSet::default();
+        if files.len() < 2
+            || self.events.iter().all(|event| event.index != MISSING && indices.insert(event.index))
+        {
+            return;
+        }
+        let mut records = Vec::new();
+        for (event, offset) in self.events.iter_mut().zip(&self.offsets) {
+            records.push((*offset, &mut event.process, event.time_ns..event.time_ns));
+        }
+        separate_clients(records, files, source);
     }
 
     /// Fills in missing indices, and sorts the events by index if all had distinct ones. Returns whether the indices decide the order. If
@@ -226,12 +302,12 @@ impl RawEvents {
         let mut latest: FxHashMap<&Process, u64> = FxHashMap::default();
         for (position, event) in self.events.iter().enumerate() {
             if event.time_ns == MISSING {
-                return Err(self.error_at(position, "expected a time, because the times decide the order"));
+                return Err(self.error_at(position, "expected a time to order this event by"));
             }
             let previous = latest.insert(&event.process, event.time_ns).unwrap_or_default();
             if event.time_ns < previous && event.process.is_client() {
                 let message = format!(
-                    "the times decide the order, but those of process {} step back here, from {previous} to {} ns",
+                    "the times of process {} step back here, from {previous} to {} ns",
                     event.process, event.time_ns
                 );
                 return Err(self.error_at(position, message));

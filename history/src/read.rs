@@ -23,7 +23,7 @@ use crate::foreign::ForeignEvent;
 use crate::json::{parse_value, too_deep, with_exact_numbers};
 use crate::options::is_same_name;
 use crate::order::RawEvents;
-use crate::proposal::{Advice, Need, Proposal, Refusal, advise};
+use crate::proposal::{Advice, Need, Proposal};
 use crate::record::{
     Content, Extras, Interpreted, Interpreter, Interval, Note, Others, Overlap, Survey, to_events,
 };
@@ -31,16 +31,12 @@ use crate::times::Time;
 use crate::unpack::{UnpackError, decompress, unpack};
 use crate::validate::Validator;
 use crate::{
-    Event, Format, History, MAX_DEPTH, OrderBy, Problem, Process, ReadOptions, Source, Text, Value, drain,
-    functions, keys, normalize,
+    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Problem, Process, ReadOptions, Source, Text,
+    Value, drain, functions, keys, normalize, results,
 };
 
 /// Peak memory per byte of text: the text itself, its events and their values.
 const MEMORY_PER_TEXT_BYTE: usize = 4;
-
-/// Limits on reading a refused file again, to find options that work: the number of attempts, and the bytes that they parse together.
-const MAX_ATTEMPTS: usize = 40;
-const MAX_ATTEMPTED_BYTES: usize = 1 << 30;
 
 /// A file to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -254,18 +250,10 @@ impl<'a> Input<'a> {
     }
 
     fn read(&self, options: &ReadOptions) -> Result<ReadReport, ReadError> {
-        self.attempt(options).map_err(|refusal| {
-            let attempts = (MAX_ATTEMPTED_BYTES / self.text.len().max(1)).min(MAX_ATTEMPTS);
-            advise(refusal, options, attempts, |options| self.attempt(options).map(|report| report.history))
-        })
-    }
-
-    fn attempt(&self, options: &ReadOptions) -> Result<ReadReport, Refusal> {
         let mut reader = Reader::new(&self.text, options);
         let mut format = options.format;
-        for (number, (file, range)) in (0..).zip(&self.files) {
+        for (file, range) in &self.files {
             reader.open(range.clone());
-            reader.default_process = Process::Client(number);
             let detected = format.map_or_else(|| detect(&self.text[reader.range.clone()], file), Ok);
             let detected =
                 detected.map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
@@ -279,21 +267,11 @@ impl<'a> Input<'a> {
         }
         let format = format.unwrap_or(Format::JsonLines);
         let order_by = reader.finish(format);
-        reader.respell_functions();
-        if let Some(offset) = reader.survey.offset {
-            return Err(Refusal::Needs(
-                reader.survey.needs(options),
-                self.location(offset),
-                reader.survey.fields(),
-            ));
-        }
-        if let Some((_, offset)) = reader.needs.first() {
-            let location = self.location(*offset);
-            return Err(Refusal::Needs(
-                reader.needs.into_iter().map(|(need, _)| need).collect(),
-                location,
-                Vec::from_iter(reader.unread_result),
-            ));
+        if let Some(offset) = reader.survey.offset.or(reader.needs.first().map(|(_, offset)| *offset)) {
+            return Err(ReadError::Unmapped {
+                location: self.location(offset),
+                advice: Box::new(reader.into_advice()),
+            });
         }
         let order_by = order_by.map_err(|error| self.malformed(error))?;
         let Reader { raw, source, warnings, .. } = reader;
@@ -355,8 +333,9 @@ pub(crate) struct Reader<'a> {
     pub(crate) source: Source,
     /// Whether Labrys wrote the events, so that their functions and results need no interpretation.
     pub(crate) is_verbatim: bool,
-    /// The process of events that name none.
-    default_process: Process,
+    pub(crate) places: results::Places,
+    /// The offset of each file that was opened.
+    files: Vec<usize>,
     operations: Vec<(usize, Interval)>,
     /// Times that are not integers, by position in `raw`.
     fractions: Vec<(usize, Time)>,
@@ -379,7 +358,8 @@ impl<'a> Reader<'a> {
             raw: RawEvents::default(),
             source: Source::default(),
             is_verbatim: false,
-            default_process: Process::Client(0),
+            places: results::Places::default(),
+            files: Vec::new(),
             operations: Vec::new(),
             fractions: Vec::new(),
             needs: Vec::new(),
@@ -394,6 +374,7 @@ impl<'a> Reader<'a> {
     fn open(&mut self, file: Range<usize>) {
         let start = file.start + start_of_content(&self.text[file.clone()]);
         self.range = start..file.end;
+        self.files.push(file.start);
         let Some(wrapper) = wrapper(&self.text[self.range.clone()]) else { return };
         self.range = start + wrapper.records.start..start + wrapper.records.end;
         for (name, json) in wrapper.fields {
@@ -417,7 +398,9 @@ impl<'a> Reader<'a> {
         if let Some(time @ Time::Fraction(..)) = foreign.time {
             self.fractions.push((self.raw.events.len(), time));
         }
-        foreign.process.get_or_insert_with(|| self.default_process.clone());
+        self.places.extend(foreign.places);
+        self.source.lacks_clients |= foreign.process.is_none() && foreign.kind != Some(EventKind::Info);
+        foreign.process.get_or_insert(Process::Client(self.files.len() as u64 - 1));
         let may_be_too_deep = foreign.may_be_too_deep;
         let event = foreign.event().map_err(|message| Diagnostic { offset, message })?;
         if may_be_too_deep && event.value.depth() > MAX_DEPTH {
@@ -431,15 +414,17 @@ impl<'a> Reader<'a> {
         self.note(record.notes, offset);
         match record.content {
             Some(Content::Event(event)) => self.push_event(event, offset)?,
-            Some(Content::Operation(operation)) => self.operations.push((offset, operation)),
+            Some(Content::Operation(operation)) => {
+                self.places.extend(operation.completion.places);
+                self.operations.push((offset, operation));
+            }
             None => {}
         }
         Ok(())
     }
 
-    /// Counts a record, and keeps the notes about it.
+    /// Keeps the notes about a record.
     fn note(&mut self, notes: Vec<Note>, offset: usize) {
-        self.survey.records += 1;
         for note in notes {
             match note {
                 Note::Need(need) => self.needs.push((need, offset)),
@@ -449,10 +434,29 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns what the file needs. Non-standard fields come first, because their meanings decide what else is unclear.
+    fn into_advice(mut self) -> Advice {
+        self.respell_functions();
+        let has_operations = !self.raw.events.is_empty()
+            || self.survey.has_functions()
+            || self.used.iter().any(|name| functions::standard(name).is_some());
+        let (needs, fields) = if self.survey.offset.is_some() {
+            (vec![self.survey.need(self.options)], self.survey.fields())
+        } else {
+            let mut seen = BTreeSet::new();
+            let needs = self.needs.into_iter().map(|(need, _)| need);
+            (
+                needs.filter(|need| seen.insert(need.meanings.clone())).collect(),
+                Vec::from_iter(self.unread_result),
+            )
+        };
+        Advice { needs, fields, functions: self.survey.functions, has_operations }
+    }
+
     /// Makes each proposed `--function` name the function as the file spells it, e.g. `INCR` for `increment`.
     fn respell_functions(&mut self) {
-        for guess in self.needs.iter_mut().flat_map(|(need, _)| &mut need.guesses) {
-            if let Proposal::Function(name, _) = guess
+        for meaning in self.needs.iter_mut().flat_map(|(need, _)| &mut need.meanings) {
+            if let Proposal::Function(name, _) = meaning
                 && let Some(own) =
                     self.used.iter().find(|own| functions::mapped(own, self.options) == name.as_str())
             {
@@ -490,6 +494,7 @@ impl<'a> Reader<'a> {
         if !self.fractions.is_empty() || matches!(format, Format::Json | Format::Csv) {
             self.raw.scale_times(&self.fractions);
         }
+        self.raw.separate_clients(&self.files, &mut self.source);
         let are_intervals = self.expand_operations(format)?;
         if !self.is_verbatim {
             normalize::rename_reserved_clients(&mut self.raw.events, options);
@@ -499,7 +504,8 @@ impl<'a> Reader<'a> {
         }
         self.check_options_apply()?;
         self.source.untimed += self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
-        let lacks_invocations = format != Format::JsonLines && normalize::add_invocations(&mut self.raw);
+        let lacks_invocations = format != Format::JsonLines
+            && normalize::add_invocations(&mut self.raw, self.source.lacks_clients);
         self.source.lacks_real_time |= lacks_invocations;
         if format == Format::Edn && !self.is_verbatim && normalize::is_porcupine_kv_log(&self.raw.events) {
             self.source.initial.get_or_insert_with(|| "".into());
@@ -513,7 +519,7 @@ impl<'a> Reader<'a> {
         if matches!(format, Format::Edn | Format::JepsenLog) && !self.is_verbatim {
             self.source.assumptions.extend(normalize::remove_remarks(&mut self.raw));
         }
-        self.interpret_results()?;
+        self.interpret_results(format)?;
         Ok(if embedded.is_ordered_by_time { options.order_by.unwrap_or(OrderBy::Time) } else { order_by })
     }
 
@@ -532,6 +538,9 @@ impl<'a> Reader<'a> {
                 self.note(notes.map_err(|message| Diagnostic { offset, message })?, offset);
             }
         }
+        // An extra field may have named the clients.
+        let is_named = |event: &Event| event.process.is_client() && event.process != Process::Client(0);
+        self.source.lacks_clients &= has_processes || !self.raw.events.iter().any(is_named);
         Ok(())
     }
 
@@ -551,7 +560,7 @@ impl<'a> Reader<'a> {
             ));
         }
         let overlap = if format == Format::Porcupine { Overlap::Split } else { Overlap::Refuse };
-        self.raw = to_events(std::mem::take(&mut self.operations), overlap)?;
+        self.raw = to_events(std::mem::take(&mut self.operations), overlap, &self.files, &mut self.source)?;
         Ok(true)
     }
 
@@ -569,8 +578,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Fails if the user mapped a field or a function that the file does not have.
+    /// Fails if the user mapped a field or a function that the file does not have, or to a field that nothing reads.
     fn check_options_apply(&self) -> Result<(), Diagnostic> {
+        let is_read =
+            |to: &str| crate::is_field_name(to) || self.options.model_reads(to) || self.options.keep_fields;
+        if let Some((from, to)) = self.options.fields.iter().find(|(_, to)| !is_read(to)) {
+            let (from, to) = (visible(from), visible(to));
+            return Err(Diagnostic::new(0, format!("--field {from}={to} needs a --model that reads `{to}`")));
+        }
         for (option, names) in [("field", &self.options.fields), ("function", &self.options.functions)] {
             if let Some(name) = names.keys().find(|name| !self.used.contains(name.as_str())) {
                 let message = format!(
@@ -608,22 +623,42 @@ impl<'a> Reader<'a> {
         Ok(order_by)
     }
 
-    fn interpret_results(&mut self) -> Result<(), Diagnostic> {
+    /// Refuses a file that lacks the arguments or the results altogether.
+    fn require_values(&mut self) -> Result<(), Diagnostic> {
+        if !self.places.argument {
+            results::require_arguments(&self.raw)?;
+        }
+        if !self.places.result
+            && let Some((need, position)) = results::settle_unrecorded(&mut self.raw.events, self.options)
+        {
+            self.needs.push((need, self.raw.offsets[position]));
+        }
+        Ok(())
+    }
+
+    fn interpret_results(&mut self, format: Format) -> Result<(), Diagnostic> {
         if !(self.is_verbatim || self.options.literal) || !self.options.outcomes.is_empty() {
             normalize::apply_outcomes(&mut self.raw.events, self.options);
         }
         if self.is_verbatim {
             return Ok(());
         }
+        if !self.options.literal {
+            results::separate(&mut self.raw)?;
+        }
         normalize::complete_functions(&mut self.raw, self.options)?;
         if !self.options.keep_fields {
             normalize::rename_accessors(&mut self.raw.events);
+            if !matches!(format, Format::JepsenLog | Format::Awdit | Format::Plume) {
+                self.require_values()?;
+            }
         }
         if let Some((need, position)) = normalize::match_completions(&mut self.raw, self.options)? {
             self.needs.push((need, self.raw.offsets[position]));
             self.unread_result = Some(format!("{}:result", self.raw.events[position].f));
         }
         if !self.options.literal && drain::expand_drains(&mut self.raw)? {
+            self.source.has_drain = true;
             self.source.assumptions.push("a drain dequeued its values in any order".to_owned());
         }
         Ok(())

@@ -13,6 +13,10 @@ pub struct Source {
     pub untimed: u64,
     /// Whether the file gives only the order within each process. All processes are then concurrent.
     pub lacks_real_time: bool,
+    /// Whether the file leaves open which operations are those of one client. The processes then only pair invocations with completions.
+    pub lacks_clients: bool,
+    /// Whether the file has a `drain`, with which a test of a queue ends.
+    pub has_drain: bool,
     /// Whether the order of the lines contradicts the times, and nothing says which is right.
     pub is_order_ambiguous: bool,
     /// Parts of the input that could not be represented, one sentence each. If there are any, the verdict cannot be `valid`.
@@ -51,6 +55,8 @@ impl History {
             ("initial", source.initial.clone()),
             ("ordered-by-time", flag(self.order_by() == OrderBy::Time)),
             ("lacks-real-time", flag(source.lacks_real_time)),
+            ("lacks-clients", flag(source.lacks_clients)),
+            ("has-drain", flag(source.has_drain)),
             ("omissions", (!source.omissions.is_empty()).then_some(omissions)),
             ("has-metadata", flag(clients().any(|event| !event.extra().is_empty()))),
         ];
@@ -88,6 +94,8 @@ impl Source {
             event.details = Details::new(event.error().cloned(), rest);
             self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
             self.lacks_real_time |= stored.get("lacks-real-time").is_some();
+            self.lacks_clients |= stored.get("lacks-clients").is_some();
+            self.has_drain |= stored.get("has-drain").is_some();
             let omissions = stored.get("omissions").and_then(Value::as_sequence).unwrap_or_default();
             self.omissions.extend(omissions.iter().filter_map(Value::as_text).map(str::to_owned));
             embedded.is_ordered_by_time |= stored.get("ordered-by-time").is_some();

@@ -1,6 +1,7 @@
 package labrys
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -26,12 +27,11 @@ type TB interface {
 	Fatalf(format string, arguments ...any)
 }
 
-// describedOperations is the size up to which [Check] draws the timeline at once. A longer history is checked without one, and if it
-// is invalid, the invalid partition is checked again.
-const describedOperations = 2000
+// explanationTime limits the search for a short counterexample, once the verdict is known.
+const explanationTime = time.Minute
 
-// Check fails the test unless history is linearizable. The message has the counterexample, and the path of a timeline in a temporary
-// directory. The test also fails if there is no verdict by shortly before its deadline.
+// Check fails the test unless history is linearizable. If `labrys` is in PATH, the message has a short counterexample, and the path
+// of a timeline in a temporary directory. The test also fails if there is no verdict by shortly before its deadline.
 func Check[T Operation | Event](t TB, model Model, history []T) {
 	t.Helper()
 	var timeout time.Duration
@@ -51,33 +51,44 @@ func explain[T Operation | Event](model Model, history []T, timeout time.Duratio
 	if err != nil {
 		return err
 	}
-	directory, err := os.MkdirTemp("", "labrys-timeline-")
-	if err != nil {
-		return err
-	}
-	if len(history) <= describedOperations {
-		task.report = directory
-	}
 	found, err := task.decide()
-	if err != nil || found.result != Illegal {
-		os.RemoveAll(directory)
-		if err == nil && found.result == Unknown {
-			return errors.New("labrys: no verdict\n" + found.text)
-		}
+	if err != nil || found.result == Ok {
 		return err
 	}
-	if task.report == "" {
-		task.report, task.parts = directory, task.parts[found.invalidPart:found.invalidPart+1]
-		again, err := task.decide()
-		if err != nil || again.result != Illegal {
-			return fmt.Errorf("%s\nThere is no timeline, because drawing it failed or ran out of time", found.violation())
-		}
-		found = again
+	if found.result == Unknown {
+		return errors.New("labrys: no verdict\n" + found.text)
 	}
-	return fmt.Errorf("%s\ntimeline: %s", found.violation(), filepath.Join(directory, "index.html"))
+	text, err := task.counterexample(found.invalidPart)
+	if err != nil {
+		return fmt.Errorf("%s\nThere is no timeline: %w", found.violation(), err)
+	}
+	return errors.New(text)
 }
 
-// verbose checks history, and prints the counterexample if there is one. It panics if there is no verdict, except for lack of time.
+// counterexample returns the text of a short counterexample in an invalid partition, with the path of its timeline.
+func (task task) counterexample(part int) (text string, err error) {
+	if task.report, err = os.MkdirTemp("", "labrys-timeline-"); err != nil {
+		return "", err
+	}
+	task.parts = task.parts[part : part+1]
+	if time.Until(task.deadline) > explanationTime {
+		task.deadline = deadlineAfter(explanationTime)
+	}
+	found, err := task.ask(context.Background())
+	switch {
+	case err != nil:
+	case found.result == Illegal:
+		return found.violation() + "\ntimeline: " + filepath.Join(task.report, "index.html"), nil
+	case found.result == Ok:
+		err = errors.New("a second check found no violation. Step must depend only on its arguments, and must not change them")
+	default:
+		err = errors.New("drawing it ran out of time or memory")
+	}
+	os.RemoveAll(task.report)
+	return "", err
+}
+
+// verbose checks history, and prints the violation if there is one. It panics if there is no verdict, except for lack of time.
 func verbose[T Operation | Event](model Model, history []T, timeout time.Duration, wantsOrders bool) (CheckResult, LinearizationInfo) {
 	task, err := newTask(model, history, timeout)
 	if err != nil {
@@ -98,9 +109,10 @@ func verbose[T Operation | Event](model Model, history []T, timeout time.Duratio
 	return found.result, LinearizationInfo{parts: task.parts, orders: found.orders, timeout: timeout}
 }
 
-// CheckOperations returns whether history is linearizable. If it is not, the counterexample is printed to standard error.
+// CheckOperations returns whether history is linearizable. If it is not, the operation that no order explains is printed to standard
+// error. [Check] and [Visualize] take the time to find a short counterexample.
 //
-// This and the following functions panic if the model panics, the history is malformed, or `labrys` cannot be run.
+// This and the following functions panic if the model panics, the history is malformed, or `labrys` fails.
 func CheckOperations(model Model, history []Operation) bool {
 	return CheckOperationsTimeout(model, history, 0) == Ok
 }
@@ -194,7 +206,7 @@ func (note Annotation) moments() []moment {
 }
 
 // Visualize writes an HTML page with the timeline of a history, and its counterexample if it has one. To draw the page, it checks the
-// history again, with the same timeout.
+// history again, with the same timeout. It needs `labrys` in PATH.
 func Visualize(model Model, info LinearizationInfo, output io.Writer) error {
 	directory, err := os.MkdirTemp("", "labrys-timeline-")
 	if err != nil {
@@ -202,7 +214,7 @@ func Visualize(model Model, info LinearizationInfo, output io.Writer) error {
 	}
 	defer os.RemoveAll(directory)
 	task := task{model: model, parts: info.parts, annotations: info.annotations, deadline: deadlineAfter(info.timeout), report: directory}
-	if _, err := task.decide(); err != nil {
+	if _, err := task.ask(context.Background()); err != nil {
 		return err
 	}
 	page, err := os.ReadFile(filepath.Join(directory, "index.html"))

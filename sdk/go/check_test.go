@@ -127,6 +127,7 @@ func TestVerdictsAgreeWithBruteForce(t *testing.T) {
 		history, model := randomHistory(random), []Model{queue, withoutEqual, withHash}[round%3]
 		parts := queue.Partition(history)
 		expected := hasOrder(nil, parts[0]) && hasOrder(nil, parts[1])
+		expectFromProgram(t, model, history, expected)
 		var found bool
 		if round%4 == 0 {
 			model.PartitionEvent = func([]Event) [][]Event { return [][]Event{eventsOf(parts[0]), eventsOf(parts[1])} }
@@ -162,7 +163,7 @@ func expectWords(t *testing.T, text string, words ...string) {
 }
 
 func TestAFailureShowsTheCounterexampleAndTheTimeline(t *testing.T) {
-	for _, padding := range []int{0, describedOperations} {
+	for _, padding := range []int{0, 2000} {
 		history := []Operation{enqueue(71, 0, 1), enqueue(72, 2, 3)}
 		for now := int64(0); now < int64(padding); now++ {
 			history = append(history, Operation{Input: queueInput{key: 1}, Call: now, Output: queueOutput{}, Return: now})
@@ -186,7 +187,7 @@ func TestAPrintedCounterexampleSuggestsNoCommandLineOption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found, err := task.decide(); err != nil || found.result != Illegal || strings.Contains(found.text, "--report") {
+	if found, err := task.ask(context.Background()); err != nil || found.result != Illegal || strings.Contains(found.text, "--report") {
 		t.Fatal(found.text, err)
 	}
 }
@@ -268,8 +269,10 @@ func TestMistakesAreErrorsAndNeverVerdicts(t *testing.T) {
 	expectError(func() { CheckOperations(queue, []Operation{enqueue(1, 5, 0)}) }, "before its Call")
 	expectError(func() { CheckEvents(queue, eventsOf(history)[:3]) }, "Id 1 has no return")
 	expectError(func() { CheckOperations(Model{}, history) }, "needs Init")
-	t.Setenv("PATH", t.TempDir())
-	expectError(func() { CheckOperations(queue, history) }, "`labrys` in PATH", "cargo install")
+	for word, model := range map[string]Model{"the model panicked": panics, "changed in place": changes} {
+		_, err := taskOf(t, model, history).ask(context.Background())
+		expectWords(t, fmt.Sprint(err), word)
+	}
 }
 
 func TestAStepThatTheSearchDoesNotNeedMayPanic(t *testing.T) {
@@ -287,6 +290,7 @@ func TestAStepThatTheSearchDoesNotNeedMayPanic(t *testing.T) {
 		history = append(history, Operation{Input: i, Call: int64(2 * i), Return: int64(2*i + 1)})
 	}
 	Check(t, inOrder, history)
+	expectFromProgram(t, inOrder, history, true)
 }
 
 func TestAStepThatGivesUpMakesTheVerdictUnknown(t *testing.T) {
@@ -296,5 +300,10 @@ func TestAStepThatGivesUpMakesTheVerdictUnknown(t *testing.T) {
 	}
 	if result := CheckOperationsTimeout(waits, []Operation{{Return: 1}}, 300*time.Millisecond); result != Unknown {
 		t.Fatal(result)
+	}
+	task := taskOf(t, waits, []Operation{{Return: 1}})
+	task.deadline = deadlineAfter(300 * time.Millisecond)
+	if found, err := task.ask(context.Background()); err != nil || found.result != Unknown {
+		t.Fatal(found, err)
 	}
 }

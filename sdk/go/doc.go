@@ -5,8 +5,8 @@
 //
 //	import porcupine "github.com/labrys-rs/labrys/sdk/go"
 //
-// The search runs in the program `labrys`, which must be in PATH, and asks the test's process for the model's steps. Inputs, outputs
-// and states are never serialized, so they can be any values.
+// The search runs in the test's process. If the program `labrys` is in PATH, it helps with hard histories, shortens counterexamples
+// and draws timelines. Inputs, outputs and states are never serialized, so they can be any values.
 //
 // [Create] starts a recording, for a built-in model or a model in another language. See docs/recording.md.
 package labrys

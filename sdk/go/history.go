@@ -13,7 +13,7 @@ type entry struct {
 	position int
 	// The number of its partition, or noKey if there is only one.
 	key int
-	// Operations of one partition have the same class only if their inputs and their outputs are equal.
+	// Operations of one partition have the same class only if their inputs and their outputs are equal; see classified.
 	class int
 	// Whether the search may leave the operation out; see markTimeouts.
 	isOptional bool
@@ -30,12 +30,12 @@ func partitionOperations(model Model, history []Operation) ([][]*entry, error) {
 
 func partitionEvents(model Model, history []Event) ([][]*entry, error) {
 	parts := [][]Event{history}
+	var positions map[eventName]int64
 	if model.PartitionEvent != nil {
-		parts = model.PartitionEvent(history)
-	}
-	positions := make(map[eventName]int64, len(history))
-	for position, event := range history {
-		positions[eventName{event.Id, event.Kind}] = int64(position)
+		parts, positions = model.PartitionEvent(history), make(map[eventName]int64, len(history))
+		for position, event := range history {
+			positions[eventName{event.Id, event.Kind}] = int64(position)
+		}
 	}
 	operations := make([][]Operation, len(parts))
 	for number, part := range parts {
@@ -55,7 +55,7 @@ type eventName struct {
 // paired returns the operations of events. Their times keep the order of events, and are their positions in the whole history if
 // that order allows it.
 func paired(events []Event, positions map[eventName]int64) ([]Operation, error) {
-	var operations []Operation
+	operations := make([]Operation, 0, len(events)/2)
 	pending, now := map[int]int{}, int64(-1)
 	for _, event := range events {
 		now++
@@ -91,7 +91,8 @@ func paired(events []Event, positions map[eventName]int64) ([]Operation, error) 
 func entriesOf(parts [][]Operation) ([][]*entry, error) {
 	entries := make([][]*entry, len(parts))
 	for key, part := range parts {
-		classes, block := map[[2]any]int{}, make([]entry, len(part))
+		block := make([]entry, len(part))
+		entries[key] = make([]*entry, len(part))
 		for position, op := range part {
 			if op.Return < op.Call {
 				return nil, fmt.Errorf("the operation %+v has the Return %d, which is before its Call %d. If it got no answer, "+
@@ -101,6 +102,19 @@ func entriesOf(parts [][]Operation) ([][]*entry, error) {
 			if len(parts) == 1 {
 				block[position].key = noKey
 			}
+			entries[key][position] = &block[position]
+		}
+	}
+	return entries, nil
+}
+
+// classified returns a copy of parts in which class and isOptional are set, for `labrys`.
+func classified(parts [][]*entry) [][]*entry {
+	copies := make([][]*entry, len(parts))
+	for key, part := range parts {
+		classes, block := map[[2]any]int{}, make([]entry, len(part))
+		for position, op := range part {
+			block[position] = *op
 			if isFlat(op.Input) && isFlat(op.Output) {
 				if class, isKnown := classes[[2]any{op.Input, op.Output}]; isKnown {
 					block[position].class = class
@@ -108,11 +122,11 @@ func entriesOf(parts [][]Operation) ([][]*entry, error) {
 					classes[[2]any{op.Input, op.Output}] = position
 				}
 			}
-			entries[key] = append(entries[key], &block[position])
+			copies[key] = append(copies[key], &block[position])
 		}
-		markTimeouts(entries[key])
+		markTimeouts(copies[key])
 	}
-	return entries, nil
+	return copies
 }
 
 // markTimeouts makes the operations optional that seem to have got no answer, because the search is much faster if it knows them.

@@ -53,7 +53,8 @@ type Model struct {
 	Init func() any
 	// Step returns whether the input can give the output in this state, and if so, the next state.
 	Step func(state, input, output any) (bool, any)
-	// StepContext is used instead of Step if it is set. Its context ends with the check's timeout.
+	// StepContext is used instead of Step if it is set. Its context ends when the check has a verdict or times out, and
+	// what it returns after that is ignored.
 	StepContext func(ctx context.Context, state, input, output any) (bool, any)
 	// Equal returns whether two states are interchangeable. The default is ==, or reflect.DeepEqual for states that == cannot compare.
 	Equal func(state1, state2 any) bool
@@ -115,13 +116,11 @@ func (nondeterministic *NondeterministicModel) ToModel() Model {
 		PartitionEvent:            sets.PartitionEvent,
 		Init:                      func() any { return sets.union(nil, sets.Init()) },
 		Step:                      func(set, input, output any) (bool, any) { return sets.step(context.Background(), set, input, output) },
+		StepContext:               sets.step,
 		Equal:                     sets.equal,
 		DescribeOperation:         sets.DescribeOperation,
 		DescribeState:             sets.describe,
 		DescribeOperationMetadata: sets.DescribeOperationMetadata,
-	}
-	if sets.StepContext != nil {
-		model.StepContext = sets.step
 	}
 	if sets.Hash != nil {
 		model.Hash = sets.hash
@@ -132,11 +131,17 @@ func (nondeterministic *NondeterministicModel) ToModel() Model {
 func (nondeterministic *NondeterministicModel) step(ctx context.Context, set, input, output any) (bool, any) {
 	var next []any
 	for _, state := range set.([]any) {
+		if hasEnded(ctx.Done()) {
+			return false, nil
+		}
 		if nondeterministic.StepContext != nil {
 			next = nondeterministic.union(next, nondeterministic.StepContext(ctx, state, input, output))
 		} else {
 			next = nondeterministic.union(next, nondeterministic.Step(state, input, output))
 		}
+	}
+	if hasEnded(ctx.Done()) {
+		return false, nil
 	}
 	return len(next) > 0, next
 }

@@ -16,8 +16,8 @@ import (
 type session struct {
 	ctx   context.Context
 	model *Model
-	// Whether Step sees ctx, and may therefore give up.
-	canGiveUp bool
+	// Closed when the results of steps are no longer needed, or cannot be trusted.
+	stop <-chan struct{}
 	// By the index of the invocation, which is the ID in the protocol.
 	operations []*entry
 	numbers    *numbering
@@ -55,11 +55,13 @@ func (session *session) converse(connection *net.UnixConn) {
 // misuse is the value of a panic whose message needs no stack.
 type misuse string
 
+const changedInPlace = misuse("a state was changed in place. Step must copy each map, slice or pointer's target before it changes it")
+
 func (session *session) answer(buffer, request []byte) (reply []byte) {
 	// Only a return sets the reply. Before Go 1.21, recover cannot tell panic(nil) from a return.
 	defer func() {
 		if problem := recover(); reply == nil {
-			reply = session.describePanic(problem)
+			reply = []byte(`{"error":` + quote(describePanic(problem, session.current)) + "}")
 		}
 	}()
 	session.current = nil
@@ -73,15 +75,16 @@ func (session *session) answer(buffer, request []byte) (reply []byte) {
 	}
 }
 
-func (session *session) describePanic(problem any) []byte {
+// describePanic returns the message for a panic of the model, which was working on op unless that is nil.
+func describePanic(problem any, op *entry) string {
 	text, isMisuse := problem.(misuse)
 	if !isMisuse {
 		text = misuse(fmt.Sprintf("the model panicked: %v\n%s", problem, debug.Stack()))
 	}
-	if op := session.current; op != nil {
+	if op != nil {
 		text += misuse(fmt.Sprintf("\nInput: %.500s\nOutput: %.500s", describe(op.Input), describe(op.Output)))
 	}
-	return []byte(`{"error":` + quote(string(text)) + "}")
+	return string(text)
 }
 
 func (session *session) other(line []byte) []byte {
@@ -148,7 +151,7 @@ func (session *session) step(reply, request []byte) []byte {
 		op := session.operations[id]
 		session.current, unverified = op, from
 		isPossible, next := session.model.StepContext(session.ctx, numbers.states[from].state, op.Input, op.Output)
-		if session.canGiveUp && session.ctx.Err() != nil {
+		if hasEnded(session.stop) {
 			panic(misuse("the timeout ran out"))
 		}
 		to := from
@@ -168,7 +171,7 @@ func (session *session) step(reply, request []byte) []byte {
 
 func (session *session) verify(state int32) {
 	if state >= 0 && !session.numbers.isIntact(state) {
-		panic(misuse("a state was changed in place. Step must copy each map, slice or pointer's target before it changes it"))
+		panic(changedInPlace)
 	}
 }
 

@@ -19,7 +19,7 @@ const (
 	modelSocket = "./model"
 )
 
-// task is a history to check with `labrys`.
+// task is a history to check.
 type task struct {
 	model       Model
 	parts       [][]*entry
@@ -32,7 +32,7 @@ type task struct {
 
 type verdict struct {
 	result CheckResult
-	// What `labrys check` printed.
+	// The counterexample, or why there is no verdict.
 	text        string
 	invalidPart int
 	// The linearization of each valid partition, if they were asked for.
@@ -68,12 +68,14 @@ func deadlineAfter(timeout time.Duration) time.Time {
 	return time.Now().Add(timeout)
 }
 
-// decide returns the verdict. It checks again with every operation required if the search left out one that cannot come last.
-func (task task) decide() (verdict, error) {
-	ctx, cancel := context.WithDeadline(context.Background(), task.deadline)
+// ask returns the verdict of `labrys`, which is killed when needed ends. It checks again with every operation required if the search
+// left out one that cannot come last.
+func (task task) ask(needed context.Context) (verdict, error) {
+	ctx, cancel := context.WithDeadline(needed, task.deadline)
 	defer cancel()
+	task.parts = classified(task.parts)
 	for {
-		found, err := task.run(ctx)
+		found, err := task.run(needed, ctx)
 		if err != nil {
 			return found, err
 		}
@@ -128,11 +130,11 @@ func (task task) accepts(ctx context.Context, order []*entry) (isPossible bool) 
 	return true
 }
 
-// run runs `labrys check` once, and serves the model to it.
-func (task task) run(ctx context.Context) (verdict, error) {
+// run runs `labrys check` once, and serves the model to it. The steps get ctx. The program may outlive that, to draw the timeline.
+func (task task) run(needed, ctx context.Context) (verdict, error) {
 	program, err := exec.LookPath("labrys")
 	if err != nil {
-		return verdict{}, fmt.Errorf("labrys: the check needs the program `labrys` in PATH (%w). "+
+		return verdict{}, fmt.Errorf("labrys: timelines and short counterexamples need the program `labrys` in PATH (%w). "+
 			"To install it, run `cargo install --locked --path .` in a clone of Labrys", err)
 	}
 	directory, err := os.MkdirTemp(socketDirectory(), "labrys-")
@@ -154,11 +156,14 @@ func (task task) run(ctx context.Context) (verdict, error) {
 		return verdict{}, err
 	}
 	defer listener.Close()
-	canGiveUp := task.model.StepContext != nil
-	go serve(listener, session{ctx: ctx, model: &model, canGiveUp: canGiveUp, operations: byIndex})
+	stop := needed.Done()
+	if task.model.StepContext != nil {
+		stop = ctx.Done()
+	}
+	go serve(listener, session{ctx: ctx, model: &model, stop: stop, operations: byIndex})
 
 	var text strings.Builder
-	command := exec.Command(program, task.arguments()...)
+	command := exec.CommandContext(needed, program, task.arguments()...)
 	command.Dir, command.Stderr = directory, &text
 	output, err := command.Output()
 	switch code := command.ProcessState.ExitCode(); {
@@ -166,7 +171,7 @@ func (task task) run(ctx context.Context) (verdict, error) {
 		return task.parse(output, text.String(), byIndex)
 	case code == 2 && isEmpty(task.parts):
 		return verdict{result: Ok}, nil
-	case code == 2 || canGiveUp && ctx.Err() != nil:
+	case code == 2 || hasEnded(stop):
 		return verdict{result: Unknown, text: withoutFiles(text.String())}, nil
 	default:
 		message := strings.Replace(text.String(), historyFile+": "+modelSocket+" failed: ", "", 1)

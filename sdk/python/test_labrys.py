@@ -4,6 +4,7 @@ import collections
 import contextlib
 import dataclasses
 import io
+import json
 import os
 import pathlib
 import subprocess
@@ -287,6 +288,19 @@ class Models(unittest.TestCase):
 
         with self.assertRaisesRegex(labrys.Error, r"(?s)Broken failed on #0.*test_labrys.py.*no field 'version'"):
             check([Op("put")], Broken)
+
+
+class Clients(unittest.TestCase):
+    def error_of(self, statement):
+        program = f"import json, labrys, struct\ndef execute(op): {statement}\nlabrys.client(execute, reads=['read'])"
+        request = json.dumps({"id": 1, "f": "read", "value": None, "process": 0, "timeout_ms": 1000})
+        ended = subprocess.run([sys.executable, "-c", program], input=request, capture_output=True, text=True, cwd=pathlib.Path(__file__).parent)
+        return json.loads(ended.stdout)["error"]
+
+    def test_an_empty_reply_is_not_taken_for_a_closed_connection(self):
+        for parse in ["json.loads('')", "json.loads(b' ')", "int(b'')", "float('')", "a, b = ''.split()", "struct.unpack('q', b'')"]:
+            self.assertEqual(self.error_of(parse)[0], "client-bug", parse)
+        self.assertEqual(self.error_of("raise ConnectionError('closed')"), "ConnectionError: closed")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 //! The options of `check` and `convert` that say how to read a file.
 
-use labrys_history::{OrderBy, Outcome, ReadOptions, is_field_name};
+use labrys_checker::models_with_field;
+use labrys_history::{OrderBy, Outcome, ReadOptions, TRANSACTION_ORDER, is_field_name};
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Reading the file")]
@@ -14,7 +15,7 @@ pub struct Reading {
     /// result is unknown [default: check both ways]
     #[arg(long, value_name = "record|time", value_parser = order, hide_short_help = true)]
     order_by: Option<OrderBy>,
-    /// Read the file's field NAME as a standard field, e.g. request.k=key or t0=start_ms; repeatable
+    /// Read the file's field NAME as a standard field or a model's, e.g. request.k=key or t0=start_ms; repeatable
     #[arg(long, value_name = "NAME=FIELD", value_parser = field, hide_short_help = true)]
     field: Vec<(String, String)>,
     /// Declare that a field does not affect the verdict: a name, '*' for all that are not standard, F:value for the argument of the
@@ -25,7 +26,7 @@ pub struct Reading {
     #[arg(long, value_name = "NAME=FUNCTION", value_parser = pair, hide_short_help = true)]
     function: Vec<(String, String)>,
     /// Read a type, status or error with exactly this TEXT as invoke, return, ok, fail (no effect), info (unknown effect), not-found or
-    /// precondition-failed. '*' stands for all other statuses and errors; repeatable
+    /// precondition-failed. '*' stands for all other statuses and errors, and F:TEXT for a result of the function F; repeatable
     #[arg(long, value_name = "TEXT=OUTCOME", value_parser = outcome, hide_short_help = true, allow_hyphen_values = true)]
     outcome: Vec<(String, Outcome)>,
 }
@@ -58,10 +59,10 @@ fn pair(text: &str) -> Result<(String, String), String> {
 fn field(text: &str) -> Result<(String, String), String> {
     let (from, to) = pair(text)?;
     let names = || labrys_history::field_names().map(|names| names[0]).collect::<Vec<_>>().join(", ");
-    if is_field_name(&to) {
+    if is_field_name(&to) || to == TRANSACTION_ORDER || models_with_field(&to).next().is_some() {
         Ok((from, to))
     } else {
-        Err(format!("`{to}` is not a standard field. Use one of {}", names()))
+        Err(format!("`{to}` is not a standard field. Use one of {}, or a field of a model", names()))
     }
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use labrys_checker::Context;
 use labrys_checker::spec::{CheckSpec, NilRead};
 use labrys_checker::verdict::Validity;
+use labrys_checker::{Context, ModelId};
 use labrys_history::{ReadOptions, read_bytes};
 use labrys_seed::Seed;
 
@@ -39,7 +39,7 @@ pub struct Case<'s> {
     /// How to generate this case again.
     origin: String,
     draw: Draw,
-    history: History,
+    pub history: History,
     findings: &'s mut Findings,
 }
 
@@ -79,12 +79,14 @@ fn report_absence_as_error(history: &mut History) {
     for operation in &mut history.operations {
         if matches!(operation.call.f, "read" | "get") && operation.outcome == Outcome::of(Data::Nil) {
             operation.outcome = Outcome::NOT_FOUND;
+            // The oracle does not know this spelling.
+            history.oracle = None;
         }
     }
 }
 
 /// Returns the exit code of `labrys check` for a file with `text`.
-fn exit_code(text: &str, spec: &CheckSpec) -> i32 {
+pub fn exit_code(text: &str, spec: &CheckSpec) -> i32 {
     let Ok(read) = read_bytes(text.as_bytes(), "history", &spec.read) else { return USAGE };
     let verdict = labrys_checker::check(&read.history.timed_from_start(), spec, &Context::default());
     verdict.map_or(USAGE, |verdict| match verdict.validity {
@@ -138,7 +140,7 @@ impl<'s> Case<'s> {
     }
 
     /// Returns the styles that can hold the history.
-    fn styles(&self) -> Vec<Style> {
+    pub fn styles(&self) -> Vec<Style> {
         let can_hold = |style: &Style| {
             style.can_hold(&self.history) && (self.draw.start.is_empty() || !style.is_by_session())
         };
@@ -164,7 +166,7 @@ impl<'s> Case<'s> {
         words(&["--initial", &value])
     }
 
-    fn expected_code(&self, style: Style) -> i32 {
+    pub fn expected_code(&self, style: Style) -> i32 {
         if self.subject.needs_times && !style.has_times() { USAGE } else { code_of(self.history.is_valid) }
     }
 
@@ -201,25 +203,31 @@ impl<'s> Case<'s> {
         }
     }
 
+    /// Returns options that leave nothing open.
+    pub fn spec(&self, style: Style) -> CheckSpec {
+        let has_pairs = self.has_keys() && style.has_keys_in_values();
+        CheckSpec {
+            model: Some(self.subject.model.name().to_owned()),
+            consistency: self.subject.level.map(str::to_owned),
+            initial: self.initial_option(style).pop(),
+            nil_read: Some(NilRead::Absent),
+            finished: Some(true),
+            read: ReadOptions {
+                independent: Some(has_pairs),
+                model_fields: self.subject.model.declaration().fields,
+                ..ReadOptions::default()
+            },
+            ..CheckSpec::default()
+        }
+    }
+
     /// Writes the history in every style that can hold it, and checks it with options that leave nothing open. This calls the functions
     /// that `labrys check` calls, because starting the program takes twenty times as long as the check.
     pub fn check_in_every_style(&mut self) {
         self.cover_history();
         for style in self.styles() {
             self.cover("style", style);
-            let has_pairs = self.has_keys() && style.has_keys_in_values();
-            let spec = CheckSpec {
-                model: Some(self.subject.model.name().to_owned()),
-                consistency: self.subject.level.map(str::to_owned),
-                initial: self.initial_option(style).pop(),
-                nil_read: Some(NilRead::Absent),
-                read: ReadOptions {
-                    independent: Some(has_pairs),
-                    model_fields: self.subject.model.declaration().fields,
-                    ..ReadOptions::default()
-                },
-                ..CheckSpec::default()
-            };
+            let spec = self.spec(style);
             let (path, text) = (
                 format!("{style:?}.{}", style.extension()),
                 style.text(&style.records(&self.history.operations)),
@@ -270,6 +278,10 @@ impl<'s> Case<'s> {
             excuses.refusals.push(words(remedy));
         }
         arguments.extend(self.level_option());
+        // Nothing else in these histories shows that their last reads are final.
+        if matches!(self.subject.model, ModelId::SetFull | ModelId::RecordAppend | ModelId::TotalQueue) {
+            arguments.push("--finished".to_owned());
+        }
         self.state_model(&mut arguments, &mut excuses);
         self.state_initial(style, &mut arguments, &mut excuses);
         self.state_keys(style, &mut arguments, &mut excuses);

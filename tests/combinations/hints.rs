@@ -78,3 +78,22 @@ fn each_hint_does_what_it_announces() {
     let failures: Vec<String> = HINTS.iter().filter_map(failure).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
+
+#[test]
+fn a_whole_command_is_printed_only_if_all_meanings_give_one_verdict() {
+    for (history, code) in [
+        ("0,write,1,,ok; 0,write,2,,ok; 1,read,,1,ok; 1,read,,,gone", Some(INVALID)),
+        ("1,read,,,gone; 0,write,1,,ok; 1,read,,1,ok", Some(0)),
+        ("0,write,1,,ok; 1,read,,1,ok; 1,read,,,gone", None),
+        ("0,write,1,,ok; 0,write,2,7,ok; 1,read,,2,ok", None),
+        ("client,op,key,value,txn,start,end\n0,write,x,1,7,0,1\n0,read,x,1,7,2,3\n", None),
+    ] {
+        let user = User::with(&Files::from([("history".to_owned(), file(history).into())]));
+        let answer = user.check(vec!["history".to_owned()]);
+        answer.expect_code(USAGE).unwrap();
+        let commands = answer.proposals().into_iter().filter(|proposal| proposal.is_complete);
+        let codes: Vec<i32> =
+            commands.map(|command| user.check(command.arguments).finished.code.unwrap()).collect();
+        assert_eq!(codes, Vec::from_iter(code), "{}", answer.complaint(history));
+    }
+}

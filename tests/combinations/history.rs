@@ -95,6 +95,8 @@ pub struct History {
     pub needs_real_time: bool,
     /// Whether a checker that is nearly right could get this history wrong. Such histories are preferred.
     pub is_telling: bool,
+    /// Returns whether other operations are valid from the same initial state. `None` if the generator cannot decide that.
+    pub oracle: Option<Box<dyn Fn(&[Operation]) -> bool>>,
 }
 
 /// The state before the first operation, and what the command says about it.

@@ -4,12 +4,17 @@ use crate::data::Data;
 use crate::history::{Call, Draw, History, Operation, Outcome, Start, Timeline};
 
 /// The reference implementation of a model. A value is a state.
-pub trait Object: Clone {
+pub trait Object: Clone + 'static {
     /// Whether one object holds all keys. Otherwise each key is an independent object.
     const HOLDS_KEYS: bool = false;
 
     /// Functions that count as having no effect if their outcome is unknown.
     const LOST_IF_UNKNOWN: &[&str] = &[];
+
+    /// Returns whether the model allows only the [answers](Object::answers) of this object.
+    fn is_exact(&self) -> bool {
+        true
+    }
 
     /// Returns a call that a client might make in this state.
     fn call(&self, process: usize, draw: &mut Draw) -> Call;
@@ -127,12 +132,16 @@ impl<O: Object> System<O> {
     }
 
     /// Returns whether the operations on each object are linearizable from one of the states that `starts` returns for it.
-    fn is_valid_from(&self, starts: impl Fn(&Replica<O>, &[&Operation]) -> Vec<O>) -> bool {
+    fn is_valid_from(
+        &self,
+        all: &[Operation],
+        starts: impl Fn(&Replica<O>, &[&Operation]) -> Vec<O>,
+    ) -> bool {
         self.replicas.iter().all(|replica| {
             let is_relevant = |operation: &&Operation| {
                 (O::HOLDS_KEYS || operation.call.key == replica.key) && operation.outcome != Outcome::Failed
             };
-            let operations: Vec<&Operation> = self.timeline.operations.iter().filter(is_relevant).collect();
+            let operations: Vec<&Operation> = all.iter().filter(is_relevant).collect();
             starts(replica, &operations).iter().any(|state| is_linearizable(state, &operations))
         })
     }
@@ -179,7 +188,9 @@ pub fn generate<O: Object>(empty: O, draw: &mut Draw) -> Option<History> {
             draw.pick(&[Bug::Stale, Bug::Stale, Bug::Phantom, Bug::Lost, Bug::Repeated, Bug::FalseFailure]);
         system.serve((has_bug && position == buggy).then_some(bug), draw);
     }
-    let from_actual = system.is_valid_from(|replica, _| vec![replica.states[0].clone()]);
+    let all = &system.timeline.operations;
+    let actual = |replica: &Replica<O>, _: &[&Operation]| vec![replica.states[0].clone()];
+    let from_actual = system.is_valid_from(all, actual);
     assert!(
         from_actual || has_bug,
         "the oracle rejects a correct history: {:#?}",
@@ -188,16 +199,21 @@ pub fn generate<O: Object>(empty: O, draw: &mut Draw) -> Option<History> {
     if from_actual && !draw.is_valid {
         return None;
     }
-    let from_empty = system.is_valid_from(|_, _| vec![system.empty.clone()]);
+    let from_empty = system.is_valid_from(all, |_, _| vec![system.empty.clone()]);
     let from_any = from_empty
         || from_actual
-        || system.is_valid_from(|_, operations| system.empty.initial_states(operations));
+        || system.is_valid_from(all, |_, operations| system.empty.initial_states(operations));
     Some(History {
         is_valid: if draw.start.is_hidden() { from_any } else { from_actual },
         depends_on_initial: from_any && !from_empty,
         needs_real_time: true,
         is_telling: draw.start.is_empty() || !draw.is_valid || !from_empty,
-        initial: system.initial,
-        operations: system.timeline.operations,
+        initial: system.initial.clone(),
+        operations: all.clone(),
+        oracle: if system.empty.is_exact() && !draw.start.is_hidden() {
+            Some(Box::new(move |all| system.is_valid_from(all, actual)))
+        } else {
+            None
+        },
     })
 }

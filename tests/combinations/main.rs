@@ -8,6 +8,7 @@
 //! | `writers`, `habits` | formats, non-standard names, and directories |
 //! | `case` | the commands for one history, and the questions that Labrys may ask before it gives a verdict |
 //! | `user`, `hints` | run the commands that Labrys proposes |
+//! | `properties` | four more tests, which edit these histories and those of the corpus |
 //!
 //! `LABRYS_COMBINATIONS=N` multiplies the number of histories by N. A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the
 //! subject and the seed of its history. With that variable, only this history is checked.
@@ -22,6 +23,7 @@ mod hints;
 mod history;
 mod linearizable;
 mod objects;
+mod properties;
 mod sessions;
 mod table;
 mod transactions;
@@ -30,6 +32,7 @@ mod workloads;
 mod writers;
 
 use std::fmt::Debug;
+use std::ops::Range;
 use std::sync::Mutex;
 use std::{env, thread};
 
@@ -67,6 +70,23 @@ const ADVICE: &[&str] = &[
     "weaker guarantee",
     "weaker isolation level",
 ];
+
+fn scale() -> usize {
+    env::var("LABRYS_COMBINATIONS").map_or(1, |scale| scale.parse().expect("a number"))
+}
+
+fn only() -> Option<String> {
+    env::var("LABRYS_COMBINATION").ok()
+}
+
+/// Returns the seeds of the histories of `subject`: `count` of them, unless the environment says otherwise.
+fn seeds(subject: &Subject, count: usize) -> Range<usize> {
+    match only().as_deref().map(|only| only.split_once('/').unwrap_or((only, ""))) {
+        Some((name, _)) if name != subject.name() => 0..0,
+        Some((_, seed)) if let Ok(seed) = seed.parse::<usize>() => seed..seed + 1,
+        Some(_) | None => 0..count * scale(),
+    }
+}
 
 /// Generates and checks one history of `subject`. Consecutive seeds take turns with the verdicts and the starts.
 fn check(subject: &Subject, seed: usize, findings: &mut Findings) {
@@ -139,18 +159,12 @@ fn gaps(subjects: &[Subject], findings: &Findings) -> Vec<String> {
 
 #[test]
 fn every_combination_gets_the_verdict_of_the_oracle() {
-    let scale: usize = env::var("LABRYS_COMBINATIONS").map_or(1, |scale| scale.parse().expect("a number"));
-    let only = env::var("LABRYS_COMBINATION").ok();
+    let only = only();
     let subjects: Vec<Subject> = table::models().into_iter().chain(table::levels()).collect();
     let mut histories = Vec::new();
     for subject in &subjects {
-        let count = scale * if subject.level.is_none() { HISTORIES_PER_MODEL } else { HISTORIES_PER_LEVEL };
-        let seeds = match only.as_deref().map(|only| only.split_once('/').unwrap_or((only, ""))) {
-            Some((name, _)) if name != subject.name() => 0..0,
-            Some((_, seed)) if let Ok(seed) = seed.parse::<usize>() => seed..seed + 1,
-            Some(_) | None => 0..count,
-        };
-        histories.extend(seeds.map(|seed| (subject, seed)));
+        let count = if subject.level.is_none() { HISTORIES_PER_MODEL } else { HISTORIES_PER_LEVEL };
+        histories.extend(seeds(subject, count).map(|seed| (subject, seed)));
     }
     assert!(!histories.is_empty(), "there is no subject {only:?}");
     let findings = check_all(&histories);

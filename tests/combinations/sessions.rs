@@ -95,5 +95,6 @@ pub fn generate(guarantee: Guarantee, draw: &mut Draw) -> Option<History> {
         depends_on_initial: is_valid && !is_empty,
         needs_real_time: false,
         is_telling: true,
+        oracle: None,
     })
 }

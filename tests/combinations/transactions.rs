@@ -353,6 +353,7 @@ impl Database {
             depends_on_initial: is_valid && !draw.start.is_empty(),
             needs_real_time: false,
             is_telling: true,
+            oracle: None,
         })
     }
 }

@@ -77,7 +77,7 @@ fn options_in(message: &str) -> Vec<Words> {
 pub struct Proposal {
     pub arguments: Words,
     /// Whether Labrys printed the whole command, and so promised that it is accepted. A single option may lead to a further question.
-    is_complete: bool,
+    pub is_complete: bool,
 }
 
 /// A finished `labrys check --json`.
@@ -108,6 +108,25 @@ impl Answer {
             (arguments_of(reading["command"].as_str().unwrap()), code_of_validity(&reading["validity"]))
         };
         readings.into_iter().flatten().map(reading).collect()
+    }
+
+    /// Returns whether a refusal lists `option` among the meanings of something in the file.
+    fn offers(&self, option: &[String]) -> bool {
+        let ([flag, value], message) = (option, &self.finished.stderr) else { return false };
+        let (name, meaning) = value.split_once('=').unwrap_or((value, ""));
+        let mut rows = message.lines().filter_map(|line| line.strip_prefix("    ")?.split_once("  "));
+        rows.any(|(offered, description)| {
+            let mut offered = offered.to_owned();
+            if message.contains(&format!("`{name}` is ")) {
+                offered = offered.replace("NAME", name);
+            }
+            if let Some((placeholder, choices)) = description.trim().split_once(" is one of: ")
+                && choices.split(", ").any(|choice| choice == meaning)
+            {
+                offered = offered.replace(placeholder, meaning);
+            }
+            offered == format!("{flag} {value}")
+        })
     }
 
     /// Returns the commands that the output lists. If there are none, returns this command with each option that the output mentions.
@@ -187,6 +206,9 @@ impl User {
         loop {
             let options = match answer.finished.code {
                 Some(UNKNOWN) => self.choose_reading(&answer, &excuses.readings, code)?,
+                Some(USAGE) if answer.finished.stderr.contains("what your program meant") => {
+                    self.choose_meanings(&answer, &excuses.refusals, code)?
+                }
                 Some(USAGE) => self.take_proposal(&answer, &excuses.refusals)?,
                 _ => {
                     answer.expect_code(code)?;
@@ -226,6 +248,24 @@ impl User {
         }
         self.followed.extend(answers.iter().map(|option| format!("reading {}", name_of(option))));
         Ok(answers)
+    }
+
+    /// Returns the true ones of the meanings that a refusal lists. If it also has a whole command, that must give the right verdict.
+    fn choose_meanings(
+        &mut self,
+        answer: &Answer,
+        excuses: &[Words],
+        code: i32,
+    ) -> Result<Vec<Words>, Complaint> {
+        for proposal in answer.proposals().into_iter().filter(|proposal| proposal.is_complete) {
+            self.check(proposal.arguments).expect_code(code)?;
+        }
+        let chosen: Vec<Words> = excuses.iter().filter(|excuse| answer.offers(excuse)).cloned().collect();
+        if chosen.is_empty() {
+            return Err(answer.complaint(&format!("expected one of the meanings {excuses:?}")));
+        }
+        self.followed.extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
+        Ok(chosen)
     }
 
     /// Tries every proposal of a refusal. Returns the options of the one that is true of the history.

@@ -18,6 +18,7 @@ fn history(timeline: Timeline, initial: Data, draw: &Draw) -> Option<History> {
         depends_on_initial: draw.is_valid && !draw.start.is_empty(),
         needs_real_time: true,
         is_telling: true,
+        oracle: None,
     })
 }
 

@@ -77,8 +77,8 @@ fn an_interrupted_simulated_run_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
     let child = spawn(directory.path(), &format!("sim {ENDLESS}"));
     wait_for_file(&directory.path().join("labrys-runs/latest/test.toml"));
-    let reason = ["interrupted by SIGTERM"];
-    interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&reason);
+    // The signal may come before or after the harness inside has started, and only the one outside knows its name.
+    interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted"]);
 
     let child = spawn(directory.path(), &format!("sim {ENDLESS}"));
     eventually(60, "operations are recorded inside the simulator", || {

@@ -276,7 +276,7 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
     for (mistake, reason) in [
         ("replies.owner({})", Some("KeyError: 'owner' at replies.py:1")),
         ("json.loads('[1, garbage')", Some("(char 4) at client.py:2")),
-        ("json.loads('')", None),
+        ("json.loads('')", Some("(char 0) at client.py:2")),
     ] {
         let client = format!(
             "import json, labrys, replies\nlabrys.client(lambda op: {mistake} if op.key == 3 else 1)\n"

@@ -47,6 +47,10 @@ pub struct Function {
     pub argument: Argument,
     /// The result that the model reads.
     pub result: Returns,
+    /// The extra fields of the invocation that a model of linearizability reads.
+    pub given: &'static [&'static str],
+    /// The extra fields of the completion that it reads.
+    pub returned: &'static [&'static str],
 }
 
 /// The argument of a function.
@@ -242,7 +246,17 @@ impl Function {
     /// Creates a function. `names` is its name, followed by its aliases.
     #[must_use]
     pub const fn new(names: &'static [&'static str], argument: Argument, result: Returns) -> Function {
-        Function { names, argument, result }
+        Function { names, argument, result, given: &[], returned: &[] }
+    }
+
+    /// Sets the extra fields of the invocation and of the completion. All must be in [`Declaration::fields`].
+    #[must_use]
+    pub const fn with_fields(
+        self,
+        given: &'static [&'static str],
+        returned: &'static [&'static str],
+    ) -> Function {
+        Function { given, returned, ..self }
     }
 
     /// Creates a function that takes no argument and returns a value.

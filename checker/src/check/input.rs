@@ -7,8 +7,9 @@ use super::detection::Sample;
 use super::{CheckSpec, is_run, usage};
 use crate::builtin::catalog::declarations;
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Keys, Property, Returns, Time,
+    Argument, Declaration, Detection, Function, Keys, Property, Returns, Time, is_field,
 };
+use crate::builtin::models::field_in;
 use crate::run::invariants::Available;
 use crate::types::checker::CheckError;
 
@@ -46,6 +47,8 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     for operation in &operations {
         let problem = missing_key(operation, keyed, model)
             .or_else(|| ambiguous_failure(operation))
+            .or_else(|| late_argument(operation, model))
+            .or_else(|| misplaced_field(operation, model))
             .or_else(|| ignored_field(operation, &foreign, spec, model))
             .or_else(|| {
                 Some(Ignored::in_operation(operation, model)?.message(operation, model, &operations))
@@ -89,8 +92,8 @@ fn ambiguous_failure(operation: &Operation<'_>) -> Option<String> {
     })
 }
 
-/// Returns an error message if `operation` has a field that changes its meaning for one of the models `others`. Jepsen's formats allow any
-/// field as metadata, so their readers do not refuse it.
+/// Returns an error message if `operation` has a field that changes its meaning for one of the models `others`. A history that was
+/// converted, or built in memory, can have any field.
 fn ignored_field(
     operation: &Operation<'_>,
     others: &[&Declaration],
@@ -111,6 +114,55 @@ fn ignored_field(
             )
         })
     })
+}
+
+/// Returns an error message if the model would take an operation with an unknown outcome for one without an argument, although its
+/// completion has a value. A keyword there is an error code.
+fn late_argument(operation: &Operation<'_>, model: &Declaration) -> Option<String> {
+    let Completion::Info { value, .. } = operation.completion() else { return None };
+    let is_late = operation.value().is_nil() && !matches!(value, Value::Nil | Value::Keyword(_));
+    (is_late && model.function(operation.f())?.argument == Argument::Value).then(|| {
+        format!("only the completion of this {} has the value {value}. If that is its argument, record it in the invocation", operation.f())
+    })
+}
+
+/// Returns an error message if `operation` has one of the model's fields twice, or where the model does not read it: in another function,
+/// or in the other event. Either event may repeat a field of the other.
+fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<String> {
+    if model.fields.is_empty() || !matches!(model.property, Property::Linearizable { .. }) {
+        return None;
+    }
+    let (f, function) = (operation.f(), model.function(operation.f())?);
+    let invocation = ("invocation", operation.fields(), function.given);
+    let completion = ("completion", operation.result_fields(), function.returned);
+    for ((side, fields, read), (_, opposite, read_opposite)) in
+        [(invocation, completion), (completion, invocation)]
+    {
+        for (written, value) in fields {
+            let Some(name) = model.fields.iter().find(|name| is_field(written, name)) else { continue };
+            if fields.iter().any(|(twin, other)| is_field(twin, name) && other != value) {
+                return Some(format!(
+                    "the {side} of this {f} has two different values for the field `{name}`"
+                ));
+            }
+            let repeated = field_in(opposite, name);
+            // Go writes 0 for a field that is not set, but a condition that only the completion has can be 0 too.
+            let is_unset = field_in(fields, name).is_none()
+                || *value == Value::Bool(false)
+                || *value == Value::Int(0) && (repeated.is_some() || !function.given.contains(name));
+            let is_repeated = read_opposite.contains(name)
+                && (repeated == Some(value) || operation.completed_at().is_none());
+            if !(read.contains(name) || is_unset || is_repeated) {
+                return Some(format!(
+                    "the {side} of this {f} has the field `{written}`, which the model {} does not read there. If it means another of the \
+                     model's fields, map it with --field. If it has no effect, add {}. Otherwise write a model of your own (docs/models.md)",
+                    model.name,
+                    argument("ignore-field", &format!("{f}:{written}"))
+                ));
+            }
+        }
+    }
+    None
 }
 
 /// A part of an operation that a model would ignore.
@@ -169,9 +221,11 @@ fn reads_argument(function: &Function, operation: &Operation<'_>) -> bool {
     let argument = operation.value();
     // Go programs and CSV files write the empty string for an argument that is not set.
     let is_missing = argument.is_nil() || argument.as_text() == Some("") || operation.key() == Some(argument);
-    // Knossos copies the result of a read to its invocation. Without a result, a read constrains nothing.
+    // Knossos copies the result of a read to its invocation. Without a result, a read constrains nothing. The argument
+    // of a delete would be a condition.
     let is_result = || {
         function.result == Returns::Value
+            && operation.f() != "delete"
             && match operation.completion() {
                 Completion::Ok { value, .. } => value == argument,
                 Completion::Fail { .. } | Completion::Info { .. } => true,

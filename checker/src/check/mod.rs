@@ -45,6 +45,9 @@ pub use readings::joined_or_separate;
 /// transactions. Always examining all of them would take a third of the time of the check.
 const SAMPLED_TRANSACTIONS: usize = 10_000;
 
+/// The name of the check that the input has all that a verdict needs.
+const COMPLETE_INPUT: &str = "complete-input";
+
 /// Returns a `CheckSpec` with the model that the operations imply. All its other options are unset.
 ///
 /// # Errors
@@ -74,7 +77,11 @@ pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Resu
 
 /// A run reports every distinct anomaly, so that a known one cannot hide a new one.
 fn context_for<'c>(spec: &CheckSpec, context: &Context<'c>) -> Context<'c> {
-    Context { all: context.all || spec.run.is_some(), ..*context }
+    Context {
+        all: context.all || spec.run.is_some(),
+        finished: spec.finished.or(context.finished),
+        ..*context
+    }
 }
 
 fn check_sampled(
@@ -123,6 +130,12 @@ fn judge(
     if !has_operations(history) && !spec.allow_vacuous {
         return Ok((question, Verdict { spec, ..Verdict::of(Vec::new()) }));
     }
+    if history.source().lacks_clients && question.needs_clients(history) {
+        let reason = "this check needs to know which operations are those of one client, and the input does not say. Record a `client` \
+                      that has one operation in flight and is unique across files, or choose another --consistency or --model";
+        let check = CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason.to_owned(), Vec::new());
+        return Ok((question, Verdict { spec, ..Verdict::of(vec![check]) }));
+    }
     match readings::check(history, &spec, &question, context) {
         Err(CheckError::Model(error @ ModelError::UnknownFunction { .. })) if !question.is_run => {
             usage(format!("{error}. If the file has another name for one of these, map it with --function"))
@@ -156,7 +169,7 @@ fn complete(
     let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
     let others = others.check(history)?.checks;
     let gap = scope::gap(history, question)
-        .map(|reason| CheckVerdict::new("complete-input", Validity::Unknown, reason, Vec::new()));
+        .map(|reason| CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
     others.iter().chain(&gap).for_each(|check| readings::include(&mut verdict.readings, check));
     verdict.checks.extend(others);
     verdict.validity = verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);

@@ -129,6 +129,25 @@ impl Question {
         self.model().is_some_and(|model| model.keys != Keys::Independent)
     }
 
+    /// Returns whether the verdict depends on which operations are those of one client, beyond what real time implies.
+    pub fn needs_clients(&self, history: &History) -> bool {
+        let is = |model: ModelId| self.model() == Some(model.declaration());
+        match self.property() {
+            Some(Property::Sessions(_)) => true,
+            Some(Property::Isolation(_, level, assumption)) => {
+                level.orders_sessions() && !level.orders_by_real_time()
+                    || assumption == Assumption::SequentialKeys
+            }
+            Some(Property::Linearizable) if is(ModelId::ReentrantMutex) || is(ModelId::FencedLock) => {
+                history.operations().iter().any(|operation| operation.value().get("client").is_none())
+            }
+            Some(Property::Linearizable | Property::Workload) => {
+                is(ModelId::SessionRegister) || is(ModelId::Kafka)
+            }
+            None => false,
+        }
+    }
+
     /// Parses the initial state. If `text` is `None`, uses the initial value that the file declares, or else nil.
     pub fn initial(&self, history: &History, text: Option<&str>) -> Result<Initial, CheckError> {
         let Some(model) = self.model() else { return Ok(Initial::Value(Value::Nil)) };
@@ -376,7 +395,7 @@ fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckErr
             format!("cannot detect the model: {error}. Fix the history, or choose a model with --model")
         } else {
             format!(
-                "cannot detect the model: {error}. Map the functions to those of a model, e.g. --function fetch=read; `labrys check --help` lists the models"
+                "cannot detect the model: {error}. Map the functions to those of a model with --function; --help lists the models"
             )
         })
     })

@@ -20,6 +20,7 @@ use labrys_history::{Format, History, Notation, OrderBy, Value};
 use super::CheckConfig;
 use super::question::Question;
 use super::{CheckSpec, Compare, NilRead, rewrite};
+use crate::builtin::declaration::DataModel;
 use crate::builtin::inference::EarlierState;
 use crate::types::checker::{CheckError, Context};
 use crate::types::initial::Initial;
@@ -109,8 +110,11 @@ impl Readings<'_> {
         if self.is_invalid() && is_initial_open && self.relax_initial(&spec)? {
             (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
         }
-        let may_lack_results =
-            source.format.is_some_and(Format::is_jepsen) && !self.question.is_run && !is_empty(&initial);
+        // Knossos has no lists, and for Elle nil is the empty list.
+        let may_lack_results = source.format.is_some_and(Format::is_jepsen)
+            && !self.question.is_run
+            && !is_empty(&initial)
+            && self.question.model() != Some(DataModel::ListAppend.declaration());
         if self.is_invalid() && spec.nil_read.is_none() && may_lack_results && rewrite::has_nil_reads(history)
         {
             spec.nil_read = Some(NilRead::Any);

@@ -1,6 +1,6 @@
 //! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
 
-use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read};
+use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read, only_returns};
 use rustc_hash::FxHashSet;
 
 use super::question::{Question, keys_in_argument};
@@ -107,11 +107,16 @@ pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
     }
     let mut scalars = FxHashSet::from_iter([&Value::Nil]);
     client_events(history).for_each(|event| collect(&event.value, &mut scalars));
+    initial.values().into_iter().for_each(|value| collect(value, &mut scalars));
     // An empty string that is written, or is the initial value, is a value, not a way to spell nil.
     let empty = Value::from("");
     if initial.values().contains(&&empty)
-        || client_events(history)
-            .any(|event| event.kind == EventKind::Invoke && !is_read(&event.f) && event.value == empty)
+        || client_events(history).any(|event| {
+            event.kind == EventKind::Invoke
+                && !only_returns(&event.f)
+                && &*event.f != "delete"
+                && event.value == empty
+        })
     {
         scalars.retain(|value| **value != empty);
     }
@@ -127,12 +132,13 @@ fn appends_numbers_to_text(history: &History) -> bool {
         })
 }
 
-/// Replaces the scalars in `value` by their canonical forms. A string of digits becomes a number only if `has_numbers` is true.
+/// Replaces the scalars in `value` by their canonical forms. A string of digits becomes a number if `has_numbers` is true, and otherwise the reverse.
 pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
     let all = |elements: &[Value]| elements.iter().map(|element| loosen(element, has_numbers)).collect();
     match value {
         Value::Vector(elements) | Value::List(elements) => Value::Vector(all(elements)),
         Value::Set(elements) => Value::Set(all(elements)),
+        Value::Int(number) if !has_numbers => number.to_string().into(),
         _ => canonical(value)
             .filter(|form| has_numbers || !matches!(form, Value::Int(_) | Value::BigInt(_)))
             .unwrap_or_else(|| value.clone()),

@@ -19,17 +19,19 @@ const LISTED: usize = 3;
 /// Returns why the history cannot be called valid even if no violation is found.
 pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
     let needs_real_time = match question.judge {
-        Judge::BuiltIn(_, Property::Isolation(_, level, _)) => {
-            Level::named("strong-read-uncommitted").is_some_and(|weakest| level.included().contains(weakest))
-        }
+        Judge::BuiltIn(_, Property::Isolation(_, level, _)) => level.orders_by_real_time(),
         Judge::BuiltIn(_, Property::Sessions(_)) => false,
         Judge::BuiltIn(model, Property::Linearizable | Property::Workload) => {
             !matches!(model.time, Time::Ignored)
         }
         Judge::Own(..) => true,
     };
-    let level = if question.are_transactions { "strong-session-serializable" } else { "sequential" };
     let source = history.source();
+    let level = match (question.are_transactions, source.lacks_clients) {
+        (true, true) => "serializable",
+        (true, false) => "strong-session-serializable",
+        (false, _) => "sequential",
+    };
     source.omissions.first().cloned().or_else(|| {
         (source.lacks_real_time && needs_real_time).then(|| {
             format!("no violation was found, but the file has no real-time order. Check a level that needs none, e.g. --consistency {level}")

@@ -35,6 +35,8 @@ pub struct Context<'a> {
     /// Whether to include a linearization of each valid partition
     /// ([`crate::verdict::PartitionVerdict::linearization`]).
     pub linearization: bool,
+    /// Whether the test ran to its end, if something besides the history says so. [`crate::CheckSpec::finished`] overrides it.
+    pub finished: Option<bool>,
 }
 
 /// The history cannot be checked as requested. This is a usage error (exit code 254), not a violation.

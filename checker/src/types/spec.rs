@@ -30,6 +30,9 @@ pub struct CheckSpec {
     /// How keys and values are compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compare: Option<Compare>,
+    /// Whether the test ran to its end, so that its last reads are final even without the field `final`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finished: Option<bool>,
     /// How the file is read.
     #[serde(skip_serializing_if = "is_default")]
     pub read: ReadOptions,
@@ -134,6 +137,7 @@ impl CheckSpec {
         let options = options.into_iter().filter_map(|(option, value)| Some(argument(option, &value?)));
         options
             .chain(self.allow_vacuous.then(|| "--allow-vacuous".to_owned()))
+            .chain(self.finished.map(|finished| format!("--finished={finished}")))
             .chain(self.read.arguments())
             .collect()
     }

@@ -57,7 +57,8 @@ fn check_operations(name: &str, initial: impl Into<Initial>, ops: &[Op]) -> Chec
     };
     let events = (0..).zip(ends).map(event).collect();
     let history = History::from_validated(events).ordered_by(OrderBy::Time);
-    let config = CheckConfig::linearizable(name, initial).expect("a specification");
+    let mut config = CheckConfig::linearizable(name, initial).expect("a specification");
+    config.context.finished = Some(true);
     config.check(&history).unwrap_or_else(|error| panic!("{error}")).checks.remove(0)
 }
 

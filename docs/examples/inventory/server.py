@@ -36,9 +36,11 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         reply = execute(json.loads(body)) if address == primary else forward(body)
+        text = json.dumps(reply).encode()
         self.send_response(200)
+        self.send_header("Content-Length", str(len(text)))
         self.end_headers()
-        self.wfile.write(json.dumps(reply).encode())
+        self.wfile.write(text)
 
 
 ThreadingHTTPServer.request_queue_size = 128

@@ -14,7 +14,7 @@ pub enum TestbedKind {
     Netns,
     /// On remote machines, which --hosts lists; see docs/ssh.md
     Ssh,
-    /// In a cluster that is already running; select this testbed with --attach
+    /// In a cluster that is already running; `labrys test --attach` selects this testbed
     Attached,
     /// In the simulator, as with `labrys sim`
     Sim,

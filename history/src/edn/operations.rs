@@ -9,6 +9,7 @@ use crate::event::{process, unsigned};
 use crate::foreign::ForeignEvent;
 use crate::names::Names;
 use crate::parts::{Part, probable_starts, read_items};
+use crate::results::Places;
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
@@ -138,7 +139,7 @@ impl<'a> Operations<'a> {
             "process" => event.process = self.process()?,
             "index" => event.index = self.integer("an index: an integer")?,
             "time" => event.time = self.time()?,
-            "value" => event.value = self.parser.value(VALUE_DEPTH)?,
+            "value" => (event.value, event.places) = (self.parser.value(VALUE_DEPTH)?, Places::BOTH),
             "error" => event.error = Some(self.parser.value(MAX_DEPTH)?),
             "key" => event.key = Some(self.parser.value(MAX_DEPTH)?),
             field::INDEPENDENT => event.independent = self.parser.value(MAX_DEPTH)? == Value::Bool(true),

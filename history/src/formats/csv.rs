@@ -53,6 +53,7 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     check_quotes(&header, separator, start)?;
     let columns: Vec<Text> = header.iter().map(|name| without_colon(name).into()).collect();
     let (mut interpreter, mut row) = (Interpreter::default(), StringRecord::new());
+    reader.places.extend(interpreter.places(&columns, reader.options));
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);
         check_quotes(&row, separator, offset)?;
@@ -112,7 +113,9 @@ fn value(cell: &str) -> Value {
         "false" | "False" | "FALSE" => Some(Value::Bool(false)),
         _ if cell.starts_with(['[', '{', ':', '"']) || cell.starts_with("#{") => {
             let exact = with_exact_decimals(cell);
-            parse_value(&exact).or_else(|| edn(&exact))
+            // Python quotes the strings of a list with apostrophes.
+            let python = || if cell.contains('"') { None } else { parse_value(&exact.replace('\'', "\"")) };
+            parse_value(&exact).or_else(python).or_else(|| edn(&exact))
         }
         _ if is_lossy_decimal(cell) => None,
         // Exponents are not accepted, so that a hexadecimal ID such as 12e4 stays a string.

@@ -7,6 +7,7 @@ use crate::json::lines::{self, BadLine};
 use crate::json::objects::{self, Objects};
 use crate::names::Names;
 use crate::read::Reader;
+use crate::results::Places;
 
 pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "jsonl",
@@ -18,6 +19,9 @@ pub(super) static SPEC: FormatSpec = FormatSpec {
 
 fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let text = &reader.text[..reader.range.end];
+    if memchr::memmem::find(&text[reader.range.start..], br#""value""#).is_some() {
+        reader.places = Places::BOTH;
+    }
     let mut visible = text[reader.range.start..].iter().filter(|byte| !byte.is_ascii_whitespace());
     if visible.next() == Some(&b'[') && visible.next() == Some(&b'{') {
         return read_array(reader);

@@ -1,7 +1,6 @@
 //! The extra fields of events in EDN and in Labrys's own format.
 //!
-//! A field such as `result` means the same as in a JSON record. The remaining fields are metadata in EDN, and need an option in Labrys's
-//! format.
+//! A field such as `result` means the same as in a JSON record. The remaining fields need an option, except for Jepsen's own metadata.
 
 use super::field::Role;
 use super::{Binding, Content, Interpreter, Note, Others};
@@ -12,8 +11,26 @@ use crate::proposal::{Need, Proposal};
 use crate::times::Time;
 use crate::{Details, Event, EventKind, ReadOptions, Text, Value};
 
-/// Extra fields of Labrys's own format that are metadata, or that a checker reads.
-const KNOWN: [&str; 2] = [ORIGINAL_TIME, "transaction-order"];
+/// Extra fields that Labrys itself defines, in any format.
+pub(super) const KNOWN: [&str; 2] = [ORIGINAL_TIME, crate::TRANSACTION_ORDER];
+
+/// Extra fields that Jepsen and Maelstrom themselves add to operations.
+const JEPSEN: [&str; 9] = [
+    "debug",
+    "end-process?",
+    "exception",
+    "final?",
+    "latency",
+    "op-index",
+    "poll-ms",
+    "rebalance-log",
+    "seek-to-beginning?",
+];
+
+/// Returns whether a field is metadata in Jepsen's formats. What a client adds to an unsuccessful completion describes the error.
+pub(super) fn is_metadata(name: &str, kind: Option<EventKind>) -> bool {
+    JEPSEN.contains(&name) || matches!(kind, Some(EventKind::Fail | EventKind::Info))
+}
 
 /// What the events of a file have in common.
 #[derive(Clone, Copy)]
@@ -84,13 +101,14 @@ impl Interpreter {
         file: Extras,
         options: &ReadOptions,
     ) -> Result<bool, String> {
+        let is_metadata = file.others == Others::Metadata && is_metadata(name, Some(event.kind));
         let role = match self.binding(name, options) {
             _ if value.is_nil() || KNOWN.contains(&&**name) => return Ok(false),
             Binding::Standard(field) => field.role,
             Binding::Nested => return Ok(true),
-            Binding::Ignored | Binding::Kept => return Ok(false),
-            Binding::LikeKey => return Ok(file.others == Others::Refused || event.key.is_none()),
-            Binding::Unknown => return Ok(file.others == Others::Refused),
+            Binding::Ignored => return Ok(false),
+            Binding::Kept => return Ok(options.fields.contains_key(&**name)),
+            Binding::Unknown => return Ok(!is_metadata),
         };
         let has_no_result =
             matches!(event.value.as_sequence(), Some([_, Value::Nil])) || event.value.is_nil();
@@ -117,7 +135,12 @@ impl Interpreter {
             | Role::Amount => true,
             Role::Status | Role::Error | Role::Ok | Role::Found | Role::Unknown => true,
         };
-        if !is_meaningful && role != Role::Node && file.others == Others::Refused && !options.accepts(name) {
+        if !is_meaningful
+            && role != Role::Node
+            && !is_metadata
+            && !options.keep_fields
+            && !options.accepts(name)
+        {
             self.need(Need::new(
                 format!("the field `{}` means nothing in this format", visible(name)),
                 [Proposal::Ignore(name.to_string())],

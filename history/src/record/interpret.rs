@@ -1,7 +1,7 @@
 //! Turns the standard fields of a record into an event or an operation.
 
 use super::field::UNITS;
-use super::{Content, Field, Interpreter, Interval, Record, Role, guess};
+use super::{Content, Field, Interpreter, Interval, Record, Role, meanings};
 use crate::diagnostic::visible;
 use crate::event::unsigned;
 use crate::foreign::ForeignEvent;
@@ -9,6 +9,7 @@ use crate::functions::{argument_of, mapped, only_returns, standard, stores_argum
 use crate::normalize::NODE;
 use crate::options::argument;
 use crate::proposal::{Need, Proposal};
+use crate::results::{ARGUMENT, Places};
 use crate::times::{self, Time};
 use crate::{EventKind, Outcome, Process, ReadOptions, Text, Value, code, is_read};
 
@@ -50,6 +51,12 @@ impl Interpreter {
                 Some(named.or_else(|| unsigned(&name).map(Process::Client)).ok_or_else(expected)?);
         }
         let f = event.f.clone().unwrap_or_default();
+        let has_value = record.get(Role::Value).is_some();
+        event.places = Places {
+            argument: has_value,
+            result: record.get(Role::Result).is_some()
+                || has_value && outcome == Outcome::Ok && (only_returns(&f) || matches!(&*f, "" | "remove")),
+        };
         let argument = record.take_argument(&f);
         let result = record.take_result(&f, argument.as_ref(), &mut event)?;
         // A returned count that happens to equal the argument would be mistaken for an echo of the argument.
@@ -59,33 +66,40 @@ impl Interpreter {
             && returns_count(&f, argument.as_ref())
             && !(options.keep_fields || options.ignore_fields.contains(&format!("{f}:result")))
         {
-            self.need(guess::result(&f, count, options));
+            self.need(meanings::result(&f, count, options));
             return Ok(None);
         }
         event.extra.extend(record.take(Role::Node).map(|node| (NODE.into(), node)));
         event.extra.extend(std::mem::take(&mut record.extra).into_iter().chain(kept.iter().cloned()));
+        let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
+        let displaced =
+            (has_result && !options.literal).then(|| (ARGUMENT.into(), argument.clone().unwrap_or_default()));
         let content = if is_operation {
-            // The position of a whole operation in its file says nothing about real time.
-            if let Some(index) = record.take(Role::Index)
-                && options.literal
-            {
-                event.extra.push(("index".into(), index));
-            }
+            self.take_row_number(&mut record, &mut event, options);
             let Some((start, end)) = self.interval(&mut record)? else { return Ok(None) };
-            let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
             if end.is_none() && event.kind == Some(EventKind::Ok) && (states_outcome || has_result) {
                 return Err(
                     "expected the `end` of this operation, because it has a result or succeeded".to_owned()
                 );
             }
+            let mut given = std::mem::take(&mut record.given);
+            given.extend(event.extra.iter().cloned());
+            event.extra.extend(record.returned.drain(..).chain(displaced));
             // A read may have its result in `value`.
-            Content::Operation(if options.literal && (result.is_some() || !only_returns(&f)) {
-                event.value = result.unwrap_or_default();
-                Interval { argument: argument.unwrap_or_default(), completion: event, start, end }
+            let (argument, value) = if options.literal && (result.is_some() || !only_returns(&f)) {
+                (argument.unwrap_or_default(), result.unwrap_or_default())
             } else {
-                operation(event, argument, result, start, end)?
+                argument_and_result(&f, argument, result)?
+            };
+            Content::Operation(Interval {
+                argument,
+                given,
+                completion: ForeignEvent { value, ..event },
+                start,
+                end,
             })
         } else {
+            event.extra.extend(displaced);
             event.index = record.take(Role::Index).map(|index| index_of(&index)).transpose()?.flatten();
             event.time = record.take_time(Role::Time)?.map(|(time, _)| time);
             event.value = match (outcome, argument, result.filter(|result| !result.is_nil())) {
@@ -105,6 +119,20 @@ impl Interpreter {
         Ok(Some(content))
     }
 
+    /// Removes the index of a whole operation, which says nothing about real time. One that repeats is no row number, and may be a key.
+    fn take_row_number(&mut self, record: &mut Record, event: &mut ForeignEvent, options: &ReadOptions) {
+        let Some((name, _, index)) = record.standard[Role::Index as usize].take() else { return };
+        if options.literal {
+            event.extra.push(("index".into(), index));
+        } else if !self.seen.indices.insert(index) {
+            let problem =
+                format!("several operations have the same `{}`, so it does not number them", visible(&name));
+            let meanings =
+                [Proposal::Field(name.to_string(), "key".to_owned()), Proposal::Ignore(name.to_string())];
+            self.need(Need::new(problem, meanings));
+        }
+    }
+
     /// Notes a standard field that means nothing in its record, e.g. `from` in a read.
     fn note_unused(&mut self, name: &str, role: Role, value: &Value, f: &str, options: &ReadOptions) {
         // Other functions may need the field.
@@ -121,7 +149,8 @@ impl Interpreter {
     /// status although others of its function say `ok`, or a write has a null `expected` although other records omit that field.
     fn find_ambiguous_nulls(&mut self, record: &mut Record, f: &str, options: &ReadOptions) {
         let status = record.get(Role::Status);
-        let is_ok = status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok));
+        let is_ok = status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok))
+            || matches!(record.get(Role::Ok), Some(Value::Bool(true) | Value::Int(1)));
         let is_empty = |role: Role| record.get(role).is_none_or(|value| value.as_text() == Some(""));
         let is_blank = [Role::Type, Role::Status, Role::Error, Role::Ok, Role::Found, Role::Unknown]
             .into_iter()
@@ -135,7 +164,7 @@ impl Interpreter {
         } else if let Some(seen) = self.seen.statuses.get_mut(f) {
             *seen = (seen.0 || is_ok, seen.1 || is_blank);
             if *seen == (true, true) {
-                self.need(guess::outcome(&"".into(), f, false));
+                self.need(meanings::outcome(&"".into(), f, false));
             }
         } else {
             self.seen.statuses.insert(f.to_owned(), (is_ok, is_blank));
@@ -200,7 +229,7 @@ impl Interpreter {
                     [Proposal::Field(name.to_string(), "f".to_owned())],
                 )
             } else {
-                guess::outcome(kind, f, true)
+                meanings::outcome(kind, f, true)
             });
             return Ok(None);
         }
@@ -238,7 +267,7 @@ impl Interpreter {
                     let flag_outcome = || not_ok.as_ref().and_then(|flag| options.outcome(flag));
                     let any_outcome = || options.outcomes.get("*").copied();
                     let Some(outcome) = error_outcome.or_else(flag_outcome).or_else(any_outcome) else {
-                        self.need(guess::outcome(reason, f, false));
+                        self.need(meanings::outcome(reason, f, false));
                         return Ok(None);
                     };
                     outcome
@@ -281,16 +310,16 @@ impl Interpreter {
         if !(share_unit || start_has_unit && has_unit) {
             let (role, time) = if start_has_unit { (role, time) } else { (Role::Start, start) };
             let name = names[role as usize].as_deref().unwrap_or_default();
-            let guess = |unit: &str| Proposal::Field(name.to_owned(), format!("{}_{unit}", role.name()));
+            let in_unit = |unit: &str| Proposal::Field(name.to_owned(), format!("{}_{unit}", role.name()));
             // A Unix time shows its unit.
             let is_unix_time = |unit_ns: u64| {
                 role != Role::Duration && (1e18..4e18).contains(&(time.number() * unit_ns as f64))
             };
-            let guesses = match UNITS.iter().find(|(_, unit_ns)| is_unix_time(*unit_ns)) {
-                Some((unit, _)) => vec![guess(unit)],
-                None => ["ms", "us", "ns", "s"].map(guess).to_vec(),
+            let units = match UNITS.iter().find(|(_, unit_ns)| is_unix_time(*unit_ns)) {
+                Some((unit, _)) => vec![in_unit(unit)],
+                None => ["ms", "us", "ns", "s"].map(in_unit).to_vec(),
             };
-            self.need(Need::new(format!("the unit of `{}` is unknown", visible(name)), guesses));
+            self.need(Need::new(format!("the unit of `{}` is unknown", visible(name)), units));
             return Ok(None);
         }
         let end =
@@ -311,27 +340,22 @@ fn index_of(value: &Value) -> Result<Option<u64>, String> {
     index.ok_or_else(|| format!("expected an index: an integer, found {}", visible(value)))
 }
 
-/// Builds an operation. Without a `result`, the `value` serves as both the argument and the result.
-fn operation(
-    mut completion: ForeignEvent,
+/// Returns the values of an operation's two events. Without a `result`, the `value` serves as both.
+fn argument_and_result(
+    f: &str,
     argument: Option<Value>,
     result: Option<Value>,
-    start: Time,
-    end: Option<Time>,
-) -> Result<Interval, String> {
-    let f = completion.f.clone().unwrap_or_default();
-    if stores_argument(&f) && argument.is_none() {
+) -> Result<(Value, Value), String> {
+    if stores_argument(f) && argument.is_none() {
         return Err(format!("expected the `value` of this {f}"));
     }
     let argument = argument.unwrap_or_default();
-    let (argument, result) = match result.filter(|result| !result.is_nil()) {
+    Ok(match result.filter(|result| !result.is_nil()) {
         Some(result) => (argument, result),
-        None if only_returns(&f) || matches!(&*f, "" | "txn") => (argument_of(&f, &argument), argument),
-        None if &*f == "contains" || f.ends_with("-and-get") => (argument, Value::Nil),
+        None if only_returns(f) || matches!(f, "" | "txn") => (argument_of(f, &argument), argument),
+        None if f == "contains" || f.ends_with("-and-get") => (argument, Value::Nil),
         None => (argument.clone(), argument),
-    };
-    completion.value = result;
-    Ok(Interval { argument, completion, start, end })
+    })
 }
 
 impl Record {
@@ -396,7 +420,7 @@ impl Record {
         let result = self.take(Role::Result).or(contains);
         match &result {
             _ if !is_ok => {}
-            None if f == "contains" && self.get(Role::Start).is_some() => {
+            None if f == "contains" && self.get(Role::End).or(self.get(Role::Duration)).is_some() => {
                 return Err("expected the `result` of this contains: true or false".to_owned());
             }
             _ if f == "contains" => {}

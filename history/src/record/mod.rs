@@ -2,13 +2,13 @@
 //!
 //! A record is an event with a `type`, or a whole operation with a `start` and an `end`. Each field must have a standard name
 //! ([`field`]), be mapped to one, or be ignored by the user; each outcome must be a standard code or be mapped. Otherwise the file is
-//! refused, with the options that [`crate::proposal`] finds. A record whose fields are all ignored, such as a header, is skipped.
+//! refused, with [the meanings](crate::proposal) that it could have. A record whose fields are all ignored, such as a header, is skipped.
 
 mod extras;
 mod field;
-pub(crate) mod guess;
 mod interpret;
 mod intervals;
+pub(crate) mod meanings;
 mod survey;
 
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -18,13 +18,14 @@ use field::{Field, NAMES, Role};
 pub use field::{field_names, is_field_name};
 pub(crate) use intervals::{Interval, Overlap, to_events};
 use survey::Sighting;
-pub(crate) use survey::Survey;
+pub(crate) use survey::{Survey, describe_field};
 
 use crate::foreign::ForeignEvent;
-use crate::functions::{mapped, only_returns, stores_argument};
+use crate::functions::mapped;
 use crate::names::Names;
 use crate::proposal::Need;
-use crate::{Outcome, Process, ReadOptions, Text, Value, code};
+use crate::results::Places;
+use crate::{EventKind, Process, ReadOptions, Text, Value, code};
 
 /// The content of a record.
 pub(crate) enum Content {
@@ -51,7 +52,7 @@ pub(crate) struct Interpreted {
 /// How a format treats fields that are not standard.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Others {
-    /// They are metadata, as in Jepsen's formats, unless they may be the missing key.
+    /// They need an option, except for Jepsen's own metadata.
     Metadata,
     /// They need an option.
     Refused,
@@ -64,10 +65,8 @@ enum Binding {
     /// An object whose fields are mapped one by one.
     Nested,
     Ignored,
-    /// The model reads it, under the name that the format gives it.
+    /// The model reads it, under the name that the user or the format gives it.
     Kept,
-    /// It is not standard, and its name suggests a key. Dropping it would merge the objects that it tells apart.
-    LikeKey,
     Unknown,
 }
 
@@ -89,6 +88,8 @@ pub(crate) struct Interpreter {
 struct Seen {
     /// For each function: whether a record had the status `ok`, and whether one had no outcome at all.
     statuses: FxHashMap<String, (bool, bool)>,
+    /// The indices of whole operations.
+    indices: FxHashSet<Value>,
     no_expected: bool,
     /// `F:NAME` for the field `expected`, if that field was null in a write. Such a write may mean "only if the key is absent".
     null_expected: Option<String>,
@@ -99,6 +100,10 @@ struct Seen {
 struct Record {
     standard: [Option<(Text, Field, Value)>; NAMES.len()],
     extra: Vec<(Text, Value)>,
+    /// The extra fields of Porcupine's `Input`, which belong only to the invocation.
+    given: Vec<(Text, Value)>,
+    /// The extra fields of Porcupine's `Output`, which belong only to the completion.
+    returned: Vec<(Text, Value)>,
     unknown: Vec<(Text, Value)>,
 }
 
@@ -112,11 +117,22 @@ impl Interpreter {
         fields: Vec<(Text, Value)>,
         options: &ReadOptions,
     ) -> Result<Interpreted, String> {
-        // In Jepsen's own format, which elle-cli reads as JSON, extra fields are metadata.
+        // elle-cli reads Jepsen's own format as JSON.
         let is_jepsen = ["index", "time", "type", "process", "f"]
             .iter()
             .all(|known| fields.iter().any(|(name, _)| name == known));
         self.interpret_as(fields, if is_jepsen { Others::Metadata } else { Others::Refused }, options)
+    }
+
+    /// Returns what a table has columns for. A read may have its result in `value`.
+    pub(crate) fn places(&mut self, columns: &[Text], options: &ReadOptions) -> Places {
+        let mut has = |role: Role| {
+            columns.iter().any(
+                |name| matches!(self.binding(name, options), Binding::Standard(field) if field.role == role),
+            )
+        };
+        let argument = has(Role::Value);
+        Places { argument, result: has(Role::Result) || argument }
     }
 
     fn interpret_as(
@@ -127,10 +143,20 @@ impl Interpreter {
     ) -> Result<Interpreted, String> {
         let mut record = Record::default();
         for (name, value) in fields {
+            let (is_input, is_output) = (name.starts_with("Input."), name.starts_with("Output."));
+            let known = record.extra.len();
             self.add(&mut record, name, value, options)?;
+            if self.defaults.is_some() && (is_input || is_output) {
+                let side = if is_input { &mut record.given } else { &mut record.returned };
+                side.extend(record.extra.drain(known..));
+            }
         }
         if others == Others::Metadata {
-            self.set_metadata_aside(&mut record, options);
+            let is_fault = record.get(Role::Process).and_then(Value::as_name) == Some(Process::NEMESIS);
+            let kind = record.get(Role::Type).and_then(Value::as_name).and_then(EventKind::named);
+            record.extra.extend(
+                record.unknown.extract_if(.., |(name, _)| is_fault || extras::is_metadata(name, kind)),
+            );
         }
         let unknown = std::mem::take(&mut record.unknown);
         let sighting = (!unknown.is_empty()).then(|| record.sighting(options));
@@ -144,26 +170,13 @@ impl Interpreter {
         };
         let content = match sighting {
             Some(mut sighting) if !options.keep_fields || sighting.is_bare || content.is_err() => {
-                unknown.into_iter().for_each(|(name, value)| flatten(&name, value, &mut sighting.fields));
+                sighting.fields = unknown;
                 self.notes.push(Note::Unknown(Box::new(sighting)));
                 None
             }
             _ => content?,
         };
         Ok(Interpreted { content, notes: std::mem::take(&mut self.notes) })
-    }
-
-    /// Makes the non-standard fields of `record` extra fields, except those that may be the key of a client's operation.
-    fn set_metadata_aside(&mut self, record: &mut Record, options: &ReadOptions) {
-        let is_fault = record.get(Role::Process).and_then(Value::as_name) == Some(Process::NEMESIS);
-        let lacks_key = !is_fault && record.get(Role::Key).is_none();
-        for (name, value) in std::mem::take(&mut record.unknown) {
-            if lacks_key && matches!(self.binding(&name, options), Binding::LikeKey) {
-                record.unknown.push((name, value));
-            } else {
-                record.extra.push((name, value));
-            }
-        }
     }
 
     fn add(
@@ -186,10 +199,11 @@ impl Interpreter {
                 }
             }
             (Binding::Ignored, value) => record.extra.push((name, value)),
-            (Binding::Kept, value) => record.extra.push((self.names.intern(self.default_name(&name)), value)),
-            (Binding::Nested | Binding::LikeKey | Binding::Unknown, value) => {
-                record.unknown.push((name, value))
+            (Binding::Kept, value) => {
+                let name = options.fields.get(&*name).map_or(self.default_name(&name), String::as_str);
+                record.extra.push((self.names.intern(name), value));
             }
+            (Binding::Nested | Binding::Unknown, value) => record.unknown.push((name, value)),
         }
         Ok(())
     }
@@ -216,11 +230,9 @@ impl Interpreter {
                 Binding::Unknown
             }
             Some(field) => Binding::Standard(field),
-            None if options.accepts(name) => Binding::Ignored,
+            None if mapped.is_some() => Binding::Kept,
+            None if options.accepts(name) || extras::KNOWN.contains(&&**name) => Binding::Ignored,
             None if options.model_reads(default) => Binding::Kept,
-            None if !options.keep_fields && guess::look(name) == guess::Look::Like(Role::Key) => {
-                Binding::LikeKey
-            }
             None => Binding::Unknown,
         };
         self.bindings.insert(name.clone(), binding);
@@ -231,26 +243,6 @@ impl Interpreter {
         if self.needs.insert(need.clone()) {
             self.notes.push(Note::Need(need));
         }
-    }
-}
-
-/// Adds a field to `fields` or, if it is a small object, each of its fields. A key, an argument or a result stays whole, unless its own fields
-/// have telling names.
-fn flatten(path: &str, value: Value, fields: &mut Vec<(String, Value)>) {
-    const MAX_NESTED_FIELDS: usize = 8;
-    let is_data = || guess::roles(path).iter().any(|(role, _)| role.is_data() || *role == Role::Key);
-    let is_telling = |(inner, _): &(Value, Value)| !guess::roles(&code(inner)).is_empty();
-    match value {
-        Value::Map(entries)
-            if (1..=MAX_NESTED_FIELDS).contains(&entries.len())
-                && !path.contains('.')
-                && (!is_data() || entries.iter().any(is_telling)) =>
-        {
-            fields.extend(
-                entries.iter().map(|(inner, value)| (format!("{path}.{}", code(inner)), value.clone())),
-            );
-        }
-        value => fields.push((path.to_owned(), value)),
     }
 }
 
@@ -266,24 +258,11 @@ impl Record {
 
     /// Describes the standard fields for the survey.
     fn sighting(&self, options: &ReadOptions) -> Sighting {
-        let name = self.get(Role::F).map(code).unwrap_or_default();
-        let f = mapped(&name, options);
-        let is_invocation =
-            self.get(Role::Type).and_then(|kind| options.outcome(kind)).map(|kind| kind == Outcome::Invoke);
-        let is_event = self.get(Role::Start).is_none() && self.get(Role::Type).is_some();
-        let has_argument =
-            [Role::Value, Role::New, Role::To, Role::Amount].iter().any(|role| self.get(*role).is_some());
-        let mut sighting = Sighting {
-            is_bare: self.is_bare(options),
-            has_result: if is_event {
-                is_invocation == Some(false)
-            } else {
-                only_returns(f) || f == "contains"
-            },
-            lacks_argument: stores_argument(f) && !has_argument && (!is_event || is_invocation == Some(true)),
-            ..Sighting::default()
-        };
-        self.standard.iter().flatten().for_each(|(_, field, _)| sighting.roles.insert(field.role));
+        let f = self.get(Role::F).map(|name| mapped(&code(name), options).to_owned());
+        let mut sighting = Sighting { is_bare: self.is_bare(options), f, ..Sighting::default() };
+        for (_, field, _) in self.standard.iter().flatten().filter(|(.., value)| !value.is_nil()) {
+            sighting.roles.insert(field.role);
+        }
         sighting
     }
 

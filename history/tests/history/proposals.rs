@@ -1,6 +1,6 @@
 //! The options that are proposed for a refused file.
 
-use labrys_history::{Advice, Proposal, ReadError, ReadOptions, read_bytes};
+use labrys_history::{Advice, Need, Outcome, Proposal, ReadError, ReadOptions, read_bytes};
 
 use crate::support::{formatted_operations, read};
 
@@ -32,69 +32,63 @@ const EVENTS: &str = r#"{"process":1,"type":"invoke","f":"put","key":"a","value"
 {"process":1,"type":"invoke","f":"get","key":"b"}
 {"process":1,"type":"ok","f":"get","key":"b"}"#;
 
-/// Other names for the standard fields. `zz` gives no hint.
-const RENAMED: [(&str, &str); 8] = [
-    ("process", "p tid workerId conn_id zz"),
-    ("f", "cmd zz"),
-    ("key", "k objectName zz"),
-    ("value", "arg zz"),
-    ("result", "ret observed zz"),
-    ("type", "event zz"),
-    ("start", "t0 invokedAt begin"),
-    ("end", "t1 response_time"),
-];
-
-const HEADERS: [&str; 4] = [
-    "",
-    r#"{"name":"test 1","seed":4}"#,
-    r#"{"type":"header","clients":2}"#,
-    r#"{"config":{"nodes":3,"key":"a"}}"#,
-];
+const FIELDS: [&str; 8] = ["process", "f", "key", "value", "result", "type", "start", "end"];
 
 #[test]
-fn some_proposal_restores_a_renamed_history_and_none_ignores_its_fields() {
-    let renamings: Vec<(&str, &str)> = RENAMED
-        .iter()
-        .flat_map(|(standard, others)| others.split(' ').map(|other| (*standard, other)))
-        .collect();
-    let pairs = renamings.iter().flat_map(|a| renamings.iter().map(move |b| [*a, *b]));
-    let pairs = pairs.filter(|[a, b]| a == b || a.0 < b.0 && a.1 != b.1);
-    for (pair, header) in pairs.zip(HEADERS.iter().cycle()) {
-        for original in [OPERATIONS, EVENTS] {
-            let rename = |text: String, (from, to): &(&str, &str)| {
-                text.replace(&format!("\"{from}\":"), &format!("\"{to}\":"))
+fn one_screen_has_the_true_meaning_of_every_renamed_field() {
+    for original in [OPERATIONS, EVENTS] {
+        let fields: Vec<&str> =
+            FIELDS.into_iter().filter(|name| original.contains(&format!("\"{name}\":"))).collect();
+        for subset in 1..1 << fields.len() {
+            let renamed: Vec<usize> = (0..fields.len()).filter(|n| subset & (1 << n) != 0).collect();
+            let rename = |text: String, n: &usize| {
+                text.replace(&format!("\"{}\":", fields[*n]), &format!("\"z{n}\":"))
             };
-            let renamed = pair.iter().fold(original.to_owned(), rename);
-            if renamed == original {
-                continue;
-            }
-            let text = format!("{header}\n{}", renamed.replace('}', r#","trace":"x"}"#));
+            let text = renamed.iter().fold(original.to_owned(), rename);
             let advice = advice(&text);
-            let restored: Vec<_> =
-                advice.choices.iter().map(|options| operations_with(&text, options)).collect();
-            assert!(restored.contains(&formatted_operations(&read(original))), "{advice}\n{text}");
-            let is_ignored =
-                |name: &str| advice.choices.concat().contains(&Proposal::Ignore(name.to_owned()));
-            assert!(!pair.iter().any(|(_, name)| is_ignored(name)), "{advice}\n{text}");
+            let ([need], message) = (&advice.needs[..], advice.to_string()) else { panic!("{advice}") };
+            assert!(message.lines().count() <= 30 && !need.is_exhaustive(), "{message}");
+            let mut options = Vec::new();
+            for &n in &renamed {
+                let shown = if renamed.len() == 1 { format!("z{n}") } else { Need::ANY_NAME.to_owned() };
+                assert!(message.contains(&format!("`z{n}` is e.g. ")), "{message}");
+                assert!(need.meanings.contains(&Proposal::Field(shown, fields[n].to_owned())), "{message}");
+                options.push(Proposal::Field(format!("z{n}"), fields[n].to_owned()));
+            }
+            assert_eq!(operations_with(&text, &options), formatted_operations(&read(original)));
         }
     }
 }
 
 #[test]
-fn nested_fields_and_outcomes_are_mapped_in_one_proposal() {
-    let text =
-        r#"{"tid":3,"req":{"cmd":"put","k":"a","val":1},"trace":9,"error":"no such key","t0":0,"t1":1}"#;
-    let [options] = &advice(text).choices[..] else { panic!("{}", advice(text)) };
-    assert_eq!(operations_with(text, options), [r#"3 put "a" 1 -> fail"#]);
+fn the_name_of_a_field_or_an_outcome_does_not_affect_its_meanings() {
+    for addition in [r#","WORD":"t"}"#, r#","error":"WORD"}"#] {
+        let meanings = |word: &str| {
+            let text = OPERATIONS.replace('}', &addition.replace("WORD", word));
+            format!("{:?}", advice(&text).needs[0].meanings).replace(word, "WORD")
+        };
+        for word in ["trace_id", "table", "previous", "no such host", "done"] {
+            assert_eq!(meanings(word), meanings("zz"));
+        }
+    }
 }
 
 #[test]
-fn a_second_process_key_or_result_gets_no_proposal() {
-    for field in ["thread", "table", "previous"] {
-        let text = OPERATIONS.replace('}', &format!(r#","{field}":"t"}}"#));
-        let advice = advice(&text);
-        assert!(advice.choices.is_empty() && advice.to_string().contains("model of your own"), "{advice}");
+fn a_header_is_skipped_once_its_fields_are_ignored() {
+    for header in [r#"{"test":1}"#, r#"{"type":"header","test":2}"#, r#"{"test":{"nodes":3,"key":"a"}}"#] {
+        let (text, option) = (format!("{header}\n{OPERATIONS}"), Proposal::Ignore("test".to_owned()));
+        assert!(advice(&text).needs[0].meanings.contains(&option));
+        assert_eq!(operations_with(&text, &[option]), formatted_operations(&read(OPERATIONS)));
     }
+}
+
+#[test]
+fn the_parts_of_an_object_can_be_mapped() {
+    let text = r#"{"client":3,"req":{"cmd":"put","k":"a"},"value":1,"start":0,"end":1}"#;
+    assert!(advice(text).to_string().contains("`req.cmd`"), "{}", advice(text));
+    let options =
+        [("req.cmd", "f"), ("req.k", "key")].map(|(from, to)| Proposal::Field(from.into(), to.into()));
+    assert_eq!(operations_with(text, &options), [r#"3 put "a" 1 -> 1"#]);
 }
 
 #[test]
@@ -103,7 +97,8 @@ fn many_errors_are_mapped_by_one_option() {
         format!(r#"{{"client":{n},"op":"write","value":{n},"error":"10.0.0.{n} is down","start":0,"end":1}}"#)
     };
     let text: String = (0..50).map(record).collect();
-    let [options] = &advice(&text).choices[..] else { panic!("{}", advice(&text)) };
-    assert_eq!(options.iter().map(Proposal::to_string).collect::<Vec<_>>(), ["--outcome '*=info'"]);
-    assert!(operations_with(&text, options).iter().all(|operation| operation.ends_with("-> info")));
+    let message = advice(&text).to_string();
+    assert!(message.lines().count() < 20 && message.contains("'*'"), "{message}");
+    let options = [Proposal::Outcome("*".to_owned(), Outcome::Info)];
+    assert!(operations_with(&text, &options).iter().all(|operation| operation.ends_with("-> info")));
 }

@@ -94,12 +94,12 @@ fn times_keep_their_order_and_length_in_any_unit() {
         let read_ns: Vec<u64> = read(&text).history.events().iter().map(|event| event.time_ns).collect();
         assert_eq!(read_ns, expected_ns, "{text}");
     }
-    let edn = "{:f :read, :type :invoke, :process 0, :time #inst \"2026-01-05T10:00:00Z\"}{:type :ok, :process 0, :time #inst \"2026-01-05T10:00:01Z\"}
+    let edn = "{:f :read, :type :invoke, :process 0, :time #inst \"2026-01-05T10:00:00Z\"}{:type :ok, :value nil, :process 0, :time #inst \"2026-01-05T10:00:01Z\"}
                {:f :read, :type :invoke, :process 0, :time \"2026-01-05T10:00:02Z\"}";
     let read_ns: Vec<u64> =
         read(edn).history.events().iter().map(|event| event.time_ns / 1_000_000_000).collect();
     assert_eq!(read_ns, [1_767_607_200, 1_767_607_201, 1_767_607_202]);
-    let fractions = "{:f :read, :type :invoke, :process 0, :time 0.5}{:type :ok, :process 0, :time 1}{:f :read, :type :invoke, :process 0}";
+    let fractions = "{:f :read, :type :invoke, :process 0, :time 0.5}{:type :ok, :value nil, :process 0, :time 1}{:f :read, :type :invoke, :process 0}";
     let read_ns: Vec<u64> = read(fractions).history.events().iter().map(|event| event.time_ns).collect();
     assert_eq!(read_ns, [500_000_000, 1_000_000_000, 1_000_000_000]);
 }

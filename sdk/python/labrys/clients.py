@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import struct
 import sys
 
 TYPE_CHECKING = False
@@ -43,9 +44,7 @@ class Fail(Exception):
 
 def _place_of_bug(error: Exception) -> str | None:
     """Returns `file:line` if `error` is a programming error of the client, or a reply that it could not parse; None for a library's error."""
-    # An empty reply, as in `json.loads(socket.readline())`, means that the connection was closed.
-    is_empty = not error.doc.strip() if isinstance(error, json.JSONDecodeError) else str(error).endswith((": ''", ": b''", "got 0)"))
-    is_unparsed = isinstance(error, ValueError) and not isinstance(error, OSError) and not is_empty
+    is_unparsed = isinstance(error, (ValueError, struct.error)) and not isinstance(error, OSError)
     if not (is_unparsed or isinstance(error, (LookupError, TypeError, NameError, AttributeError))):
         return None
     frame, line, entry = None, 0, error.__traceback__
@@ -65,7 +64,7 @@ def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> No
 
     An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it counts as a failure.
     A programming error in the client's own files, such as a `KeyError`, also makes the verdict unknown, because it may hide a violation. So
-    does a `ValueError`, which a corrupt reply causes, unless the text that failed to parse is empty.
+    does a `ValueError`, which a corrupt or empty reply causes. If an empty read means that the connection was closed, raise `ConnectionError`.
     """
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # Whatever `execute` prints goes to clients.log.

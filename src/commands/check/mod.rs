@@ -22,7 +22,7 @@ use serde::Serialize;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::{print_json, write_file};
 use crate::pipeline::Pipeline;
-use files::{Extent, Found, Origin};
+use files::{Extent, Found, FromRun, Origin};
 pub use options::Arguments;
 use options::Files;
 
@@ -259,7 +259,7 @@ fn check(found: &Found, arguments: &Arguments, is_shown: bool) -> Result<Checked
     let started = Instant::now();
     let mut read = read(found, &spec).map_err(|failure| match failure.error.downcast_ref() {
         Some(ReadError::Unmapped { location, advice }) if is_shown => {
-            Failure::usage(anyhow!("{location}: {}", advice::message((**advice).clone(), found, &spec)))
+            Failure::usage(anyhow!("{location}: {}", advice::message(advice, found, &spec)))
         }
         _ => failure,
     })?;
@@ -268,7 +268,7 @@ fn check(found: &Found, arguments: &Arguments, is_shown: bool) -> Result<Checked
     }
     let from_run = match &found.origin {
         Origin::Jepsen(run) => run.complete(&mut spec, &read.history),
-        Origin::Unknown | Origin::Labrys(_) | Origin::EtcdReport => Vec::new(),
+        Origin::Unknown | Origin::Labrys(_) | Origin::EtcdReport => FromRun::default(),
     };
     let has_siblings = arguments.paths != *paths;
     let extent = has_siblings.then(|| Extent::of(&paths[0], &read.history)).flatten();
@@ -278,12 +278,22 @@ fn check(found: &Found, arguments: &Arguments, is_shown: bool) -> Result<Checked
         budget: budget(&spec, &clock),
         all: arguments.all,
         linearization: arguments.linearization,
+        finished: from_run.finished,
         ..Context::default()
     };
     let mut verdict = labrys_checker::check_with(&read.history, &spec, arguments.own_checkers(), &context)
+        .map_err(|error| anyhow!("{error}{}", advice::unknown_functions(&read.history, &spec)))
         .with_context(|| name_of(paths))
         .map_err(Failure::usage)?;
-    verdict.assumptions.extend(from_run);
+    if let (Some(levels), Validity::Invalid) = (from_run.unclear_levels, verdict.validity) {
+        let error = anyhow!(
+            "{}: the transactions are not strictly serializable, but the test asked for {}, which is no single level of Labrys. Choose one with --consistency",
+            name_of(paths),
+            text::line(levels)
+        );
+        return Err(Failure { code: exit::of(Validity::Unknown), error });
+    }
+    verdict.assumptions.extend(from_run.assumptions);
     let _notation = read.history.notation().enter();
     verdict.set_files(&files_argument(paths));
     Ok(Checked { read, verdict, extent })

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use labrys_checker::Checker;
 use labrys_checker::catalog::declarations;
-use labrys_checker::declaration::Property;
+use labrys_checker::declaration::{Levels, Property};
 use labrys_checker::spec::{CheckSpec, Compare, NilRead};
 use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
+use labrys_checker::{Checker, ModelId};
 use labrys_harness::config::unknown_name;
 use labrys_history::{FUNCTIONS, Format, Outcome, Value, field_names, read_value, with_exact_numbers};
 use labrys_programs::{Model, ProgramError};
@@ -133,6 +133,11 @@ pub struct Arguments {
     /// Accept a history in which some function never succeeded; otherwise its verdict is unknown
     #[arg(long, hide_short_help = true)]
     allow_vacuous: bool,
+    /// Whether the test ran to its end. Only then is a value lost if the last reads of set-full, record-append, total-queue or kafka lack it
+    /// [default: what the run directory or the history shows]
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
+        hide_possible_values = true, hide_short_help = true)]
+    finished: Option<bool>,
     /// Report every distinct anomaly on every key, not only the first violation
     #[arg(long, hide_short_help = true)]
     pub all: bool,
@@ -196,14 +201,15 @@ impl Arguments {
     /// history.
     pub fn spec(&self, stored: CheckSpec) -> CheckSpec {
         let model = self.loaded.get().map(|model| model.name.clone());
-        let is_same_model = model.is_none() || model == stored.model;
+        let keeps_level = model.as_deref().is_none_or(has_levels) || model == stored.model;
         let mut spec = CheckSpec {
             model: model.or(stored.model),
             initial: self.initial.clone().or(stored.initial),
-            consistency: self.consistency.clone().or(if is_same_model { stored.consistency } else { None }),
+            consistency: self.consistency.clone().or(if keeps_level { stored.consistency } else { None }),
             assume: self.assume.clone().or(stored.assume),
             nil_read: self.nil_read.or(stored.nil_read),
             compare: self.compare.or(stored.compare),
+            finished: self.finished.or(stored.finished),
             allow_vacuous: self.allow_vacuous || stored.allow_vacuous,
             time_limit_ms: self.check_time_limit.or(stored.time_limit_ms).or(Some(DEFAULT_TIME_LIMIT_MS)),
             // A run directory is untrusted, so it cannot raise the memory limit.
@@ -216,15 +222,32 @@ impl Arguments {
         limits.max_recovery_ms = self.max_recovery.or(limits.max_recovery_ms);
         limits.min_success_percent = self.min_success_percent.or(limits.min_success_percent);
         spec.read.format = self.format.or(spec.read.format);
+        self.reading.apply(&mut spec.read);
+        spec.model =
+            spec.model.or_else(|| spec.read.fields.values().find_map(|field| only_model_with(field)));
         spec.read.model_fields = spec.model.as_deref().map_or(&[], labrys_checker::fields_of);
         spec.read.literal = !self.own_checkers().is_empty();
         spec.read.keep_fields |= spec.read.literal;
-        self.reading.apply(&mut spec.read);
         spec
     }
 }
 
 const DEFAULT_TIME_LIMIT_MS: u64 = 60_000;
+
+/// Returns whether `--consistency` applies to `model`.
+pub(super) fn has_levels(model: &str) -> bool {
+    ModelId::named(model).map(ModelId::declaration).is_some_and(|model| {
+        matches!(model.property, Property::Isolation(_)) || model.levels() != Levels::None
+    })
+}
+
+/// Returns the model that reads the non-standard `field`, if exactly one does.
+fn only_model_with(field: &str) -> Option<String> {
+    match Vec::from_iter(labrys_checker::models_with_field(field))[..] {
+        [only] if !labrys_history::is_field_name(field) => Some(only.to_owned()),
+        _ => None,
+    }
+}
 
 fn model(name: &str) -> Result<String, String> {
     let known: Vec<&str> = labrys_checker::model_names().collect();
@@ -252,7 +275,11 @@ fn initial(text: &str) -> anyhow::Result<String> {
         if let Ok(value @ (Value::Nil | Value::Map(_) | Value::Vector(_))) = json(text) {
             return Ok(value.to_string());
         }
-        return read_value(text).map(|_| text.to_owned()).map_err(anyhow::Error::msg);
+        return Ok(match read_value(text).map_err(anyhow::Error::msg)? {
+            // The shell removes the quotes of `--initial "a"`.
+            Value::Symbol(word) if text != CheckSpec::UNKNOWN => Value::String(word).to_string(),
+            _ => text.to_owned(),
+        });
     };
     let text = std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{file}: {error}"))?;
     let value = json(&text).ok().or_else(|| read_value(text.trim()).ok());

@@ -164,6 +164,10 @@ impl VersionedRegister {
 }
 
 impl Object for VersionedRegister {
+    fn is_exact(&self) -> bool {
+        self.scheme == Scheme::Versions
+    }
+
     fn call(&self, _: usize, draw: &mut Draw) -> Call {
         let believed =
             if draw.chance(0.7) { self.clone() } else { self.holding(draw.value(), 1 + draw.below(2)) };

@@ -79,7 +79,7 @@ pub enum FencedCall {
 /// The state of a fenced register.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FencedState {
-    /// The greatest token that was issued or used.
+    /// The greatest token that was issued or used; `i64::MIN` before the first.
     pub token: i64,
     /// Whether that token is still unreleased.
     pub is_held: bool,
@@ -120,7 +120,7 @@ impl Model for FencedRegister {
     }
 
     fn init(&self) -> FencedState {
-        FencedState { token: 0, is_held: false, value: self.initial.clone() }
+        FencedState { token: i64::MIN, is_held: false, value: self.initial.clone() }
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<FencedCall>, ModelError> {
@@ -204,6 +204,9 @@ impl Model for FencedRegister {
 
     fn describe_state(&self, state: &FencedState) -> String {
         let FencedState { token, is_held, value } = state;
+        if *token == i64::MIN {
+            return format!("register = {value} (no token yet)");
+        }
         let released = if *is_held { "" } else { ", which allows no write" };
         format!("register = {value} (last token {token}{released})")
     }

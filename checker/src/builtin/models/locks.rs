@@ -5,7 +5,7 @@
 //! | `mutex` | 1; any process may release | `held` | `free` | `free` or `held` (`free`) |
 //! | `reentrant-mutex` | one client, up to a limit | `held` | `not-holder` | `{:limit N}` (no limit) |
 //! | `semaphore` | N permits; any process may release | `unavailable` | | N (1) |
-//! | `fenced-lock` | 1; only the holder may release | `held` | `not-holder` | an exclusive lower bound of the tokens (0) |
+//! | `fenced-lock` | 1; only the holder may release | `held` | `not-holder` | an exclusive lower bound of the tokens (none) |
 //!
 //! | completion | meaning |
 //! | --- | --- |
@@ -110,7 +110,7 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
 
 pub(crate) static FENCED_LOCK: Declaration = Declaration {
     name: "fenced-lock",
-    description: "acquire, which returns an increasing fencing token, and release; --initial TOKEN (default: 0)",
+    description: "acquire, which returns an increasing fencing token, and release; --initial TOKEN (default: none)",
     functions: &[Function::new(&["acquire"], CLIENT, Returns::Value), RELEASE],
     fields: &[],
     keys: Keys::Independent,
@@ -229,7 +229,7 @@ impl Lock {
 
     pub fn fenced_lock(initial: &Value) -> Result<Lock, ModelChoiceError> {
         let token = match initial {
-            Value::Nil => Some(0),
+            Value::Nil => Some(i64::MIN),
             Value::Int(token) => Some(*token),
             _ => return Err(shape::wrong_initial(FENCED_LOCK.name, "a number", initial)),
         };
@@ -394,7 +394,9 @@ impl Model for Lock {
             (Some(client), 1) => format!("held by {client}"),
             (Some(client), times) => format!("held by {client} {times} times"),
         };
-        let token = held.token.map_or_else(String::new, |token| format!(", last token {token}"));
+        // Until a result shows a token, the state counts up from the least integer.
+        let shown = held.token.filter(|token| *token > i64::MIN / 2);
+        let token = shown.map_or_else(String::new, |token| format!(", last token {token}"));
         format!("{} = {state}{token}", self.rules.model.name)
     }
 }
@@ -596,7 +598,7 @@ mod tests {
         fn start(rng: &mut Rng) -> (Value, Self::State) {
             match rng.random_range(0..3) {
                 0 => (Value::Int(2), (None, 2)),
-                _ => (Value::Nil, (None, 0)),
+                _ => (Value::Int(0), (None, 0)),
             }
         }
 

@@ -43,9 +43,9 @@ pub(crate) fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'
     (!value.is_nil() && value.as_text() != Some("")).then_some(value)
 }
 
-/// Returns the extra field `name` of the invocation or, if the invocation lacks it, that of the completion.
+/// Returns the extra field `name` of the invocation.
 pub(crate) fn field<'h>(operation: &Operation<'h>, name: &str) -> Option<&'h Value> {
-    field_in(operation.fields(), name).or_else(|| field_in(operation.result_fields(), name))
+    field_in(operation.fields(), name)
 }
 
 /// Returns a boolean field, which is false if it is missing.

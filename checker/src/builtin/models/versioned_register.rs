@@ -13,19 +13,19 @@
 //!
 //! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. Such a
 //! rejection counts as an observation of the state, and so does the error `not-found`. If a write with an unknown outcome takes
-//! effect, the key's ETag and revision are unknown until a later operation returns them.
+//! effect, the key's ETag and revision are unknown until a later operation returns them. So is the version of an initial value.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Completion, Operation, Text, Value};
 use rustc_hash::FxHashMap;
 
 use super::map::KV;
 use super::register::{CAS_REGISTER, PRECONDITION_FAILED, REGISTER};
 use super::register_initial;
-use super::shape::{self, field};
+use super::shape::{self, field, field_in};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
 };
@@ -39,11 +39,11 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
     name: "versioned-register",
     description: "get, put, cas, delete with conditions on `version`, `etag` or `revision`; --initial VALUE (default: nil)",
     functions: &[
-        Function::query(&["get", "read"]),
-        Function::call(&["put", "write"]),
-        Function::call(&["create"]),
-        Function::call(&["cas"]),
-        Function::query(&["delete"]),
+        Function::query(&["get", "read"]).with_fields(&[], STAMPS),
+        Function::call(&["put", "write"]).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["create"]).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["cas"]).with_fields(CONDITIONS, STAMPS),
+        Function::query(&["delete"]).with_fields(CONDITIONS, STAMPS),
     ],
     fields: &[
         "etag",
@@ -75,6 +75,19 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
     not_checked: &[],
 };
 
+const CONDITIONS: &[&str] = &[
+    "if_absent",
+    "if_match",
+    "if_none_match",
+    "if_present",
+    "if_revision",
+    "if_version",
+    "nx",
+    "version",
+    "xx",
+];
+const STAMPS: &[&str] = &["etag", "new_version", "revision", "version"];
+
 /// The model `versioned-register`.
 #[derive(Clone, Debug)]
 pub struct VersionedRegister {
@@ -87,7 +100,10 @@ pub struct VersionedRegister {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Versioned {
     value: Value,
+    /// The version if it is known, and otherwise the number of writes so far.
     version: i64,
+    /// While the version is unknown: the initial versions that rejections have ruled out.
+    ruled_out: Option<BTreeSet<i64>>,
     etag: Option<Value>,
     /// The revision if it is known, and otherwise a lower bound.
     revision: i64,
@@ -129,7 +145,15 @@ impl Versioned {
         match fact {
             Fact::Value(value) => (*value == self.value).then_some(self),
             Fact::Exists(expected) => (*expected == exists).then_some(self),
-            Fact::Version(version) => (*version == self.version).then_some(self),
+            &Fact::Version(version) => {
+                let fits = match &self.ruled_out {
+                    Some(ruled_out) => {
+                        version >= self.version && !ruled_out.contains(&(version - self.version))
+                    }
+                    None => version == self.version,
+                };
+                fits.then_some(Versioned { version, ruled_out: None, ..self })
+            }
             Fact::Etag(etag, value) => {
                 let fits = self.etag.as_ref().is_none_or(|own| own == etag)
                     && value.as_ref().is_none_or(|value| *value == self.value);
@@ -153,18 +177,32 @@ impl Versioned {
         }
     }
 
+    /// Returns this state after a rejection, or `None` if all `conditions` are certainly true.
+    fn reject(mut self, conditions: &[Fact]) -> Option<Versioned> {
+        if !conditions.iter().any(|fact| self.may_contradict(fact)) {
+            let version = conditions.iter().find_map(Fact::version)?;
+            self.ruled_out.as_mut()?.insert(version - self.version);
+        }
+        Some(self)
+    }
+
     fn write(self, value: &Value) -> Versioned {
         if value.is_nil() && self.value.is_nil() {
             // Some systems assign a revision even to the delete of a missing key.
             return Versioned { is_revision_known: false, ..self };
         }
-        let version = if value.is_nil() { 0 } else { self.version + 1 };
+        let (version, ruled_out) =
+            if value.is_nil() { (0, None) } else { (self.version.saturating_add(1), self.ruled_out) };
         let revision = self.revision.saturating_add(1);
-        Versioned { value: value.clone(), version, etag: None, revision, is_revision_known: false }
+        Versioned { value: value.clone(), version, ruled_out, etag: None, revision, is_revision_known: false }
     }
 }
 
 impl Fact {
+    fn version(&self) -> Option<i64> {
+        if let Fact::Version(version) = self { Some(*version) } else { None }
+    }
+
     /// Returns the value that the key holds if this is true, if that follows.
     fn value(&self) -> Option<&Value> {
         match self {
@@ -193,7 +231,7 @@ impl std::fmt::Display for Fact {
 }
 
 impl VersionedRegister {
-    /// Creates a register that holds `initial` at version 0.
+    /// Creates a register that holds `initial`, at any version unless it is nil.
     #[must_use]
     pub fn new(initial: &Value) -> VersionedRegister {
         VersionedRegister { initial: initial.clone(), tagged: Arc::default() }
@@ -205,11 +243,17 @@ impl VersionedRegister {
 
     fn conditions(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
         let is_any = |etag: &Value| etag.as_text() == Some("*");
-        let mut facts = Vec::new();
-        for name in ["version", "if_version"] {
-            facts.extend(integer(operation, name)?.map(Fact::Version));
+        let given = |name| integer(operation, operation.fields(), name);
+        let (version, if_version) = (given("version")?, given("if_version")?);
+        if let Some(version) = version
+            && if_version.is_some_and(|other| other != version)
+        {
+            let expected =
+                "one condition on the version (if `version` is the result, add --field version=new_version)";
+            return Err(shape::wrong_field(VERSIONED_REGISTER.name, operation, expected, &version.into()));
         }
-        facts.extend(integer(operation, "if_revision")?.map(Fact::Revision));
+        let mut facts = Vec::from_iter(version.or(if_version).map(Fact::Version));
+        facts.extend(given("if_revision")?.map(Fact::Revision));
         let matches = |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
         facts.extend(field(operation, "if_match").map(matches));
         let differs =
@@ -223,11 +267,12 @@ impl VersionedRegister {
         Ok(facts)
     }
 
-    /// Returns the facts in the fields of a result. `version` is the name of the field that holds the version counter.
-    fn returned(&self, operation: &Operation, version: &str) -> Result<Vec<Fact>, ModelError> {
-        let mut facts = Vec::from_iter(integer(operation, version)?.map(Fact::Version));
-        facts.extend(field(operation, "etag").map(|etag| self.etag(operation, etag)));
-        facts.extend(integer(operation, "revision")?.map(Fact::Revision));
+    /// Returns the facts in the fields of a result, other than `version`.
+    fn returned(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
+        let fields = operation.result_fields();
+        let mut facts = Vec::from_iter(integer(operation, fields, "new_version")?.map(Fact::Version));
+        facts.extend(field_in(fields, "etag").map(|etag| self.etag(operation, etag)));
+        facts.extend(integer(operation, fields, "revision")?.map(Fact::Revision));
         Ok(facts)
     }
 
@@ -235,12 +280,8 @@ impl VersionedRegister {
         let after = match operation.completion() {
             Completion::Ok { value, .. } => {
                 let mut facts = vec![Fact::Value(value.clone())];
-                // Use only the version in the completion: Go programs record a version of 0 in the invocation of a read.
-                let version = shape::field_in(operation.result_fields(), "version");
-                facts.extend(
-                    version.map(|version| as_integer(operation, version)).transpose()?.map(Fact::Version),
-                );
-                facts.extend(self.returned(operation, "new_version")?);
+                facts.extend(integer(operation, operation.result_fields(), "version")?.map(Fact::Version));
+                facts.extend(self.returned(operation)?);
                 facts
             }
             Completion::Fail { error, .. } if shape::is_text(error, "not-found") => vec![Fact::Exists(false)],
@@ -280,7 +321,7 @@ impl VersionedRegister {
                     }
                 }
                 if !call.is_rejected {
-                    call.after = self.returned(operation, "new_version")?;
+                    call.after = self.returned(operation)?;
                     call.after.extend(created_version(operation)?.map(Fact::Version));
                 }
             }
@@ -289,22 +330,22 @@ impl VersionedRegister {
     }
 }
 
-/// Returns the `version` of a write's completion if it differs from the `version` of its invocation. A version of 0 counts as
-/// missing, because Go records 0 for a field that was not set.
+/// Returns the `version` of a write's completion, unless it repeats that of the invocation, or is Go's 0 for a field that was not set.
 fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
-    let returned = shape::field_in(operation.result_fields(), "version");
-    let created = returned.filter(|&returned| Some(returned) != field(operation, "version"));
-    Ok(created.map(|version| as_integer(operation, version)).transpose()?.filter(|&version| version != 0))
+    let given = integer(operation, operation.fields(), "version")?;
+    match integer(operation, operation.result_fields(), "version")? {
+        Some(0) if given.is_none() && operation.f() != "delete" => {
+            Err(shape::wrong_result(VERSIONED_REGISTER.name, operation, "a version from 1", &Value::Int(0)))
+        }
+        returned => Ok(returned.filter(|&version| version != 0 && Some(version) != given)),
+    }
 }
 
-fn integer(operation: &Operation, name: &str) -> Result<Option<i64>, ModelError> {
-    field(operation, name).map(|value| as_integer(operation, value)).transpose()
-}
-
-fn as_integer(operation: &Operation, value: &Value) -> Result<i64, ModelError> {
-    let wrong =
-        || shape::wrong_field(VERSIONED_REGISTER.name, operation, "an integer version or revision", value);
-    value.as_int().ok_or_else(wrong)
+fn integer(operation: &Operation, fields: &[(Text, Value)], name: &str) -> Result<Option<i64>, ModelError> {
+    let wrong = |value| {
+        shape::wrong_field(VERSIONED_REGISTER.name, operation, "an integer version or revision", value)
+    };
+    field_in(fields, name).map(|value| value.as_int().ok_or_else(|| wrong(value))).transpose()
 }
 
 /// Returns the key's value after a successful read or write.
@@ -330,13 +371,23 @@ impl Model for VersionedRegister {
     fn init(&self) -> Versioned {
         // The first write may get revision 0.
         let is_revision_known = self.initial.is_nil();
-        Versioned { value: self.initial.clone(), version: 0, etag: None, revision: -1, is_revision_known }
+        let ruled_out = (!self.initial.is_nil()).then(BTreeSet::new);
+        Versioned {
+            value: self.initial.clone(),
+            version: 0,
+            ruled_out,
+            etag: None,
+            revision: -1,
+            is_revision_known,
+        }
     }
 
     fn prepared(&self, operations: &[Operation]) -> Option<VersionedRegister> {
         let mut tagged = FxHashMap::default();
         for operation in operations {
-            if let Some((etag, value)) = field(operation, "etag").zip(value_after(operation)) {
+            if let Some((etag, value)) =
+                field_in(operation.result_fields(), "etag").zip(value_after(operation))
+            {
                 tagged.entry((operation.key().cloned(), etag.clone())).or_insert_with(|| value.clone());
             }
         }
@@ -363,7 +414,7 @@ impl Model for VersionedRegister {
 
     fn step(&self, state: &Versioned, call: &VersionedCall) -> Option<Versioned> {
         if call.is_rejected {
-            return call.conditions.iter().any(|fact| state.may_contradict(fact)).then(|| state.clone());
+            return state.clone().reject(&call.conditions);
         }
         let before = call.conditions.iter().chain(&call.before).try_fold(state.clone(), Versioned::assume)?;
         let after = match &call.written {
@@ -377,8 +428,11 @@ impl Model for VersionedRegister {
         format!("{} is impossible with {}", self.describe_call(call), self.describe_state(state))
     }
 
-    /// A read that reveals an ETag or a revision is not pure, because the state records them.
+    /// A read that reveals an ETag or a revision is not pure, because the state records them. The same goes for an unknown version.
     fn is_pure(&self, call: &VersionedCall) -> bool {
+        if !self.initial.is_nil() && call.facts().any(|fact| fact.version().is_some()) {
+            return false;
+        }
         let reveals = |fact: &Fact| matches!(fact, Fact::Etag(..) | Fact::Revision(_));
         call.is_rejected || (call.written.is_none() && !call.after.iter().any(reveals))
     }
@@ -425,7 +479,9 @@ impl Model for VersionedRegister {
         let etag = state.etag.as_ref().map(|etag| format!(", ETag {etag}")).unwrap_or_default();
         let is_shown = state.is_revision_known && state.revision >= 0;
         let revision = if is_shown { format!(", revision {}", state.revision) } else { String::new() };
-        format!("register = {} (version {}{etag}{revision})", state.value, state.version)
+        let version =
+            if state.ruled_out.is_some() { "unknown".to_owned() } else { state.version.to_string() };
+        format!("register = {} (version {version}{etag}{revision})", state.value)
     }
 }
 
@@ -486,32 +542,13 @@ fn guesses(operations: &[Operation<'_>]) -> Candidates {
 fn open(operations: &[Operation<'_>]) -> Linearizable {
     let (model, calls) = calls_of(operations);
     let accepted = || calls.iter().filter(|(.., call)| !call.is_rejected);
-    let first_end = |test: fn(&VersionedCall) -> bool| {
-        accepted().filter(|(.., call)| test(call)).map(|(_, ended, _)| *ended).min().unwrap_or(u64::MAX)
-    };
-    // After a write, the initial value no longer matters; after a result that shows the version, the initial version does not.
-    let overwritten_at = first_end(|call| call.written.is_some());
-    let version_known_at = first_end(|call| call.facts().any(|fact| matches!(fact, Fact::Version(_))));
-    let writes = accepted()
-        .filter(|(began, _, call)| *began <= version_known_at && call.written.is_some())
-        .count() as i64;
-    // Each of these first elements stands for all that no result shows.
-    let (mut values, mut versions) = (BTreeSet::from([never_observed()]), BTreeSet::from([i64::MAX / 2]));
-    for (began, _, call) in accepted() {
-        for fact in call.facts() {
-            if let (Fact::Value(value) | Fact::Etag(_, Some(value)), true) = (fact, *began <= overwritten_at)
-            {
-                values.insert(value.clone());
-            } else if let (Fact::Version(version), true) = (fact, *began <= version_known_at) {
-                versions.extend(version.saturating_sub(writes).max(0)..=(*version).min(i64::MAX / 2));
-            }
-        }
-    }
-    values.remove(&Value::Nil);
-    let present = values.iter().flat_map(|value| {
-        versions.iter().map(|&version| Versioned { version, ..VersionedRegister::new(value).init() })
-    });
-    let starts = present.chain([model.init()]).map(Belief::Exact).collect();
+    // After a write, the initial value no longer matters.
+    let writes = accepted().filter(|(.., call)| call.written.is_some());
+    let overwritten_at = writes.map(|(_, ended, _)| *ended).min().unwrap_or(u64::MAX);
+    let early = accepted().filter(|(began, ..)| *began <= overwritten_at);
+    let shown = early.flat_map(|(.., call)| call.facts()).filter_map(Fact::value).cloned();
+    let values: BTreeSet<Value> = shown.chain([never_observed(), Value::Nil]).collect();
+    let starts = values.iter().map(|value| Belief::Exact(VersionedRegister::new(value).init())).collect();
     inference::open(model, starts)
 }
 

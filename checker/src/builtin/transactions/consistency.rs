@@ -167,6 +167,16 @@ impl Level {
         INCLUDED[self.position()]
     }
 
+    /// Returns whether the level respects the order of each client's transactions.
+    pub(crate) fn orders_sessions(self) -> bool {
+        self.included().contains(Level::expect_named("strong-session-read-uncommitted"))
+    }
+
+    /// Returns whether the level respects the real-time order.
+    pub(crate) fn orders_by_real_time(self) -> bool {
+        self.included().contains(Level::expect_named("strong-read-uncommitted"))
+    }
+
     /// Returns whether `evidence` shows a violation of this level. Not all evidence does, because a verdict also lists anomalies
     /// that only other levels forbid. Evidence that names no isolation level, such as a violated session guarantee, counts at every
     /// level.

@@ -7,7 +7,7 @@
 //!
 //! O(n log n); with linearizable keys, O(n · c) for concurrency c on a key.
 
-use labrys_history::Process;
+use labrys_history::{Process, TRANSACTION_ORDER};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::anomalies::Phenomenon;
@@ -19,10 +19,6 @@ use super::history::{Action, INITIAL, NONE, Transactions, Version};
 use super::seen::Constraint;
 use super::within::Access;
 use crate::support::sort::sort_by_numbers;
-
-/// The completion field with an integer that the database assigned to the transaction, such as its commit timestamp.
-/// Writes to a key are ordered by it. Elle has an option of the same name.
-const TRANSACTION_ORDER: &str = "transaction-order";
 
 /// An assumption about each key, used to infer its version order. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

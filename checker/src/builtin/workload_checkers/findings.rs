@@ -15,6 +15,8 @@ pub(super) struct Findings {
     pub key: Option<String>,
     /// In a run of Labrys, the index of the event after which the system has recovered and the final reads begin.
     pub recovered_at: Option<u64>,
+    /// Whether the test ran to its end, so that what its last reads lack is lost.
+    pub is_finished: bool,
     /// Violations by kind.
     kinds: Vec<Kind>,
     statistics: BTreeMap<String, serde_json::Value>,
@@ -44,6 +46,22 @@ impl Findings {
     /// Records a violation that involves `operations`.
     pub fn add(&mut self, anomaly: Anomaly, operations: &[&Operation<'_>], message: &str) {
         self.add_with_context(anomaly, operations, message, Vec::new());
+    }
+
+    /// Records that something never appeared. That is a violation if the reads that lack it `are_final`. Otherwise it may only be late.
+    pub fn add_missing(
+        &mut self,
+        are_final: bool,
+        anomaly: Anomaly,
+        operations: &[&Operation<'_>],
+        message: &str,
+    ) {
+        if are_final {
+            self.add(anomaly, operations, message);
+        } else {
+            self.observe(1);
+            self.mark_unknown(format!("{message}. It may only be late, because nothing shows that the test ran to its end. If it did, add --finished"));
+        }
     }
 
     /// Like [`Findings::add`], for a message that also names the operations in `context`.

@@ -14,7 +14,7 @@
 //!
 //! | name | description |
 //! | --- | --- |
-//! | `lost` | an acknowledged record was never polled, although later records of its log were |
+//! | `lost` | an acknowledged record was never polled in a finished test, although later records of its log were |
 //! | `duplicated` | a value is at several offsets |
 //! | `inconsistent-offset` | several values are at one offset |
 //! | `aborted-read` | a poll returned a record whose send failed |
@@ -329,7 +329,12 @@ impl<'h> Logs<'h> {
             if record.rank.is_some() && record.rank < last[record.log] {
                 let message =
                     format!("{} was sent and never polled, but later records were", self.describe(record));
-                findings.add(Anomaly::LostRecord, &[&operations[send]], &message);
+                findings.add_missing(
+                    findings.is_finished,
+                    Anomaly::LostRecord,
+                    &[&operations[send]],
+                    &message,
+                );
             } else {
                 unseen += 1;
             }
@@ -464,12 +469,15 @@ impl<'h> Logs<'h> {
     }
 }
 
-/// Returns whether some operation has steps such as `[[:send 0 5]]`, which the model `log` would treat as an ordinary value.
+/// Returns whether some operation is a `produce`, or has steps such as `[[:send 0 5]]`, which the model `log` would treat as an ordinary value.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
-    operations.iter().filter(|operation| matches!(operation.f(), "txn" | "send" | "poll")).any(|operation| {
-        let step = operation.value().as_sequence().and_then(|steps| steps.first()?.as_sequence());
-        matches!(step.and_then(|step| step.first()?.as_name()), Some("send" | "poll"))
-    })
+    operations.iter().any(|operation| operation.f() == "produce")
+        || operations.iter().filter(|operation| matches!(operation.f(), "txn" | "send" | "poll")).any(
+            |operation| {
+                let step = operation.value().as_sequence().and_then(|steps| steps.first()?.as_sequence());
+                matches!(step.and_then(|step| step.first()?.as_name()), Some("send" | "poll"))
+            },
+        )
 }
 
 /// Returns whether a record was polled before any operation tried to send it.

@@ -16,9 +16,10 @@ pub(crate) mod set_full;
 pub(crate) mod total_queue;
 pub(crate) mod write_skew;
 
-use labrys_history::{History, Operation, Value};
+use labrys_history::{EventKind, History, Operation, Process, Value};
 
 use crate::builtin::declaration::{Declaration, Inference};
+use crate::run::invariants::RUN_COMPLETED;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::{Candidates, Initial};
 use crate::types::verdict::{CheckVerdict, Validity};
@@ -34,6 +35,28 @@ fn is_marked_final(operation: &Operation<'_>) -> bool {
         .fields()
         .iter()
         .any(|(name, value)| FINAL_FIELDS.contains(&&**name) && *value == Value::Bool(true))
+}
+
+/// Returns whether the last reads of a history are set apart from its other operations: they are a drain, they follow a long wait, or
+/// nothing was read until the updates had ended.
+fn has_final_phase(history: &History) -> bool {
+    /// How long Maelstrom, and most tests of Jepsen, wait before their final reads.
+    const RECOVERY_NS: u64 = 10_000_000_000;
+    let (mut updated_ns, mut read_ns, mut reads_throughout) = (None, None, false);
+    for event in history.events().iter().filter(|event| event.process.is_client()) {
+        match (&*event.f, event.kind) {
+            ("read" | "dequeue" | "poll" | "fetch", EventKind::Invoke) => read_ns = Some(event.time_ns),
+            (f @ ("add" | "append" | "broadcast" | "enqueue" | "send" | "produce" | "txn"), _) => {
+                updated_ns = Some(event.time_ns);
+                // Maelstrom always mixes broadcasts with reads.
+                reads_throughout |= read_ns.is_some() || f == "broadcast";
+            }
+            _ => {}
+        }
+    }
+    history.source().has_drain
+        || !reads_throughout
+        || read_ns >= updated_ns.map(|ns| ns.saturating_add(RECOVERY_NS))
 }
 
 /// Checks the operations on one independent key, given its initial value.
@@ -61,7 +84,7 @@ impl WorkloadChecker {
         let likeliest = candidates.values.first().cloned().unwrap_or_default();
         for value in std::iter::once(Value::Nil).chain(candidates.values) {
             let (initial, mut trial) = (Initial::Value(value), Findings::default());
-            trial.recovered_at = findings.recovered_at;
+            (trial.recovered_at, trial.is_finished) = (findings.recovered_at, findings.is_finished);
             (self.check)(operations, &initial, &mut trial)?;
             if trial.verdict(self.model.name).validity != Validity::Invalid {
                 return (self.check)(operations, &initial, findings);
@@ -83,9 +106,16 @@ impl Checker for WorkloadChecker {
         self.model.name
     }
 
-    fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let mut findings = Findings::default();
         findings.recovered_at = crate::types::observer::recovery(history).map(|(event, _)| event.index);
+        findings.is_finished = match context.finished {
+            Some(finished) => finished,
+            None if history.named(Process::OBSERVER).next().is_some() => {
+                RUN_COMPLETED.check(history, context)?.validity == Validity::Valid
+            }
+            None => has_final_phase(history),
+        };
         for (key, operations) in history.by_key() {
             findings.key = key.map(Value::to_string);
             if let (Initial::Unknown, Inference::Candidates { candidates, .. }) =

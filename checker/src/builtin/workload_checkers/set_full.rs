@@ -12,7 +12,8 @@
 //! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked later
 //! should contain it. The element is
 //!
-//! - *lost*, a violation, if a read invoked after it became known misses it, and no later read contains it;
+//! - *lost*, a violation, if a final read invoked after it became known misses it, and no later read contains it. If no read has the
+//!   field `final`, the last reads of a finished test are final;
 //! - *diverged*, a violation, if only some of the reads with the field `final` contain it. Each replica serves one final read after
 //!   the system has had time to converge;
 //! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
@@ -288,11 +289,15 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mu
                     &format!("{value} is in one final read, but is missing from another"),
                 );
             }
+            // No final read has succeeded, which the caller reports.
+            Some(_) if began(present) < began(absent) && began(absent) < converged_at => {}
             Some(missed_by) if is_due && began(present) < began(absent) => {
+                let are_final = converged_at.is_some() || findings.is_finished;
+                let last = if are_final { "final" } else { "last" };
                 let origin = if added.is_some() { "was added" } else { "was in the initial state" };
-                let message = format!("{value} {origin}, but is missing from the final reads");
+                let message = format!("{value} {origin}, but is missing from the {last} reads");
                 let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();
-                findings.add(Anomaly::LostWrite, &operations, &message);
+                findings.add_missing(are_final, Anomaly::LostWrite, &operations, &message);
             }
             Some(missed_by) => {
                 stale += 1;

@@ -6,7 +6,7 @@
 //!
 //! Values count as lost only if the queue was drained. That requires a dequeue that finds the queue empty, invoked after the last
 //! successful enqueue completed. Every dequeue with the field `final` must also find it empty. If values are missing but the queue
-//! was not drained, the verdict is unknown.
+//! was not drained, or the test may have been interrupted, the verdict is unknown.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -133,6 +133,7 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
     findings.leave_unchecked("dequeues-of-unknown-outcome", unknown, |dequeues| {
         format!("missing values that dequeues of unknown outcome may have removed: up to {dequeues}")
     });
+    let are_final = findings.is_finished || operations.iter().any(is_marked_final);
     let is_drained = empty_at > enqueued_until && unconfirmed == 0;
     if missing > unknown && !is_drained {
         findings.mark_unknown(format!(
@@ -153,7 +154,12 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
                 format!("duplicate deliveries, which this model allows: {values}")
             });
         } else if counts.dequeued < counts.enqueued && missing > unknown && is_drained {
-            findings.add(Anomaly::LostMessage, &last, &format!("{value} was enqueued but never dequeued"));
+            findings.add_missing(
+                are_final,
+                Anomaly::LostMessage,
+                &last,
+                &format!("{value} was enqueued but never dequeued"),
+            );
         } else if counts.dequeued > counts.enqueued {
             findings.count("recovered", counts.dequeued - counts.enqueued);
         }

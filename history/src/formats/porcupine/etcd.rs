@@ -20,6 +20,7 @@ use crate::foreign::ForeignEvent;
 use crate::functions::argument_of;
 use crate::read::Reader;
 use crate::record::{Content, Interpreted, Interval};
+use crate::results::Places;
 use crate::times::Time;
 use crate::{EventKind, Process, Value};
 
@@ -211,10 +212,16 @@ fn record(
         key,
         value,
         error,
+        places: Places::BOTH,
         ..ForeignEvent::default()
     };
-    let operation =
-        Interval { argument, completion, start: Time::Whole(call_ns), end: return_ns.map(Time::Whole) };
+    let operation = Interval {
+        argument,
+        given: Vec::new(),
+        completion,
+        start: Time::Whole(call_ns),
+        end: return_ns.map(Time::Whole),
+    };
     Interpreted { content: Some(Content::Operation(operation)), notes: Vec::new() }
 }
 

@@ -204,7 +204,11 @@ impl Operation {
         fields.retain(|(path, value)| {
             let is_irrelevant = has_role(path, &["result"]) && is_update(f) && !is_count(path, value)
                 || has_role(path, &["value"]) && (only_returns(f) || f == "delete")
-                || has_role(path, &["expected", "new"]) && f != "cas";
+                || has_role(path, &["expected", "new"]) && f != "cas"
+                || path.starts_with("Output.")
+                    && has_role(path, &["version"])
+                    && is_update(f)
+                    && !options.literal;
             !(is_irrelevant && is_zero(value))
         });
         fields.extend(self.others);
@@ -228,12 +232,17 @@ impl Events {
         fields: Vec<(Text, Value)>,
         offset: usize,
     ) -> Result<Option<(Operation, usize)>, String> {
-        let (mut operation, mut kind, mut id, mut payload) = (Operation::default(), None, None, Value::Nil);
+        // A missing output has no fields, whereas null is a result.
+        let mut payload = Value::Map([].into());
+        let mut operation = Operation { output: payload.clone(), ..Operation::default() };
+        let (mut kind, mut id) = (None, None);
         let is_event = !fields
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case("call") || name.eq_ignore_ascii_case("input"));
         for (name, value) in fields {
             match &*name.to_ascii_lowercase() {
+                // Go's `int` may be negative. Such a client gets a name.
+                "clientid" if matches!(value, Value::Int(..0)) => operation.client = value.to_string().into(),
                 "clientid" => operation.client = value,
                 "input" | "request" => operation.input = value,
                 "call" => operation.call = value,

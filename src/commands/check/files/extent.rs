@@ -37,12 +37,20 @@ impl Extent {
     /// - Their ranges of event indices do not overlap.
     /// - Both have times, and their time ranges do not overlap.
     /// - Both have times, and each has a single client. Per-client logs may all use the same client number.
+    /// - Both have times, and each host may have numbered its clients from 0: the clock was not started with the test, or the format is
+    ///   none that a test framework writes for a whole test.
     /// - At least one has no times, and their paths differ only in digits, as the paths of rotated logs do.
     pub fn can_join(&self, other: &Extent) -> bool {
+        const DAY_NS: u64 = 86_400_000_000_000;
         let are_disjoint = |a: (u64, u64), b: (u64, u64)| a.1 <= b.0 || b.1 <= a.0;
         let is_one_client_each = self.processes.len() == 1 && other.processes.len() == 1;
         let look_like_one_recording = match (self.times_ns, other.times_ns) {
-            (Some(a), Some(b)) => are_disjoint(a, b) || is_one_client_each,
+            (Some(a), Some(b)) => {
+                are_disjoint(a, b)
+                    || is_one_client_each
+                    || a.0.min(b.0) >= DAY_NS
+                    || matches!(self.format, Some(Format::Json | Format::Csv))
+            }
             _ => self.pattern == other.pattern,
         };
         self.format == other.format

@@ -17,6 +17,7 @@ use labrys_checker::{CheckSpec, ModelId};
 use labrys_history::{File, History, Value, read_start, read_value};
 
 use super::plain_name;
+use crate::commands::check::options::has_levels;
 
 /// The files with a history, the most complete first.
 const HISTORIES: [&str; 2] = ["history.edn", "history.txt"];
@@ -50,7 +51,12 @@ struct WeakerChecker {
     results: &'static [&'static str],
 }
 
-const WEAKER_CHECKERS: [WeakerChecker; 4] = [
+const WEAKER_CHECKERS: [WeakerChecker; 5] = [
+    WeakerChecker {
+        model: ModelId::Bank,
+        workloads: &[],
+        results: &[":read-count", ":error-count", ":first-error"],
+    },
     WeakerChecker {
         model: ModelId::SetFull,
         workloads: &["broadcast", "g-set"],
@@ -79,7 +85,19 @@ const WEAKER_CHECKERS: [WeakerChecker; 4] = [
 pub struct JepsenRun {
     log: Option<File>,
     results: Option<File>,
+    has_history: bool,
     has_maelstrom_files: bool,
+}
+
+/// What a run directory says about its history, besides the options of the check.
+#[derive(Default)]
+pub struct FromRun {
+    /// A sentence about each option that was taken from it.
+    pub assumptions: Vec<String>,
+    /// Whether the test ran to its end.
+    pub finished: Option<bool>,
+    /// The levels that the test asked for, if they amount to none of ours.
+    pub unclear_levels: Option<Value>,
 }
 
 impl JepsenRun {
@@ -95,6 +113,7 @@ impl JepsenRun {
         is_run.then(|| JepsenRun {
             log: file(LOG),
             results: file(RESULTS),
+            has_history: history(entries).is_some(),
             has_maelstrom_files: has("node-logs") || has("net-journal"),
         })
     }
@@ -106,23 +125,32 @@ impl JepsenRun {
         (bytes.len() > limit_bytes || String::from_utf8_lossy(&bytes).contains(":invoke")).then_some(log)
     }
 
-    /// Sets the model and the level that the run was checked with, unless `spec` has its own. Returns a sentence about each.
-    pub fn complete(&self, spec: &mut CheckSpec, history: &History) -> Vec<String> {
+    /// Sets the model, the level and the total that the run was checked with, unless `spec` has its own.
+    pub fn complete(&self, spec: &mut CheckSpec, history: &History) -> FromRun {
         let clients = || history.events().iter().filter(|event| event.process.is_client());
         let log = text(self.log.as_ref(), LOG_START_BYTES);
-        let mut assumptions = Vec::new();
+        let (mut assumptions, mut unclear_levels) = (Vec::new(), None);
         if clients().next().is_none() {
-            return assumptions;
+            return FromRun::default();
         }
         if clients().all(|event| &*event.f == "txn") {
-            if let (None, None, Some(level)) = (&spec.consistency, &spec.model, level(&log))
-                && level != Level::default()
+            let named =
+                option(&log, ":consistency-models").or_else(|| option(&log, ":expected-consistency-model"));
+            if let Some(named) = named
+                && !named.is_nil()
+                && spec.consistency.is_none()
+                && spec.model.as_deref().is_none_or(has_levels)
             {
-                assumptions.push(format!(
-                    "the test asked for {}, as {LOG} says (change with --consistency)",
-                    level.name()
-                ));
-                spec.consistency = Some(level.name().to_owned());
+                match level(&named) {
+                    Some(level) if level == Level::default() => {}
+                    Some(level) => {
+                        assumptions.push(format!(
+                            "the test asked for {level}, as {LOG} says (change with --consistency)"
+                        ));
+                        spec.consistency = Some(level.name().to_owned());
+                    }
+                    None => unclear_levels = Some(named),
+                }
             }
         } else if let (None, None, Some((model, source))) =
             (&spec.consistency, &spec.model, self.weaker_checker(&log))
@@ -133,7 +161,24 @@ impl JepsenRun {
             ));
             spec.model = Some(model.name().to_owned());
         }
-        assumptions
+        let is_bank = match &spec.model {
+            Some(model) => matches!(ModelId::named(model), Some(ModelId::Bank | ModelId::Accounts)),
+            None => clients().any(|event| &*event.f == "transfer"),
+        };
+        if is_bank
+            && spec.initial.is_none()
+            && let Some(rules) = bank_rules(&log)
+        {
+            assumptions
+                .push(format!("the bank has the rules {rules}, as {LOG} says (change with --initial)"));
+            spec.initial = Some(rules);
+        }
+        let finished = match (&self.results, self.has_history) {
+            (Some(_), _) => Some(true),
+            (None, true) => None,
+            (None, false) => Some(false),
+        };
+        FromRun { assumptions, finished, unclear_levels }
     }
 
     /// Returns the test's checker and the file that names it.
@@ -218,14 +263,31 @@ fn option(log: &str, name: &str) -> Option<Value> {
         [' ', '\n'].iter().find_map(|end| test.split_once(&format!("{start}{name}{end}")))
     })?;
     // The value ends before the next option, or before the brace that ends the map.
-    let end = [rest.find("\n :"), rest.find('}')].into_iter().flatten().min()?;
-    read_value(&rest[..end]).ok()
+    let rest = rest.split("\n :").next()?;
+    // A set has a brace of its own.
+    let ends = rest.match_indices('}').map(|(end, _)| end).take(2);
+    ends.chain([rest.len()]).find_map(|end| read_value(&rest[..end]).ok())
+}
+
+/// Returns the options of a bank test, as `--initial` takes them.
+fn bank_rules(log: &str) -> Option<String> {
+    let total = option(log, ":total-amount").and_then(|total| total.as_int());
+    let allows_negative = option(log, ":negative-balances?") == Some(Value::Bool(true));
+    let rules = [
+        total.map(|total| format!(":total {total}")),
+        allows_negative.then(|| ":negative-balances true".to_owned()),
+    ];
+    let rules: Vec<String> = rules.into_iter().flatten().collect();
+    (!rules.is_empty()).then(|| format!("{{{}}}", rules.join(", ")))
 }
 
 /// Returns the isolation level that the test asked for. If it names several, that is the one which includes the others.
-fn level(log: &str) -> Option<Level> {
-    let named = option(log, ":consistency-models").or_else(|| option(log, ":expected-consistency-model"))?;
-    let names = named.as_sequence().unwrap_or(std::slice::from_ref(&named));
+fn level(named: &Value) -> Option<Level> {
+    let names: &[Value] = if let Value::Set(names) = named {
+        names
+    } else {
+        named.as_sequence().unwrap_or(std::slice::from_ref(named))
+    };
     let levels: Vec<Level> = names.iter().map(|name| Level::named(name.as_text()?)).collect::<Option<_>>()?;
     levels.iter().copied().find(|level| levels.iter().all(|other| level.included().contains(*other)))
 }

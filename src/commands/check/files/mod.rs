@@ -19,7 +19,7 @@ use labrys_sanitize::text;
 use tempfile::TempDir;
 
 pub use extent::Extent;
-pub use jepsen::JepsenRun;
+pub use jepsen::{FromRun, JepsenRun};
 
 /// Extensions of files that are never histories.
 const NOT_HISTORIES: [&str; 9] = ["html", "md", "pdf", "png", "sarif", "svg", "toml", "xml", "gif"];
@@ -300,7 +300,7 @@ impl Histories {
             || match read_joined(std::slice::from_ref(file), &options) {
                 Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
                 Err(ReadError::Inconsistent { .. }) => true,
-                Err(ReadError::Unmapped { advice, .. }) => !advice.choices.is_empty(),
+                Err(ReadError::Unmapped { advice, .. }) => advice.has_operations,
                 Err(
                     ReadError::Io { .. }
                     | ReadError::UnknownFormat { .. }

@@ -35,13 +35,13 @@ pub(crate) static ORDERED_KV: Declaration = Declaration {
     name: "ordered-kv",
     description: "sorted keys: get, list and delete with `prefix` or `range_end`, put, batch; --initial MAP (default: {})",
     functions: &[
-        Function::query(&["get", "read"]),
-        Function::query(&["list"]),
+        Function::query(&["get", "read"]).with_fields(FIELDS, &[]),
+        Function::query(&["list"]).with_fields(FIELDS, &[]),
         Function::update(&["put", "write"]),
-        Function::query(&["delete"]),
+        Function::query(&["delete"]).with_fields(&["prefix", "range_end"], &[]),
         Function::call(&["batch"]),
     ],
-    fields: &["limit", "prefix", "range_end"],
+    fields: FIELDS,
     keys: declaration::Keys::InField,
     initial: InitialValue::Map,
     inference: Inference::Candidates {
@@ -57,6 +57,8 @@ pub(crate) static ORDERED_KV: Declaration = Declaration {
     },
     not_checked: &[],
 };
+
+const FIELDS: &[&str] = &["limit", "prefix", "range_end"];
 
 type Store = Entries<Value, Value>;
 
@@ -122,10 +124,19 @@ impl Keys {
         let wrong = |expected| {
             shape::wrong_field(ORDERED_KV.name, operation, expected, key.as_ref().unwrap_or(&Value::Nil))
         };
+        let is_prefix = shape::flag(ORDERED_KV.name, operation, "prefix")?;
         if let Some(end) = field(operation, "range_end") {
+            if is_prefix {
+                return Err(shape::wrong_field(
+                    ORDERED_KV.name,
+                    operation,
+                    "no `range_end` beside `prefix`",
+                    end,
+                ));
+            }
             return Ok(Keys::Range(key.clone().unwrap_or_default(), end.clone()));
         }
-        if is_list || shape::flag(ORDERED_KV.name, operation, "prefix")? {
+        if is_list || is_prefix {
             let prefix = key.as_ref().map_or(is_list.then_some(""), Value::as_text);
             return Ok(Keys::Prefix(prefix.ok_or_else(|| wrong("a string as its key"))?.to_owned()));
         }
@@ -301,6 +312,9 @@ fn delete(operation: &Operation) -> Result<OrderedStep, ModelError> {
 fn batch(operation: &Operation) -> Result<Vec<OrderedStep>, ModelError> {
     const EXPECTED: &str = "steps [[f key value] …] with f put, delete or get";
     let wrong = || shape::wrong_argument(ORDERED_KV.name, operation, EXPECTED);
+    if let Some(key) = operation.key().filter(|key| key.as_text() != Some("")) {
+        return Err(shape::wrong_field(ORDERED_KV.name, operation, "keys only in its steps", key));
+    }
     let mut steps = Vec::new();
     for (position, step) in operation.value().as_sequence().ok_or_else(wrong)?.iter().enumerate() {
         let Some([f, key, rest @ ..]) = step.as_sequence() else { return Err(wrong()) };

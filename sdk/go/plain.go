@@ -1,0 +1,175 @@
+package labrys
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sort"
+)
+
+// plain searches for a linearization of one partition, as checker/search/src/plain.rs does.
+//
+// This is the depth-first search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with Lowe's cache ("Testing for
+// Linearizability", 2017). The level is the number of returns before the first one whose operation is not linearized.
+type plain struct {
+	model *Model
+	links []link
+	// The links in order of return.
+	returns []int32
+	// The current configuration, and the operation to try next.
+	at    frame
+	stack []frame
+	// The set of linearized operations: the level, and then one bit for the slot of each that is still in flight.
+	key  []uint64
+	memo memo
+	// The first configuration with the highest level, and the operation that led to it.
+	furthest frame
+}
+
+// link is an operation in a circular list of those that are not linearized, in order of call.
+type link struct {
+	op             *entry
+	previous, next int32
+	// The level at which it is called.
+	arrival int32
+	// A number that no concurrent operation has.
+	slot uint32
+	// An equal operation that is linearized first, or head. Both return after all calls, so the other order would fail in the same way.
+	twin         int32
+	isLinearized bool
+}
+
+// head is the link that begins and ends the list. It is no operation, and never arrives.
+const head = 0
+
+// frame is an operation with the configuration before it.
+type frame struct {
+	link, level int32
+	state       any
+}
+
+// newPlain returns a search that has taken no step. It watches at least its first `watched` states for changes in place.
+func newPlain(model *Model, part []*entry, watched int) *plain {
+	ops := append([]*entry(nil), part...)
+	sort.Slice(ops, func(a, b int) bool {
+		return ops[a].Call < ops[b].Call || ops[a].Call == ops[b].Call && ops[a].position < ops[b].position
+	})
+	links, returns := make([]link, len(ops)+1), make([]int32, len(ops))
+	links[head] = link{previous: int32(len(ops)), next: int32(1 % len(links)), arrival: math.MaxInt32, isLinearized: true}
+	for i, op := range ops {
+		links[i+1], returns[i] = link{op: op, previous: int32(i), next: int32((i + 2) % len(links))}, int32(i+1)
+	}
+	sort.Slice(returns, func(a, b int) bool { return links[returns[a]].op.Return < links[returns[b]].op.Return })
+
+	var free []uint32
+	level, slots, latest := int32(0), uint32(0), map[[2]any]int32{}
+	for i, op := range ops {
+		for ; links[returns[level]].op.Return < op.Call; level++ {
+			free = append(free, links[returns[level]].slot)
+		}
+		if len(free) == 0 {
+			free, slots = append(free, slots), slots+1
+		}
+		link := &links[i+1]
+		link.arrival, link.slot, free = level, free[len(free)-1], free[:len(free)-1]
+		if op.Return >= ops[len(ops)-1].Call && isFlat(op.Input) && isFlat(op.Output) {
+			call := [2]any{op.Input, op.Output}
+			link.twin, latest[call] = latest[call], int32(i+1)
+		}
+	}
+
+	search := &plain{model: model, links: links, returns: returns, stack: make([]frame, 0, len(ops)), key: make([]uint64, 1+(slots+63)/64)}
+	search.memo = newMemo(model, len(search.key), len(links), watched)
+	initial, _ := search.memo.insert(search.key, model.Init())
+	search.at, search.furthest = frame{link: links[head].next, state: initial}, frame{link: head, state: initial}
+	return search
+}
+
+// run goes on for at most the given number of moves, and returns Unknown if they are too few or ctx ends.
+func (search *plain) run(ctx context.Context, moves int) CheckResult {
+	at, done := &search.at, ctx.Done()
+	for ; moves > 0; moves-- {
+		switch link := &search.links[at.link]; {
+		case int(at.level) == len(search.returns):
+			return Ok
+		case link.arrival > at.level && len(search.stack) == 0:
+			return Illegal
+		case link.arrival > at.level:
+			search.undo()
+		case !search.links[link.twin].isLinearized:
+			at.link = link.next
+		default:
+			isPossible, next := search.model.StepContext(ctx, at.state, link.op.Input, link.op.Output)
+			if hasEnded(done) {
+				return Unknown
+			}
+			if isPossible {
+				search.take(next)
+			} else {
+				at.link = link.next
+			}
+		}
+	}
+	return Unknown
+}
+
+// take linearizes the current operation, unless that leads to a configuration that has been visited.
+func (search *plain) take(state any) {
+	at, links, link := &search.at, search.links, &search.links[search.at.link]
+	search.stack = append(search.stack, *at)
+	links[link.previous].next, links[link.next].previous, link.isLinearized = link.next, link.previous, true
+	search.flip(at.link)
+	for ; int(at.level) < len(search.returns) && links[search.returns[at.level]].isLinearized; at.level++ {
+		search.flip(search.returns[at.level])
+	}
+	search.key[0] = uint64(at.level)
+	var isNew bool
+	if at.state, isNew = search.memo.insert(search.key, state); !isNew {
+		search.undo()
+		return
+	}
+	if at.level > search.furthest.level {
+		search.furthest = *at
+	}
+	at.link = links[head].next
+}
+
+// undo takes back the last step, and moves on to the operation after it.
+func (search *plain) undo() {
+	before := search.stack[len(search.stack)-1]
+	search.stack = search.stack[:len(search.stack)-1]
+	link := &search.links[before.link]
+	search.links[link.previous].next, search.links[link.next].previous, link.isLinearized = before.link, before.link, false
+	for _, passed := range search.returns[before.level:search.at.level] {
+		search.flip(passed)
+	}
+	search.flip(before.link)
+	search.at = frame{link: link.next, level: before.level, state: before.state}
+}
+
+func (search *plain) flip(link int32) {
+	slot := search.links[link].slot
+	search.key[1+slot/64] ^= 1 << (slot % 64)
+}
+
+// order returns the linearized operations.
+func (search *plain) order() []*entry {
+	order := make([]*entry, len(search.stack))
+	for i, frame := range search.stack {
+		order[i] = search.links[frame.link].op
+	}
+	return order
+}
+
+// obstacle describes the first return that a failed search could not get past.
+func (search *plain) obstacle() string {
+	line := func(link int32) string {
+		op := search.links[link].op
+		return fmt.Sprintf("\n  %.500s (client %d, from %d to %d)", search.model.DescribeOperation(op.Input, op.Output), op.ClientId, op.Call, op.Return)
+	}
+	text := "No order explains the history up to the return of" + line(search.returns[search.furthest.level])
+	if search.furthest.link != head {
+		text += "\nOne order of the operations that returned earlier ends with" + line(search.furthest.link)
+	}
+	return fmt.Sprintf("%s\nThe state is then\n  %.500s", text, search.model.DescribeState(search.furthest.state))
+}

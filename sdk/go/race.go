@@ -1,0 +1,209 @@
+package labrys
+
+import (
+	"context"
+	"errors"
+	"os/exec"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// The time for which the plain searches run alone. A step for `labrys` crosses a socket, which pays off only on hard histories.
+	headStart             = 500 * time.Millisecond
+	headStartPerOperation = 50 * time.Microsecond
+	// The moves of a search before it lets the others run.
+	movesPerTurn = 4096
+	// When the searches hold this many configurations, which take at least 700 MB, they leave their partitions to `labrys`.
+	maxConfigurations = 1 << 24
+	// The number of early states that are watched for changes in place, in all partitions together.
+	watchedStates = 256
+)
+
+// race is what the plain searches of one check share.
+type race struct {
+	// The number that all searches hold. It comes first, to be aligned for atomic access.
+	configurations int64
+	task           task
+	model          Model
+	outcomes       chan outcome
+	// Closed when `labrys` joins. From then on a search needs a place in cores for each turn, which leaves a core to answer `labrys`.
+	joined chan struct{}
+	cores  chan struct{}
+}
+
+// outcome is the result of the plain search in one partition, or that of `labrys` in all that were undecided.
+type outcome struct {
+	verdict
+	err   error
+	part  int
+	order []*entry
+}
+
+const allUndecided = -1
+
+// decide returns the verdict. Each partition gets a plain search in a goroutine. If they take long and `labrys` is in PATH, it checks
+// the undecided partitions too, and the first to finish decides.
+func (task task) decide() (verdict, error) {
+	// The program's files are removed before the return. The searches are not awaited, because a Step may hang.
+	var program sync.WaitGroup
+	defer program.Wait()
+	ctx, cancel := context.WithDeadline(context.Background(), task.deadline)
+	defer cancel()
+	race := newRace(task)
+	for part := range task.parts {
+		go race.search(ctx, part)
+	}
+	timer := time.NewTimer(task.headStart())
+	defer timer.Stop()
+
+	unknown := verdict{result: Unknown, text: "The check ran out of time.", orders: make([][]*entry, len(task.parts))}
+	orders, undecided := unknown.orders, append([][]*entry(nil), task.parts...)
+	for valid, running := 0, len(task.parts); valid < len(task.parts); {
+		if running == 0 {
+			return unknown, nil
+		}
+		select {
+		case <-ctx.Done():
+			return unknown, nil
+		case <-timer.C:
+			if _, err := exec.LookPath("labrys"); err != nil {
+				unknown.text += " With the program `labrys` in PATH, hard histories are often decided sooner."
+				continue
+			}
+			rest := task
+			rest.parts = append([][]*entry(nil), undecided...)
+			running++
+			program.Add(1)
+			close(race.joined)
+			go func() {
+				defer program.Done()
+				found, err := rest.ask(ctx)
+				race.outcomes <- outcome{verdict: found, err: err, part: allUndecided}
+			}()
+		case found := <-race.outcomes:
+			running--
+			switch {
+			case found.err != nil:
+				return verdict{}, found.err
+			case found.result == Unknown:
+				if found.text != "" {
+					unknown.text = found.text
+				}
+			case found.result == Ok && found.part != allUndecided:
+				orders[found.part], undecided[found.part] = found.order, nil
+				valid++
+			default:
+				for part, order := range found.orders {
+					if orders[part] == nil {
+						orders[part] = order
+					}
+				}
+				found.orders = orders
+				return found.verdict, nil
+			}
+		}
+	}
+	return verdict{result: Ok, orders: orders}, nil
+}
+
+// headStart returns the time after which `labrys` joins, which leaves it at least half of the time.
+func (task task) headStart() time.Duration {
+	delay := headStart
+	for _, part := range task.parts {
+		delay += time.Duration(len(part)) * headStartPerOperation
+	}
+	if half := time.Until(task.deadline) / 2; half < delay {
+		return half
+	}
+	return delay
+}
+
+func newRace(task task) *race {
+	cores := runtime.GOMAXPROCS(0)
+	if cores > 1 {
+		cores--
+	}
+	return &race{
+		task:     task,
+		model:    task.model.withDefaults(),
+		outcomes: make(chan outcome, len(task.parts)+1),
+		joined:   make(chan struct{}),
+		cores:    make(chan struct{}, cores),
+	}
+}
+
+// search decides a partition, and sends one outcome however it ends.
+func (race *race) search(ctx context.Context, part int) {
+	found := outcome{verdict: verdict{result: Unknown, invalidPart: part}, part: part}
+	var search *plain
+	hasReturned := false // recover notices neither panic(nil) nor runtime.Goexit, which t.Fatal calls.
+	defer func() {
+		if problem := recover(); !hasReturned && ctx.Err() == nil {
+			var op *entry
+			if search != nil && found.result == Unknown {
+				op = search.links[search.at.link].op
+			}
+			found.err = errors.New("labrys: " + describePanic(problem, op))
+		} else if !hasReturned {
+			found.result = Unknown
+		}
+		race.outcomes <- found
+	}()
+	search = newPlain(&race.model, race.task.parts[part], 2+watchedStates/len(race.task.parts))
+	found.result = race.finish(ctx, search)
+	switch {
+	case found.result == Unknown:
+	case !search.memo.isIntact():
+		panic(changedInPlace)
+	case found.result == Illegal:
+		found.text = search.obstacle()
+	case race.task.wantsOrders:
+		found.order = search.order()
+	}
+	hasReturned = true
+}
+
+// finish gives search turns until it has a verdict, ctx ends, or it must leave the memory to `labrys`.
+func (race *race) finish(ctx context.Context, search *plain) CheckResult {
+	var held int64
+	defer func() { atomic.AddInt64(&race.configurations, -held) }()
+	for !hasEnded(ctx.Done()) {
+		if result := race.turn(ctx, search); result != Unknown {
+			return result
+		}
+		added := int64(len(search.memo.configurations)) - held
+		held += added
+		if atomic.AddInt64(&race.configurations, added) > maxConfigurations && hasEnded(race.joined) {
+			break
+		}
+		if len(race.task.parts) > 1 {
+			runtime.Gosched()
+		}
+	}
+	return Unknown
+}
+
+func (race *race) turn(ctx context.Context, search *plain) CheckResult {
+	if hasEnded(race.joined) {
+		select {
+		case race.cores <- struct{}{}:
+			defer func() { <-race.cores }()
+		case <-ctx.Done():
+			return Unknown
+		}
+	}
+	return search.run(ctx, movesPerTurn)
+}
+
+// hasEnded returns whether done is closed. Unlike Context.Err, it takes no lock.
+func hasEnded(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
+}
