@@ -169,6 +169,7 @@ fn message_at(log: &[String], position: usize) -> String {
 }
 
 /// Returns the report at `position`. An exception that only wraps another comes with that, and one without a message with its place.
+/// An error on the line before counts too, because the report may say no more than "exiting".
 fn with_origin(log: &[String], position: usize) -> String {
     let report = message_at(log, position);
     let (before, after) = (&log[..position], &log[position + 1..]);
@@ -183,7 +184,9 @@ fn with_origin(log: &[String], position: usize) -> String {
         } else {
             after.iter().rev().find_map(|line| line.trim_start().strip_prefix("[cause]: "))
         };
-    origin.map_or(report.clone(), |origin| format!("{report} ({origin})"))
+    let is_error = |line: &&str| has_word(line, &["error"]) || has_word(line, &ALARMS);
+    let previous = before.last().map(String::as_str).filter(|line| !is_indented(line)).filter(is_error);
+    origin.or(previous).map_or(report.clone(), |origin| format!("{report} ({origin})"))
 }
 
 /// Returns whether a line names an exception, begins a stack trace of Java or JavaScript, or ends one of Python.
@@ -222,7 +225,7 @@ mod tests {
     use super::*;
 
     /// How programs end. `@` stands for the error's message.
-    const ENDS: [&str; 21] = [
+    const ENDS: [&str; 22] = [
         "  | ExceptionGroup: unhandled errors\n  +-+---- 1 ----\n    | Traceback (most recent call last):\n    |   File \"a.py\"\n    | KeyError: @\n    +--------",
         "Traceback (most recent call last):\n  File \"a.py\", line 3\n    assert @\n           ^^^\nAssertionError",
         "OSError: @\n\nThe above exception was the direct cause of the following exception:\n\nTraceback (most recent call last):\n  File \"a.py\"\nRuntimeError: no",
@@ -243,6 +246,7 @@ mod tests {
         "7:M # === ASSERTION FAILED ===\n7:M # ==> a.c:4 '@' is not true\n\n------ STACK TRACE ------\nrax 0x7",
         "ERROR @\nshutting down",
         "FATAL: @",
+        "ERROR: @\nFATAL: exiting due to the previous error",
         "@",
     ];
 
