@@ -187,5 +187,10 @@ fn run(command: Command) -> Outcome {
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::environment)
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    // In the simulator, only one thread runs at a time, so more workers would only cost system calls.
+    if labrys_simulator::control::is_inside() {
+        builder.worker_threads(1);
+    }
+    builder.enable_all().build().map_err(Failure::environment)
 }

@@ -581,6 +581,10 @@ impl ActiveRun {
         for observation in cluster.closing_observations().await? {
             self.record(observation)?;
         }
+        // The request fails on real nodes.
+        if let Some(features) = labrys_simulator::control::missing().ok().filter(|all| !all.is_empty()) {
+            self.record(Observation::NotSimulated(features))?;
+        }
         self.record(Observation::RunEnded)?;
         self.recorder.finish()?;
         Ok(())

@@ -129,6 +129,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | FinalPhaseAbandoned(_)
         | FaultNotInjected { .. }
         | MonotonicClocksSpared
+        | NotSimulated(_)
         | RetriedWrites(_)
         | Core(_)
         | InboundCut(_)

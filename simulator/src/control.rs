@@ -1,6 +1,6 @@
 //! Requests from a program inside to the supervisor.
 //!
-//! A request is `readlink` of [`PREFIX`] followed by the request as JSON, and the reply is the link's target, a decimal number. That is one
+//! A request is `readlink` of [`PREFIX`] followed by the request as JSON, and the reply is the link's target, which is JSON too. That is one
 //! ordinary system call, which any language can make, and it takes effect at a point that the seed determines.
 //!
 //! Only the first process and its descendants may send requests. A process loses that right for good, also for its future children, when
@@ -10,6 +10,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The start of the paths that are requests.
@@ -35,6 +36,11 @@ pub enum Request {
     SetClock { machine: Ipv4Addr, offset_ns: i64, drift_ppm: i64 },
     /// Replies with the wall clock of a machine minus the true time, in nanoseconds.
     ClockOffset(Ipv4Addr),
+    /// Makes a machine forget its connections without telling its peers, as a power cut does. Its processes must be stopped, and are
+    /// to be killed next.
+    ForgetConnections(Ipv4Addr),
+    /// Replies with a list of what is [missing](crate::Summary::missing) so far.
+    Missing,
     /// Replies with the exit code of a process that has ended, or 128 plus the signal that killed it. Fails with `ENOENT` if it has not.
     ExitOf(i32),
     /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or has ended.
@@ -52,7 +58,7 @@ pub enum Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Impairment {
-    /// Nothing arrives until the rule is removed. TCP retransmits, so it loses no byte.
+    /// Nothing arrives until the rule is removed. TCP retransmits, so it loses no byte unless it gives up.
     Cut,
     /// Like `Cut`, but connections can still be opened.
     CutData,
@@ -85,12 +91,24 @@ pub fn is_inside() -> bool {
     request(&Request::Repair(String::new())).is_ok()
 }
 
-/// Sends a request and returns the reply.
+/// Sends a request whose reply is a number, and returns that.
 ///
 /// # Errors
 /// Fails with `ENOENT` outside the supervisor, with `EPERM` if this process may not send requests, and with `EINVAL` if the request names
 /// an unknown machine or an impossible drift.
 pub fn request(request: &Request) -> io::Result<i64> {
+    reply_to(request)
+}
+
+/// Sends [`Request::Missing`].
+///
+/// # Errors
+/// As for [`request`].
+pub fn missing() -> io::Result<Vec<String>> {
+    reply_to(&Request::Missing)
+}
+
+fn reply_to<T: DeserializeOwned>(request: &Request) -> io::Result<T> {
     let reply = std::fs::read_link(format!("{PREFIX}{}", serde_json::to_string(request)?))?;
-    reply.to_string_lossy().parse().map_err(io::Error::other)
+    Ok(serde_json::from_str(&reply.to_string_lossy())?)
 }

@@ -17,9 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::CLOCK_FILE;
 
-/// The offsets of two words in [`CLOCK_FILE`], in nanoseconds since the start of the run.
+/// The offsets of three words in [`CLOCK_FILE`]: two times in nanoseconds since the start of the run, and a flag.
 const NOW: u64 = 24;
 const HELD_UNTIL: u64 = NOW + 8;
+const IS_POWER_CUT: u64 = NOW + 16;
 
 /// A device gets a tick at least this often.
 pub const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -72,6 +73,14 @@ impl Clock {
     /// Returns the true time since the start of the run.
     pub fn now(&self) -> Duration {
         self.word(NOW)
+    }
+
+    /// Announces that the running thread is about to be killed by a power cut, so that its machine sends nothing more.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn announce_power_cut(&self) -> io::Result<()> {
+        self.0.write_all_at(&1_u64.to_le_bytes(), IS_POWER_CUT)
     }
 
     /// Makes the call of the running `thread` take until the time `until`. The device must answer it at once nevertheless.

@@ -12,14 +12,9 @@ pub enum Error {
     Architecture,
     #[error("{thread} used {call}, which cannot be run deterministically")]
     Refused { thread: String, call: String },
-    #[error(
-        "{thread} computed for {seconds} s with few system calls or none. Only one thread runs at a time, and computing takes no virtual time, \
-         so a thread that spins until something happens does not end"
-    )]
-    Spinning { thread: String, seconds: u64 },
     #[error("{thread} is blocked in {call}, which the supervisor cannot wait for")]
     Blocked { thread: String, call: String },
-    #[error("interrupted while a thread was computing")]
+    #[error("interrupted, and the programs did not end by themselves")]
     Interrupted,
     #[error("all threads wait for each other, and no timer is set")]
     Deadlock,

@@ -4,11 +4,11 @@
 //! the seed chooses it. Time is virtual, and jumps ahead when no thread can run. TCP and UDP pass through the supervisor, which
 //! delays, holds or drops their bytes. The same seed, programs and machine therefore give the same execution, whatever else the machine does.
 //!
-//! Each system call is emulated, known to be deterministic, or refused by name; `tracer/calls/table.rs` lists them. Programs inside create
+//! Each system call is emulated, known to be deterministic, or fails and is [reported](Summary::missing); `tracer/calls/table.rs` lists them. Programs inside create
 //! machines, cut links and change clocks with [`control`], and
 //! can start a [`device`] such as a FUSE server. The crate knows nothing of histories, faults or systems under test.
 //!
-//! Threads change only at system calls, so a data race between two calls never shows. The kernel's own TCP does not run.
+//! Threads change at system calls, and at the breakpoints of `tracer/slow_points.rs` and `tracer/watchdog.rs`. The kernel's own TCP does not run.
 
 pub mod control;
 pub mod device;
@@ -21,7 +21,7 @@ mod tracer;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 pub use error::Error;
 use labrys_seed::Seed;
@@ -41,6 +41,9 @@ pub const CLOCK_FILE: &str = "/run/labrys-clock";
 pub struct Config {
     /// The source of all choices: the order of threads, latencies, and the programs' random numbers.
     pub seed: Seed,
+    /// What the wall clocks show at the start. The default is [`next_midnight`].
+    #[serde(default = "next_midnight")]
+    pub date: SystemTime,
     /// The absolute path of the program.
     pub program: PathBuf,
     /// Its arguments.
@@ -56,7 +59,7 @@ pub struct Config {
     pub visible: Vec<PathBuf>,
     /// The file that receives the [`trace`].
     pub trace: PathBuf,
-    /// The CPU time that a thread may use while next to no virtual time passes.
+    /// The CPU time that a thread may use while next to no virtual time passes. It is then suspended for a while.
     pub spin_limit: Duration,
     /// How the run is examined.
     pub probes: probe::Probes,
@@ -75,10 +78,17 @@ pub struct Summary {
     pub digest: u64,
     /// The executables that were run, and the scripts and libraries that they read from the machine.
     pub programs: BTreeSet<PathBuf>,
-    /// The calls and features that programs tried, and that failed as on a kernel without them. Most programs then use another way.
-    pub denied: BTreeSet<String>,
+    /// What programs used and the supervisor lacks. Calls fail as on a kernel without the feature, and most programs then use another way.
+    pub missing: BTreeSet<String>,
     /// What programs did while the run was [watched](probe::Probes::watch), in order.
     pub effects: Vec<probe::Effect>,
+}
+
+/// Returns the end of the present day in UTC. Runs on one day thus agree, and a certificate that has just been made is valid in them.
+pub fn next_midnight() -> SystemTime {
+    const DAY_S: u64 = 86_400;
+    let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    SystemTime::UNIX_EPOCH + Duration::from_secs((now_s / DAY_S + 1) * DAY_S)
 }
 
 /// Runs the program to its end.

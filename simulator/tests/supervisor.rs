@@ -1,6 +1,7 @@
 //! Runs the programs in `programs/` under the supervisor.
 #![cfg(target_arch = "x86_64")]
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,6 +13,11 @@ use tempfile::TempDir;
 
 /// Debian's build, because a version manager's shim may need a writable home directory.
 const PYTHON: &str = "/usr/bin/python3";
+
+/// The modules of CPython's tests that exercise system calls.
+const CPYTHON_MODULES: &str = "test_socket test_select test_poll test_epoll test_selectors test_signal test_threading test_os test_posix
+    test_subprocess test_time test_mmap test_fcntl test_asyncio.test_events test_asyncio.test_streams test_asyncio.test_sock_lowlevel
+    test_asyncio.test_sendfile";
 
 fn programs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs")
@@ -86,6 +92,10 @@ fn requests_have_their_effects() {
         "a_reset_breaks_both_ends",
         "datagrams_are_lost_and_duplicated",
         "a_link_can_be_narrow_or_grow_slower",
+        "connections_time_out_as_tcp_7_says",
+        "an_acknowledgement_is_lost_with_its_reply",
+        "a_machine_that_forgets_a_connection_resets_it_when_asked",
+        "a_loop_without_end_does_not_stop_the_others",
         "machines_have_their_own_ports",
         "machines_have_their_own_clocks",
         "the_machine_is_read_only",
@@ -124,14 +134,17 @@ fn the_seed_decides_everything_that_varies() {
 fn what_cannot_be_run_ends_the_run_with_its_name() {
     let error = |case| Run::new(1, &["effects.py", case]).result.unwrap_err();
     let thread = "python3 (thread 2 on 10.0.0.254)".to_owned();
-    assert_eq!(
-        error("call_something_unknown"),
-        Error::Refused { thread: thread.clone(), call: "msgget".to_owned() }
-    );
     assert_eq!(error("block_in_the_kernel"), Error::Blocked { thread, call: "openat2".to_owned() });
-    assert!(matches!(error("spin"), Error::Spinning { .. }));
-    assert!(matches!(error("spin_between_calls"), Error::Spinning { .. }));
     assert_eq!(error("wait_for_ever"), Error::Deadlock);
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn what_is_not_simulated_fails_and_is_named() {
+    let run = Run::new(1, &["effects.py", "call_something_unknown"]);
+    assert_eq!(run.output(), "");
+    let missing = Vec::from_iter(run.result.unwrap().missing).join(", ");
+    assert!(missing.contains("msgget") && missing.contains("1234"), "{missing}");
 }
 
 #[test]
@@ -144,8 +157,40 @@ fn a_cluster_of_etcd_replays_under_faults() {
         assert_eq!(first.read(log), again.read(log));
     }
     // Go reads the clock through the vDSO. The third member's is a day ahead.
-    assert!(
-        first.read("10.0.0.3.log").contains("\"2030-03-18T")
-            && !first.read("10.0.0.1.log").contains("2030-03-18")
-    );
+    let last_day = |log: &str| first.read(log).rsplit_once("\"ts\":\"").unwrap().1[..10].to_owned();
+    assert!(last_day("10.0.0.1.log") == last_day("10.0.0.2.log"));
+    assert!(last_day("10.0.0.1.log") < last_day("10.0.0.3.log"));
+}
+
+/// Returns the tests of a module of CPython that have passed, from the file that `cpython.py` writes.
+fn passed(results: &str) -> BTreeSet<&str> {
+    results.lines().filter_map(|line| line.strip_prefix("passed ")).collect()
+}
+
+#[test]
+#[ignore = "slow: runs 2,000 of CPython's tests twice"]
+fn the_tests_of_cpython_differ_only_as_listed() {
+    let listed = include_str!("cpython-differences.txt").lines().filter(|line| line.starts_with("test."));
+    let listed = Vec::from_iter(listed);
+    for module in CPYTHON_MODULES.split_whitespace() {
+        // Some of the listed tests would end the run.
+        let arguments = [&["cpython.py", module][..], &listed].concat();
+        let outside = TempDir::new().unwrap();
+        let mut command = Command::new("unshare");
+        command.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh", PYTHON, "-SB"]);
+        command
+            .arg(programs().join(arguments[0]))
+            .args(&arguments[1..])
+            .current_dir(&outside)
+            .output()
+            .unwrap();
+        let real = std::fs::read_to_string(outside.path().join("results")).unwrap();
+        let simulated = Run::new(1, &arguments).read("results");
+        let (real, simulated) = (passed(&real), passed(&simulated));
+        assert!(
+            !real.is_empty() && real.is_subset(&simulated),
+            "{module}: {:?}",
+            real.difference(&simulated)
+        );
+    }
 }

@@ -17,8 +17,6 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, anyhow, bail};
 use labrys_campaign::shrink::cause::{Continuation, Experiment};
 use labrys_campaign::{JSON_MESSAGES, Message, configure};
-use labrys_checker::Checker;
-use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::faults::note_of_kept;
@@ -48,7 +46,10 @@ const RECORDED: &str = "recorded.json";
 /// The file of a run directory that holds its [`Replay`].
 const REPLAY: &str = "replay.json";
 
-const SPIN_LIMIT: Duration = Duration::from_secs(30);
+const SPIN_LIMIT: Duration = Duration::from_secs(10);
+
+/// A run that is this many times slower than real time gets a hint.
+const SLOW_RATIO: u32 = 30;
 
 /// The environment variables that programs inside get, by the start of their names. Others, such as `OLDPWD`, would make a run depend on
 /// the shell that started it.
@@ -122,10 +123,6 @@ pub fn record(
     // No seed repeats the moment of an interrupt.
     if interrupt::received().is_some() {
         return Ok(directory);
-    }
-    let mut checks = outcome.verdict.checks.iter();
-    if checks.any(|check| check.checker == NO_CRASHES.name() && check.validity != Validity::Valid) {
-        denied(&summary).into_iter().for_each(|note| eprintln!("labrys: note: {note}"));
     }
     let mut replay = Replay::of(config, &executions.first, &summary.programs, summary.digest);
     let must_repeat = match earlier.map_or(Comparison::OtherRun, |earlier| replay.compare(&earlier)) {
@@ -272,6 +269,7 @@ fn supervision(config: &TestConfig, system: &System, directory: &Path, trace: Pa
     }
     Ok(Config {
         seed: config.seed.fork("supervisor"),
+        date: config.date().unwrap_or_else(labrys_simulator::next_midnight),
         program,
         arguments: vec![JSON_MESSAGES.to_owned(), RUN.to_owned(), here.to_string_lossy().into_owned()],
         environment: environment.into_iter().collect(),
@@ -292,8 +290,16 @@ fn supervise(config: &Config) -> Result<Summary, Failure> {
     std::io::Seek::rewind(&mut input)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg(SUPERVISOR).stdin(input);
+    let started = Instant::now();
     let status = || {
-        format!("simulating: {:.1} s", time_reached(&config.trace).unwrap_or(Duration::ZERO).as_secs_f64())
+        let reached = time_reached(&config.trace).unwrap_or(Duration::ZERO);
+        let is_slow = started.elapsed() > SPIN_LIMIT + reached * SLOW_RATIO;
+        let hint = if is_slow {
+            " (a program may be computing without a pause, which takes no virtual time)"
+        } else {
+            ""
+        };
+        format!("simulating: {:.1} s{hint}", reached.as_secs_f64())
     };
     let output = progress::during(status, || interrupt::child_output(&mut command))
         .context("starting the supervisor")?;
@@ -340,7 +346,7 @@ fn take_result(
         let error = error.unwrap_or_else(|| format!("the run ended with exit code {}", summary.exit_code));
         let message = seen_from_outside(&error);
         let note =
-            if code == exit::USAGE { None } else { denied(summary).map(|note| format!("\nNote: {note}")) };
+            if code == exit::USAGE { None } else { missing(summary).map(|note| format!("\nNote: {note}")) };
         return Err(Failure { code, error: anyhow!("{message}{}", note.unwrap_or_default()) });
     }
     labrys_harness::reached::move_records(directory.path(), &config.out);
@@ -348,8 +354,8 @@ fn take_result(
 }
 
 /// Names what programs could not use, because that may be why a node has failed.
-fn denied(summary: &Summary) -> Option<String> {
-    let features = Vec::from_iter(summary.denied.iter().map(String::as_str)).join(", ");
+fn missing(summary: &Summary) -> Option<String> {
+    let features = Vec::from_iter(summary.missing.iter().map(String::as_str)).join(", ");
     (!features.is_empty())
         .then(|| format!("programs tried what the simulator lacks: {}", sanitized(&features)))
 }

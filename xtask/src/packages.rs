@@ -42,9 +42,10 @@ const SERVERS: &[Package] = &[
 /// Servers that only the slow tests start. Debian keeps `postgres` itself out of `PATH`.
 const SERVERS_OF_SLOW_TESTS: &[Package] = &[("postgresql", "pg_ctlcluster"), ("tarantool", "tarantool")];
 
-/// Storage engines and an exerciser for the fault-injecting disk, and the tools for virtual machines and a bare system.
+/// Storage engines and an exerciser for the fault-injecting disk, tests for the simulator, and the tools for virtual machines and a bare system.
 const FOR_SLOW_TESTS: &[Package] = &[
     ("liblmdb-dev", "/usr/include/lmdb.h"),
+    ("libpython3.11-testsuite", "/usr/lib/python3.11/test/test_socket.py"),
     ("rocksdb-tools", "ldb"),
     ("stress-ng", "stress-ng"),
     ("mmdebstrap", "mmdebstrap"),

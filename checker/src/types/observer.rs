@@ -62,6 +62,8 @@ pub enum Observation {
     Clock { node: String, offset_us: i64 },
     /// The clock faults of this run change only wall clocks, so the nodes can still measure durations.
     MonotonicClocksSpared,
+    /// Programs have used these features of Linux, which the simulator lacks.
+    NotSimulated(Vec<String>),
     /// How often the node reached a state that the description or an assertion names; may be 0.
     State { node: String, name: String, count: u64 },
     /// The node's log reports a violation of one of its own invariants. `age_ms` says how long ago the line was written, if it could

@@ -20,6 +20,12 @@ const MIN_DURATION: Duration = Duration::from_millis(1);
 pub(super) const MAX_TOML_SEED: u64 = i64::MAX as u64;
 
 impl TestConfig {
+    /// Returns the time at which a simulated run starts, if it is set.
+    pub fn date(&self) -> Option<std::time::SystemTime> {
+        // Clocks have 64 bits of nanoseconds, and faults move them both ways.
+        humantime::parse_rfc3339(&self.date).ok().filter(|_| ("1971".."2200").contains(&self.date.as_str()))
+    }
+
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         labrys_sanitize::fs::check_name(&self.name).map_err(|problem| invalid("--name", problem))?;
         check((1..=MAX_NODES).contains(&self.nodes), "--nodes", || {
@@ -27,6 +33,9 @@ impl TestConfig {
         })?;
         check(self.seed.0 <= MAX_TOML_SEED, "--seed", || {
             format!("{} is too large. Use at most {MAX_TOML_SEED}, the largest TOML integer", self.seed)
+        })?;
+        check(self.date.is_empty() || self.date().is_some(), "date", || {
+            format!("`{}` is not a time between 1971 and 2200, such as 2027-01-01T00:00:00Z", self.date)
         })?;
         self.check_clients()?;
         self.check_durations()?;

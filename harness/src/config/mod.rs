@@ -230,6 +230,10 @@ options! {
     ///
     /// Defaults to a random seed. The default is 1 when the simulator makes several runs, and with --shard
     [value_name = "U64"] seed: Seed = |fresh: Seed| fresh;
+    /// What the clocks of a simulated run show at its start, such as 2027-01-01T00:00:00Z
+    ///
+    /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A run's test.toml records it
+    @skip date: String = |_| String::new();
     /// Number of keys in use at a time; at most the number of clients
     [value_name = "N"] key_count: usize = |_| 5;
     /// Number of operations on a key before the clients move on to a new key
@@ -309,6 +313,13 @@ options! {
 }
 
 impl TestOptions {
+    /// Gives `date` its default, unless it is set.
+    pub fn settle_date(&mut self) {
+        if self.date.as_ref().is_none_or(String::is_empty) {
+            self.date = Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
+        }
+    }
+
     /// Reads a campaign file.
     pub fn read(path: &Path) -> Result<TestOptions, ConfigError> {
         let text = std::fs::read_to_string(path)

@@ -289,6 +289,9 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.nodes = options.nodes.or(machines);
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
+    if options.testbed == Some(TestbedKind::Sim) {
+        options.settle_date();
+    }
     let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;

@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let config = Config {
         seed: seed.parse()?,
+        date: labrys_simulator::next_midnight(),
         program: program.into(),
         arguments: arguments.to_vec(),
         environment: vec![("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned())],

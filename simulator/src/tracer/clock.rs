@@ -4,8 +4,8 @@ pub const MICROSECOND: i64 = 1_000;
 pub const MILLISECOND: i64 = 1_000_000;
 pub const SECOND: i64 = 1_000_000_000;
 
-/// The wall clock at the start of a run: 2030-03-17. It must be far from the real time, which is how a modified file is recognized.
-pub const EPOCH_NS: i64 = 1_900_000_000 * SECOND;
+/// The resolution of the coarse clocks: a tick of a kernel with `CONFIG_HZ=250`, as Debian's.
+pub const TICK_NS: i64 = 4 * MILLISECOND;
 
 /// The monotonic clock at the start of a run. Programs subtract their timeouts from it, and expect a positive result.
 pub const UPTIME_NS: i64 = 100_000 * SECOND;
@@ -43,6 +43,8 @@ pub struct Deadline {
 /// The clocks of a machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
+    /// The true wall time at the start of the run.
+    epoch_ns: i64,
     /// The true time of the last change.
     since_ns: i64,
     /// The monotonic clock at that time.
@@ -54,8 +56,21 @@ pub struct Clock {
 }
 
 impl Clock {
-    pub const ACCURATE: Clock =
-        Clock { since_ns: 0, monotonic_ns: UPTIME_NS, lead_ns: EPOCH_NS - UPTIME_NS, rate_ppm: MILLION };
+    /// Returns an accurate clock, for a run that starts at the wall time `epoch_ns`.
+    pub fn new(epoch_ns: i64) -> Clock {
+        Clock {
+            epoch_ns,
+            since_ns: 0,
+            monotonic_ns: UPTIME_NS,
+            lead_ns: epoch_ns - UPTIME_NS,
+            rate_ppm: MILLION,
+        }
+    }
+
+    /// Returns the reading at the last tick before the true time `now_ns`.
+    pub fn read_coarse(&self, scale: Scale, now_ns: i64) -> i64 {
+        self.read(scale, now_ns) - self.read(Scale::Monotonic, now_ns) % TICK_NS
+    }
 
     /// Returns the reading at the true time `now_ns`.
     pub fn read(&self, scale: Scale, now_ns: i64) -> i64 {
@@ -73,10 +88,16 @@ impl Clock {
     /// still, run backwards, or show a time before 1970 or beyond an `i64`.
     pub fn adjusted(&self, now_ns: i64, offset_ns: i64, drift_ppm: i64) -> Option<Clock> {
         let monotonic_ns = self.read(Scale::Monotonic, now_ns);
-        let wall_ns = (EPOCH_NS + now_ns).checked_add(offset_ns)?;
+        let wall_ns = (self.epoch_ns + now_ns).checked_add(offset_ns)?;
         let rate_ppm = MILLION + i128::from(drift_ppm);
         let lead_ns = wall_ns.checked_sub(monotonic_ns)?;
-        (rate_ppm > 0 && wall_ns > 0).then_some(Clock { since_ns: now_ns, monotonic_ns, lead_ns, rate_ppm })
+        (rate_ppm > 0 && wall_ns > 0).then_some(Clock {
+            since_ns: now_ns,
+            monotonic_ns,
+            lead_ns,
+            rate_ppm,
+            ..*self
+        })
     }
 
     pub fn lead_ns(&self) -> i64 {
@@ -102,7 +123,8 @@ mod tests {
     #[test]
     fn a_deadline_is_reached_at_the_first_true_time_that_shows_it() {
         for drift_ppm in [-999_999, -333_333, -1, 0, 7, 2_000_000] {
-            let clock = Clock::ACCURATE.adjusted(5 * SECOND, -3 * SECOND, drift_ppm).unwrap();
+            let clock =
+                Clock::new(1_900_000_000 * SECOND).adjusted(5 * SECOND, -3 * SECOND, drift_ppm).unwrap();
             for scale in [Scale::Monotonic, Scale::Wall] {
                 for ahead_ns in [1, 2, 999, SECOND + 1] {
                     let at_ns = clock.read(scale, 6 * SECOND) + ahead_ns;

@@ -4,9 +4,9 @@ use rand::RngCore;
 use rustix::io::Errno;
 
 use super::memory::Memory;
-use super::sys::{self, CLOCK_PAGE, Event, Registers, Tid, Until};
+use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
-use super::world::{Trust, World, identity};
+use super::world::{TimerId, Trust, World, identity};
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Error};
 
@@ -18,10 +18,16 @@ const SYSCALL: u64 = 0x050f;
 /// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes, and lowers its [`Trust`].
 pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let program = format!("/proc/{tid}/exe");
-    if (world.thread(tid).machine, identity(&program).doing(PREPARING)?) != world.controller {
-        let process = world.process_of(tid);
+    let file = identity(&program).doing(PREPARING)?;
+    let is_controller = (world.thread(tid).machine, file) == world.controller;
+    let process = world.process_of(tid);
+    process.program = file;
+    process.is_fork = false;
+    if !is_controller {
         process.trust = process.trust.min(Trust::Program);
     }
+    world.thread(tid).breakpoints = Breakpoints::default();
+    world.timers.retain(|id, _| !matches!(*id, TimerId::Posix(process, _) if process == tid));
     world.note_program(program.as_ref());
     let registers = sys::registers(tid).doing(PREPARING)?;
     let code = Memory(tid).word(registers.rip).doing(PREPARING)?;
@@ -35,7 +41,7 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     sys::set_registers(tid, registers).doing(PREPARING)?;
     sys::swap_signal_mask(tid, mask).doing(PREPARING)?;
     let mut random = [0; 16];
-    world.machine_of(tid).random.fill_bytes(&mut random);
+    world.thread(tid).random.bytes.fill_bytes(&mut random);
     rewrite_auxiliary_vector(Memory(tid), registers.rsp, random).doing(PREPARING)
 }
 

@@ -1,15 +1,76 @@
 //! [`Memory`]: typed access to the memory of a stopped thread. A bad address gives `EFAULT`, as it would in the kernel.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::marker::PhantomData;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rustix::io::{Errno, Result};
 
-use super::clock::SECOND;
-use super::sys::{self, Tid};
+use super::clock::{MICROSECOND, SECOND};
+use super::sys::{self, Plain, Readable, Tid};
 use super::vdso::PAGE_BYTES;
 
 /// The most that Linux transfers in one call.
 const LARGEST_TRANSFER_BYTES: u64 = 0x7fff_f000;
+
+/// The address of bytes in a thread's memory.
+pub type Address = u64;
+
+/// The address of a `T` in a thread's memory.
+pub struct Pointer<T>(pub Address, PhantomData<T>);
+
+impl<T> Clone for Pointer<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Pointer<T> {}
+
+impl<T> Pointer<T> {
+    pub fn new(address: Address) -> Pointer<T> {
+        Pointer(address, PhantomData)
+    }
+
+    pub fn is_null(self) -> bool {
+        self.0 == 0
+    }
+
+    /// Returns the pointer to the field at `offset`.
+    pub fn field<F>(self, offset: usize) -> Pointer<F> {
+        Pointer::new(self.0.wrapping_add(offset as u64))
+    }
+}
+
+/// A `timespec` or a `timeval`.
+pub trait Time: Plain {
+    fn from_ns(time_ns: i64) -> Self;
+
+    /// Fails if the time is negative, or its fraction is a second or more.
+    fn to_ns(self) -> Result<i64>;
+}
+
+impl Time for libc::timespec {
+    fn from_ns(time_ns: i64) -> Self {
+        libc::timespec { tv_sec: time_ns / SECOND, tv_nsec: time_ns % SECOND }
+    }
+
+    fn to_ns(self) -> Result<i64> {
+        if self.tv_sec < 0 || !(0..SECOND).contains(&self.tv_nsec) {
+            return Err(Errno::INVAL);
+        }
+        Ok(self.tv_sec.saturating_mul(SECOND).saturating_add(self.tv_nsec))
+    }
+}
+
+impl Time for libc::timeval {
+    fn from_ns(time_ns: i64) -> Self {
+        libc::timeval { tv_sec: time_ns / SECOND, tv_usec: time_ns % SECOND / MICROSECOND }
+    }
+
+    fn to_ns(self) -> Result<i64> {
+        libc::timespec { tv_sec: self.tv_sec, tv_nsec: self.tv_usec.saturating_mul(MICROSECOND) }.to_ns()
+    }
+}
 
 /// A range of a thread's memory, as in `struct iovec`.
 #[derive(Clone, Copy)]
@@ -48,6 +109,24 @@ impl Memory {
         if address == 0 { Ok(()) } else { self.write(address, bytes) }
     }
 
+    pub fn get<T: Readable>(self, pointer: Pointer<T>) -> Result<T> {
+        T::from_bytes(&self.read(pointer.0, size_of::<T>() as u64)?).ok_or(Errno::FAULT)
+    }
+
+    pub fn get_all<T: Readable>(self, first: Pointer<T>, count: u32) -> Result<Vec<T>> {
+        let bytes = self.read(first.0, u64::from(count) * size_of::<T>() as u64)?;
+        Ok(bytes.chunks(size_of::<T>()).filter_map(T::from_bytes).collect())
+    }
+
+    pub fn set<T: Plain>(self, pointer: Pointer<T>, value: T) -> Result<()> {
+        self.write(pointer.0, value.as_bytes())
+    }
+
+    /// Sets an optional result: nothing happens if `pointer` is null.
+    pub fn set_optional<T: Plain>(self, pointer: Pointer<T>, value: T) -> Result<()> {
+        self.write_optional(pointer.0, value.as_bytes())
+    }
+
     pub fn word(self, address: u64) -> Result<u64> {
         self.array(address).map(u64::from_le_bytes)
     }
@@ -67,18 +146,13 @@ impl Memory {
         Ok(bytes)
     }
 
-    /// Reads an array of `struct iovec`.
-    pub fn buffers(self, address: u64, count: u64) -> Result<Vec<Buffer>> {
+    pub fn buffers(self, first: Pointer<libc::iovec>, count: u64) -> Result<Vec<Buffer>> {
         if count > libc::UIO_MAXIOV as u64 {
             return Err(Errno::INVAL);
         }
-        let bytes = self.read(address, count * 16)?;
-        let (words, _) = bytes.as_chunks();
-        let buffer = |pair: &[[u8; 8]]| Buffer {
-            address: u64::from_le_bytes(pair[0]),
-            length: u64::from_le_bytes(pair[1]),
-        };
-        Ok(words.chunks(2).map(buffer).collect())
+        let buffer =
+            |vector: libc::iovec| Buffer { address: vector.iov_base as u64, length: vector.iov_len as u64 };
+        Ok(self.get_all(first, count as u32)?.into_iter().map(buffer).collect())
     }
 
     pub fn gather(self, buffers: &[Buffer]) -> Result<Vec<u8>> {
@@ -97,56 +171,55 @@ impl Memory {
         Ok(bytes.len() - rest.len())
     }
 
-    /// Reads seconds and a fraction in `unit_ns`, as in `timespec` and `timeval`. Returns nanoseconds.
-    pub fn time_ns(self, address: u64, unit_ns: i64) -> Result<i64> {
-        let bytes: [u8; 16] = self.array(address)?;
-        let (words, _) = bytes.as_chunks();
-        let (seconds, fraction) = (i64::from_le_bytes(words[0]), i64::from_le_bytes(words[1]));
-        if seconds < 0 || !(0..SECOND / unit_ns).contains(&fraction) {
-            return Err(Errno::INVAL);
+    /// Reads a timeout in which null means none.
+    pub fn timeout_ns(self, timeout: Pointer<impl Time>) -> Result<Option<i64>> {
+        (!timeout.is_null()).then(|| self.get(timeout)?.to_ns()).transpose()
+    }
+
+    /// Reads a `sockaddr_in` or a `sockaddr_in6`.
+    pub fn socket_address(self, name: Buffer) -> Result<SocketAddr> {
+        let bytes = self.read(name.address, name.length.min(size_of::<libc::sockaddr_in6>() as u64))?;
+        match u16::from_bytes(&bytes).ok_or(Errno::INVAL)?.into() {
+            libc::AF_INET => {
+                let raw = libc::sockaddr_in::from_bytes(&bytes).ok_or(Errno::INVAL)?;
+                Ok((Ipv4Addr::from_bits(u32::from_be(raw.sin_addr.s_addr)), u16::from_be(raw.sin_port))
+                    .into())
+            }
+            libc::AF_INET6 => {
+                let raw = libc::sockaddr_in6::from_bytes(&bytes).ok_or(Errno::INVAL)?;
+                Ok((Ipv6Addr::from(raw.sin6_addr.s6_addr), u16::from_be(raw.sin6_port)).into())
+            }
+            _ => Err(Errno::AFNOSUPPORT),
         }
-        Ok(seconds.saturating_mul(SECOND).saturating_add(fraction * unit_ns))
     }
 
-    /// Like [`Memory::time_ns`], for a timeout in which null means none.
-    pub fn timeout_ns(self, address: u64, unit_ns: i64) -> Result<Option<i64>> {
-        (address != 0).then(|| self.time_ns(address, unit_ns)).transpose()
-    }
-
-    /// Writes seconds and a fraction in `unit_ns`, unless `address` is null.
-    pub fn write_time(self, address: u64, unit_ns: i64, time_ns: i64) -> Result<()> {
-        let words = [time_ns / SECOND, time_ns % SECOND / unit_ns].map(i64::to_le_bytes);
-        self.write_optional(address, words.as_flattened())
-    }
-
-    /// Reads a `struct sockaddr_in`.
-    pub fn socket_address(self, address: u64, length: u64) -> Result<SocketAddrV4> {
-        if (length as u32) < 16 {
-            return Err(Errno::INVAL);
-        }
-        let [family_low, family_high, port_high, port_low, a, b, c, d] = self.array(address)?;
-        if i32::from(u16::from_le_bytes([family_low, family_high])) != libc::AF_INET {
-            return Err(Errno::AFNOSUPPORT);
-        }
-        Ok(SocketAddrV4::new(Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([port_high, port_low])))
-    }
-
-    /// Writes a `struct sockaddr_in` and its length, unless `address` is null.
-    pub fn write_socket_address(self, address: u64, length_at: u64, value: SocketAddrV4) -> Result<()> {
-        self.write_sized(address, length_at, &internet_address(*value.ip(), value.port()))
-    }
-
-    /// Writes as much of `bytes` as the length at `length_at` allows, and their whole length there, unless `address` is null.
-    pub fn write_sized(self, address: u64, length_at: u64, bytes: &[u8]) -> Result<()> {
+    /// Writes as much of `bytes` as `length` allows, and sets that to their whole length, unless `address` is null.
+    pub fn write_sized(self, address: Address, length: Pointer<u32>, bytes: &[u8]) -> Result<()> {
         if address == 0 {
             return Ok(());
         }
-        self.write(address, &bytes[..bytes.len().min(self.half_word(length_at)? as usize)])?;
-        self.write(length_at, &(bytes.len() as u32).to_le_bytes())
+        self.write(address, &bytes[..bytes.len().min(self.get(length)? as usize)])?;
+        self.set(length, bytes.len() as u32)
     }
 }
 
-/// Returns a `struct sockaddr_in`.
-pub fn internet_address(ip: Ipv4Addr, port: u16) -> Vec<u8> {
-    [&(libc::AF_INET as u16).to_le_bytes()[..], &port.to_be_bytes(), &ip.octets(), &[0; 8]].concat()
+/// Returns a `sockaddr_in` or a `sockaddr_in6`.
+pub fn internet_address(address: impl Into<SocketAddr>) -> Vec<u8> {
+    let address: SocketAddr = address.into();
+    match address.ip() {
+        IpAddr::V4(ip) => {
+            let mut raw = libc::sockaddr_in::zeroed();
+            raw.sin_family = libc::AF_INET as u16;
+            raw.sin_port = address.port().to_be();
+            raw.sin_addr.s_addr = ip.to_bits().to_be();
+            raw.as_bytes().to_vec()
+        }
+        IpAddr::V6(ip) => {
+            let mut raw = libc::sockaddr_in6::zeroed();
+            raw.sin6_family = libc::AF_INET6 as u16;
+            raw.sin6_port = address.port().to_be();
+            raw.sin6_addr.s6_addr = ip.octets();
+            raw.as_bytes().to_vec()
+        }
+    }
 }

@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
 //! | `clock`, `devices`, `memory`, `network`, `sandbox`, `vdso` | parts that know no threads |
-//! | `world`, `exec` | threads, processes and machines; the set-up of a new program |
+//! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
+//! | `slow_points`, `watchdog` | where threads stall, and what happens to one that does not stop by itself |
 //! | `calls` | the table of system calls, and their emulations |
 //! | `scheduler` | the main loop |
 
@@ -12,13 +13,16 @@ mod calls;
 mod clock;
 mod devices;
 mod exec;
+mod instruction;
 mod memory;
 mod network;
 mod sandbox;
 mod scheduler;
+mod slow_points;
 #[allow(unsafe_code, reason = "ptrace and seccomp have no safe interface")]
 mod sys;
 mod vdso;
+mod watchdog;
 mod world;
 
 use std::fs::File;

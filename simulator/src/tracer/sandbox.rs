@@ -11,6 +11,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 
+use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -137,10 +138,18 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         }
         mount_bind_recursive(source, path)?;
     }
-    std::fs::create_dir_all("/sys/devices/system/cpu/cpu0")?;
+    let count = processors(config);
+    (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
+    let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
     ["online", "possible", "present"]
         .iter()
-        .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), "0\n"))
+        .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
+}
+
+/// Returns the number of processors that programs see. Many size their pools of threads by it.
+pub fn processors(config: &Config) -> u32 {
+    const COUNTS: [u32; 4] = [1, 2, 2, 4];
+    COUNTS[config.seed.fork("processors").rng().random_range(0..COUNTS.len())]
 }
 
 /// Fixes the limits that change a program's address space or behaviour.

@@ -6,23 +6,34 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
-use labrys_seed::Rng;
 use rand::Rng as _;
 use rustix::event::{PollFd, Timespec, poll};
 use rustix::io::retry_on_intr;
 
 use super::calls::{self, Files};
-use super::clock::{Deadline, MICROSECOND, Scale};
+use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
 use super::exec;
-use super::sys::{self, ClockPage, Event, Tid, Until};
+use super::slow_points::{SlowPoints, Visit};
+use super::sys::{self, Breakpoints, ClockPage, Event, Tid, Until};
 use super::vdso;
-use super::world::{Pending, State, Wait, World};
+use super::watchdog::{self, Stop, Watchdog};
+use super::world::{Pending, SinceCall, State, Wait, World};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, DIRECTORY, Error, OUTPUT, Summary, trace};
 
 /// The virtual time that a thread takes from one stop to the next, apart from reading clocks.
 const STOP_NS: i64 = MICROSECOND;
+
+/// While some thread is always busy, a stop takes [`STOP_NS`] longer after each so many. A loop that never ends then lets time pass, and
+/// the others time out.
+const STOPS_PER_SLOWDOWN: i64 = 10_000;
+
+/// A thread loses its breakpoints after so many hits, until its next call.
+const MOST_HITS_PER_CALL: u32 = 32;
+
+/// If no thread runs for so long, and only the network has timers, the threads wait for ever.
+const LONGEST_SILENCE_NS: i64 = 86_400 * SECOND;
 
 /// How far a thread can advance time by reading clocks, before it has to stop.
 const SLICE_NS: i64 = 50 * MICROSECOND;
@@ -31,11 +42,11 @@ const SLICE_NS: i64 = 50 * MICROSECOND;
 const PREEMPT_ONE_IN: u32 = 16;
 
 /// One preemption in so many is a stall of up to 2 to the power of [`STALL_BITS`] microseconds, as on a busy machine. Computing takes next
-/// to no virtual time, so a message would otherwise never overtake a thread.
+/// to no virtual time, so a message would otherwise never overtake a thread. Nodes also have [`SlowPoints`].
 const STALL_ONE_IN: u32 = 64;
 const STALL_BITS: u32 = 13;
 
-/// Blocked threads are examined before one turn in so many, and whenever no thread is ready.
+/// Blocked threads are examined after one turn in so many, and whenever no thread is ready.
 const EXAMINE_ONE_IN: u32 = 4;
 
 const TRACING: &str = "tracing a thread";
@@ -43,7 +54,14 @@ const TRACING: &str = "tracing a thread";
 struct Scheduler {
     world: World,
     files: Files,
-    random: Rng,
+    slow_points: SlowPoints,
+    watchdog: Watchdog,
+    /// The number of stops since all threads last waited for something.
+    busy_stops: i64,
+    /// The true time at which the last stall ends. A thread that stalls counts as busy.
+    stalled_until_ns: i64,
+    /// The true time of the last turn.
+    last_turn_ns: i64,
 }
 
 /// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox, whose set-up began at `started`.
@@ -58,12 +76,19 @@ pub fn supervise(
     let clock = File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the clock page")?;
     let page = ClockPage::map(&clock).doing("mapping the clock page")?;
     let first = start(config).doing(&format!("starting {}", config.program.display()))?;
-    sys::start_ticks().doing("starting the watchdog")?;
+    sys::start_ticks(watchdog::TICK).doing("starting the watchdog")?;
     let mut world = World::new(config, first, page, trace::Writer::new(trace))?;
     sys::follow(first).doing(TRACING)?;
     exec::prepare(&mut world, first)?;
-    let random = config.seed.fork("scheduler").rng();
-    let mut scheduler = Scheduler { world, files: Files::new(started), random };
+    let mut scheduler = Scheduler {
+        world,
+        files: Files::new(started),
+        slow_points: SlowPoints::new(config.seed.fork("slow points")),
+        watchdog: Watchdog::default(),
+        busy_stops: 0,
+        stalled_until_ns: 0,
+        last_turn_ns: 0,
+    };
     let exit_code = scheduler.run(await_visit);
     scheduler.world.devices.stop();
     let (calls, digest) = scheduler.world.trace.finish().doing("writing the trace")?;
@@ -74,7 +99,7 @@ pub fn supervise(
         calls,
         digest,
         programs: scheduler.world.programs,
-        denied: scheduler.world.denied,
+        missing: scheduler.world.missing,
         effects: scheduler.world.effects,
     })
 }
@@ -89,9 +114,14 @@ fn start(config: &Config) -> std::io::Result<Tid> {
     sys::spawn_traced(&mut command, calls::filter())
 }
 
+fn is_at_breakpoint(tid: Tid) -> Result<bool, Error> {
+    Ok(sys::signal_information(tid).doing(TRACING)?[2] == libc::TRAP_HWBKPT)
+}
+
 impl Scheduler {
     /// Returns the exit code of the first process.
     fn run(&mut self, await_visit: &dyn Fn() -> std::io::Result<()>) -> Result<u8, Error> {
+        let mut must_examine = false;
         loop {
             let first = self.world.first;
             if let Some(&code) = self.world.exit_codes.get(&first) {
@@ -104,30 +134,34 @@ impl Scheduler {
                 return Ok(128 + libc::SIGKILL as u8);
             }
             if let Some(branch) = self.world.probes.branch.take_if(|branch| now >= Some(branch.at)) {
-                self.random = branch.seed.fork("scheduler").rng();
                 self.world.follow(branch);
             }
-            if sys::take_interrupt() {
-                sys::kill(first, None, libc::SIGTERM).doing("passing on a signal")?;
-                self.world.signalled(first, None);
-            }
-            if self.world.ready.is_empty() || self.random.random_ratio(1, EXAMINE_ONE_IN) {
+            self.watchdog.check_interrupt(&mut self.world)?;
+            if self.world.ready.is_empty() || must_examine {
                 let next_ns = self.examine()?;
                 if self.world.ready.is_empty() {
+                    if self.world.now_ns >= self.stalled_until_ns {
+                        self.busy_stops = 0;
+                    }
                     self.world.now_ns = next_ns.ok_or(Error::Deadlock)?.max(self.world.now_ns);
                     continue;
                 }
             }
             let tid = self.choose();
+            let thread = self.world.thread(tid);
+            thread.rank = thread.random.schedule.random();
+            must_examine = thread.random.schedule.random_ratio(1, EXAMINE_ONE_IN);
+            self.last_turn_ns = self.world.now_ns;
             self.turn(tid)?;
         }
     }
 
     fn choose(&mut self) -> Tid {
-        let World { ready, urgent, .. } = &mut self.world;
+        let World { ready, urgent, threads, .. } = &mut self.world;
         let first =
             std::iter::from_fn(|| urgent.pop_front()).find_map(|tid| ready.iter().position(|&it| it == tid));
-        ready.swap_remove(first.unwrap_or_else(|| self.random.random_range(0..ready.len())))
+        let least = || (0..ready.len()).min_by_key(|&position| threads[&ready[position]].rank);
+        ready.swap_remove(first.or_else(least).expect("a thread is ready"))
     }
 
     /// Delivers segments, fires timers, and wakes the threads that can go on. Returns when something will next happen by itself.
@@ -137,6 +171,7 @@ impl Scheduler {
         let world = &mut self.world;
         let arrival_ns = retry_on_intr(|| world.network.advance(world.now_ns)).doing("moving segments")?;
         let expiry_ns = calls::fire_timers(world);
+        world.notice_io_signals();
         calls::announce_signals(world);
         if world.devices.take_tick(world.now_ns) {
             world.notify_devices(Notice::Tick).doing("giving the devices a tick")?;
@@ -170,6 +205,9 @@ impl Scheduler {
         woken.dedup();
         woken.into_iter().for_each(|tid| world.make_runnable(tid));
         // A timeout of centuries is a way to wait for ever.
+        let arrival_ns = arrival_ns.filter(|at_ns| {
+            at_ns - self.last_turn_ns < LONGEST_SILENCE_NS || timeout_ns < i64::MAX / 4 || expiry_ns.is_some()
+        });
         let next_ns = [arrival_ns, expiry_ns, Some(timeout_ns)].into_iter().flatten().min();
         Ok(next_ns.filter(|&at_ns| at_ns < i64::MAX / 4))
     }
@@ -191,16 +229,27 @@ impl Scheduler {
             if self.world.process_of(tid).is_stopped {
                 return Ok(());
             }
-            match self.resume(tid, std::mem::take(&mut signal))? {
+            let event = match self.resume(tid, std::mem::take(&mut signal))? {
+                Stop::Event(event) => event,
+                Stop::Rest(rest_ns) => {
+                    self.stall(tid, rest_ns);
+                    return Ok(());
+                }
+            };
+            match event {
                 Event::Call => {
-                    self.world.thread(tid).call = Some(Pending::new(sys::registers(tid).doing(TRACING)?));
-                    if self.random.random_ratio(1, PREEMPT_ONE_IN) {
-                        self.preempt(tid);
+                    if !self.at_call(tid)? {
+                        return Ok(());
+                    }
+                }
+                Event::Signal(libc::SIGTRAP) if is_at_breakpoint(tid)? => {
+                    if !self.at_breakpoint(tid)? {
                         return Ok(());
                     }
                 }
                 Event::Spawned { is_vfork } => {
-                    let child = self.adopt_child(tid)?;
+                    let child = sys::event_message(tid).doing(TRACING)?;
+                    self.world.adopt(tid, child)?;
                     if is_vfork {
                         self.world.thread(tid).state = State::Vforked(child);
                         return Ok(());
@@ -218,66 +267,115 @@ impl Scheduler {
         }
     }
 
-    fn preempt(&mut self, tid: Tid) {
-        if !self.random.random_ratio(1, STALL_ONE_IN) {
-            return self.world.ready.push(tid);
+    /// Notes the call that a thread is about to make. Returns whether the thread keeps its turn.
+    fn at_call(&mut self, tid: Tid) -> Result<bool, Error> {
+        let registers = sys::registers(tid).doing(TRACING)?;
+        let visit = self.slow_points.at_call(&mut self.world, tid, &registers);
+        let thread = self.world.thread(tid);
+        thread.call = Some(Pending::new(registers));
+        thread.since_call = SinceCall::default();
+        let random = &mut thread.random.schedule;
+        let is_preempted = random.random_ratio(1, PREEMPT_ONE_IN);
+        let mut stall_ns = visit.stall_ns;
+        if is_preempted && random.random_ratio(1, STALL_ONE_IN) {
+            stall_ns = Some(MICROSECOND << random.random_range(5..=STALL_BITS));
+        } else if is_preempted && stall_ns.is_none() {
+            self.world.ready.push(tid);
         }
-        let (now_ns, stall_ns) = (self.world.now_ns, MICROSECOND << self.random.random_range(5..=STALL_BITS));
-        let at_ns = self.world.machine_of(tid).clock.read(Scale::Monotonic, now_ns + stall_ns);
+        Ok(self.apply(tid, Visit { stall_ns, ..visit }) && !is_preempted)
+    }
+
+    /// Returns whether a thread that has hit a breakpoint keeps its turn.
+    fn at_breakpoint(&mut self, tid: Tid) -> Result<bool, Error> {
+        let registers = sys::registers(tid).doing(TRACING)?;
+        let program = self.world.process_of(tid).program;
+        if !self.watchdog.spin_points(program).contains(&registers.rip) {
+            self.world.thread(tid).since_call.hits += 1;
+            let visit = self.slow_points.at_breakpoint(&mut self.world, tid, &registers);
+            return Ok(self.apply(tid, visit));
+        }
+        let stall_ns = self.watchdog.at_spin_point(&mut self.world, tid, &registers);
+        self.world.thread(tid).since_call.hits += u32::from(stall_ns.is_none());
+        Ok(self.apply(tid, Visit { stall_ns, survey: None }))
+    }
+
+    /// Returns whether the thread can go on.
+    fn apply(&mut self, tid: Tid, visit: Visit) -> bool {
+        self.world.thread(tid).survey = visit.survey;
+        visit.stall_ns.inspect(|&stall_ns| self.stall(tid, stall_ns)).is_none()
+    }
+
+    /// Makes a thread wait. A signal ends that early.
+    fn stall(&mut self, tid: Tid, stall_ns: i64) {
+        let until_ns = self.world.now_ns + stall_ns;
+        self.stalled_until_ns = self.stalled_until_ns.max(until_ns);
+        let at_ns = self.world.machine_of(tid).clock.read(Scale::Monotonic, until_ns);
         let deadline = Some(Deadline { scale: Scale::Monotonic, at_ns });
         self.world.thread(tid).state = State::Blocked(Wait { deadline, ..Wait::default() });
     }
 
+    /// Gives a thread the breakpoints in its program's spin loops, and slow points in the remaining slots.
+    fn set_breakpoints(&mut self, tid: Tid) {
+        let mut wanted = Breakpoints::default();
+        if self.world.thread(tid).since_call.hits < MOST_HITS_PER_CALL {
+            let spin_points = self.watchdog.spin_points(self.world.process_of(tid).program);
+            wanted = self.slow_points.breakpoints(&self.world, tid);
+            wanted[..spin_points.len()].copy_from_slice(spin_points);
+        }
+        let old = std::mem::replace(&mut self.world.thread(tid).breakpoints, wanted);
+        if old != wanted && sys::set_breakpoints(tid, old, wanted).is_err() {
+            self.world.missing.insert("hardware breakpoints, on this machine".to_owned());
+        }
+    }
+
     /// Lets a thread run to its next stop, and advances time.
-    fn resume(&mut self, tid: Tid, signal: i32) -> Result<Event, Error> {
+    fn resume(&mut self, tid: Tid, signal: i32) -> Result<Stop, Error> {
+        self.set_breakpoints(tid);
         let (before_ns, clock) = (self.world.now_ns, self.world.machine_of(tid).clock);
         let monotonic_ns = clock.read(Scale::Monotonic, before_ns);
         self.world.page.set_now(before_ns);
         self.world.page.set(monotonic_ns, clock.lead_ns(), monotonic_ns + SLICE_NS);
-        let event = self.next_event(tid, signal)?;
+        let stop = self.next_stop(tid, signal)?;
         self.files.stamps.settle(clock.read(Scale::Wall, before_ns));
         // Programs can write to the page.
         let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, monotonic_ns + SLICE_NS);
+        self.busy_stops += 1;
+        let stop_ns = STOP_NS * (1 + self.busy_stops / STOPS_PER_SLOWDOWN);
         self.world.now_ns =
-            clock.reaches(Deadline { scale: Scale::Monotonic, at_ns }).max(before_ns) + STOP_NS;
+            clock.reaches(Deadline { scale: Scale::Monotonic, at_ns }).max(before_ns) + stop_ns;
         self.world.process_of(tid).cpu_ns += self.world.now_ns - before_ns;
-        Ok(event)
+        Ok(stop)
     }
 
     /// Lets a thread run to its next stop. On the way it notes the result of a watched call, which takes no virtual time.
-    fn next_event(&mut self, tid: Tid, mut signal: i32) -> Result<Event, Error> {
+    fn next_stop(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
+        let survey = self.world.thread(tid).survey.take();
         if let Some((effect, None)) = self.world.thread(tid).effect {
             self.world.thread(tid).effect = None;
             sys::resume(tid, Until::Boundary, std::mem::take(&mut signal)).doing(TRACING)?;
             let event = self.world.next_event(tid)?;
             if event != Event::Boundary {
-                return Ok(event);
+                return Ok(Stop::Event(event));
             }
             // A device may have killed the thread during the call.
-            let Ok(registers) = sys::registers(tid) else { return self.world.next_event(tid) };
+            let Ok(registers) = sys::registers(tid) else {
+                return self.world.next_event(tid).map(Stop::Event);
+            };
             self.world.thread(tid).effect = Some((effect, Some(registers.rax.cast_signed())));
         }
-        sys::resume(tid, Until::Event, signal).doing(TRACING)?;
-        let event = self.world.next_event(tid)?;
+        let surveyed = survey.map(|patience| self.slow_points.survey(&mut self.world, tid, patience));
+        let stop = if let Some(event) = surveyed.transpose()?.flatten() {
+            Stop::Event(event)
+        } else {
+            sys::resume(tid, Until::Event, signal).doing(TRACING)?;
+            self.watchdog.await_stop(&mut self.world, tid)?
+        };
         // A device holds a thread by a signal.
-        if let Some((effect, result)) =
-            self.world.thread(tid).effect.take_if(|_| !matches!(event, Event::Signal(_)))
-        {
+        let may_be_held = matches!(stop, Stop::Event(Event::Signal(libc::SIGSTOP)));
+        if !may_be_held && let Some((effect, result)) = self.world.thread(tid).effect.take() {
             self.world.effects[effect].result = self.world.since_origin().zip(result);
         }
-        Ok(event)
-    }
-
-    fn adopt_child(&mut self, parent: Tid) -> Result<Tid, Error> {
-        let child = sys::event_message(parent).doing(TRACING)?;
-        let (process, machine) = (self.world.thread(parent).process, self.world.thread(parent).machine);
-        let is_thread = sys::kill(process, Some(child), 0).is_ok();
-        self.world.adopt(child, if is_thread { process } else { child }, machine)?;
-        let inherited = self.world.process_of(parent);
-        let inherited = (inherited.trust, inherited.session, inherited.signal_files.clone());
-        let own = self.world.process_of(child);
-        (own.trust, own.session, own.signal_files) = inherited;
-        Ok(child)
+        Ok(stop)
     }
 
     /// Prepares the new program. The process's other threads are gone, and this one now has the ID of the process, which is returned.

@@ -6,6 +6,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
 
 use libc::{c_int, c_long, c_uint, c_void};
 use rustix::io::{Errno, Result};
@@ -38,6 +39,54 @@ pub enum Until {
     Event,
     /// Also at the entry or exit of any call.
     Boundary,
+    /// Also after one instruction, with SIGTRAP.
+    Step,
+}
+
+/// A type of the kernel for which any bytes are valid.
+///
+/// # Safety
+/// It must consist of integers and raw pointers.
+pub unsafe trait Readable: Copy {
+    fn zeroed() -> Self {
+        // SAFETY: any bytes are valid.
+        unsafe { std::mem::zeroed() }
+    }
+
+    /// Returns the value at the start of `bytes`, if they are enough.
+    fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        // SAFETY: the slice has the size of the type, and any bytes are valid.
+        bytes.get(..size_of::<Self>()).map(|bytes| unsafe { bytes.as_ptr().cast::<Self>().read_unaligned() })
+    }
+}
+
+/// A [`Readable`] type that can also be written.
+///
+/// # Safety
+/// It must have no padding.
+pub unsafe trait Plain: Readable {
+    fn as_bytes(&self) -> &[u8] {
+        // SAFETY: all bytes of a value without padding are initialized.
+        unsafe { std::slice::from_raw_parts(std::ptr::from_ref(self).cast(), size_of::<Self>()) }
+    }
+}
+
+macro_rules! kernel_types {
+    (readable: $($readable:ty),+; plain: $($plain:ty),+) => {
+        // SAFETY: these are C's integers, and structs of them.
+        $(unsafe impl Readable for $readable {})+
+        // SAFETY: as above.
+        $(unsafe impl Readable for $plain {})+
+        // SAFETY: on x86-64, each gap in these structs is a field.
+        $(unsafe impl Plain for $plain {})+
+    };
+}
+
+kernel_types! {
+    readable: libc::msghdr, libc::sigevent;
+    plain: u16, i32, u32, i64, u64, Registers, libc::cmsghdr, libc::in_pktinfo, libc::inotify_event, libc::iocb, libc::iovec,
+        libc::itimerspec, libc::itimerval, libc::pollfd, libc::rusage, libc::sembuf, libc::sockaddr_in, libc::sockaddr_in6,
+        libc::stat, libc::statfs, libc::statx, libc::timespec, libc::timeval, libc::tms
 }
 
 fn checked(result: c_long) -> Result<c_long> {
@@ -81,6 +130,7 @@ pub fn resume(tid: Tid, until: Until, signal: c_int) -> Result<()> {
     let how = match until {
         Until::Event => libc::PTRACE_CONT,
         Until::Boundary => libc::PTRACE_SYSCALL,
+        Until::Step => libc::PTRACE_SINGLESTEP,
     };
     request(how as c_uint, tid, 0, signal as u64)
 }
@@ -109,13 +159,61 @@ pub fn wait(blocks: bool) -> Result<Option<(Tid, Event)>> {
 }
 
 pub fn registers(tid: Tid) -> Result<Registers> {
-    // SAFETY: the struct holds only integers.
-    let mut registers: Registers = unsafe { std::mem::zeroed() };
+    let mut registers = Registers::zeroed();
     transfer(libc::PTRACE_GETREGS as c_uint, tid, 0, &mut registers).map(|()| registers)
 }
 
 pub fn set_registers(tid: Tid, mut registers: Registers) -> Result<()> {
     transfer(libc::PTRACE_SETREGS as c_uint, tid, 0, &mut registers)
+}
+
+/// Returns the `xmm` registers.
+pub fn vector_registers(tid: Tid) -> Result<[u32; 64]> {
+    // SAFETY: the struct holds only integers.
+    let mut registers: libc::user_fpregs_struct = unsafe { std::mem::zeroed() };
+    transfer(libc::PTRACE_GETFPREGS as c_uint, tid, 0, &mut registers).map(|()| registers.xmm_space)
+}
+
+/// The address of each hardware breakpoint of a thread, or 0.
+pub type Breakpoints = [u64; 4];
+
+/// Replaces the hardware breakpoints. A thread gets SIGTRAP before it executes an instruction at one. They change no code, and neither a
+/// child nor a new program inherits them.
+pub fn set_breakpoints(tid: Tid, old: Breakpoints, new: Breakpoints) -> Result<()> {
+    const CONTROL: usize = 7;
+    let set = |register: usize, value| {
+        let offset = std::mem::offset_of!(libc::user, u_debugreg) + 8 * register;
+        request(libc::PTRACE_POKEUSER as c_uint, tid, offset as u64, value)
+    };
+    let mut enabled = 0;
+    for (slot, address) in new.into_iter().enumerate().filter(|(_, address)| *address != 0) {
+        if address != old[slot] {
+            set(slot, address)?;
+        }
+        enabled |= 1 << (2 * slot);
+    }
+    set(CONTROL, enabled)
+}
+
+/// Sends the signal of a POSIX timer to a process, or to one of its threads.
+pub fn send_timer_signal(
+    process: Tid,
+    thread: Option<Tid>,
+    signal: c_int,
+    (timer, value): (i32, u64),
+) -> Result<()> {
+    let mut words = [0_i32; 32];
+    words[..8].copy_from_slice(&[signal, 0, libc::SI_TIMER, 0, timer, 0, value as i32, (value >> 32) as i32]);
+    // SAFETY: both calls read one `siginfo_t`, which has the size of `words`.
+    let result = unsafe {
+        match thread {
+            Some(thread) => {
+                libc::syscall(libc::SYS_rt_tgsigqueueinfo, process, thread, signal, &raw const words)
+            }
+            None => libc::syscall(libc::SYS_rt_sigqueueinfo, process, signal, &raw const words),
+        }
+    };
+    checked(result).map(drop)
 }
 
 /// Returns the new thread after [`Event::Spawned`]. Fails with `ESRCH` if the thread is not stopped, which means that it was killed.
@@ -248,12 +346,13 @@ fn catch(signal: c_int, handler: extern "C" fn(c_int)) -> Result<()> {
     }
 }
 
-/// Interrupts the blocking calls of this process once a second.
-pub fn start_ticks() -> Result<()> {
+/// Interrupts the blocking calls of this process at this interval.
+pub fn start_ticks(interval: Duration) -> Result<()> {
     extern "C" fn ignore(_: c_int) {}
     catch(libc::SIGALRM, ignore)?;
-    let second = libc::timeval { tv_sec: 1, tv_usec: 0 };
-    let timer = libc::itimerval { it_interval: second, it_value: second };
+    let interval =
+        libc::timeval { tv_sec: interval.as_secs().cast_signed(), tv_usec: interval.subsec_micros().into() };
+    let timer = libc::itimerval { it_interval: interval, it_value: interval };
     // SAFETY: `timer` outlives the call.
     checked(unsafe { libc::syscall(libc::SYS_setitimer, libc::ITIMER_REAL, &raw const timer, 0) }).map(drop)
 }
@@ -308,8 +407,8 @@ pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io
     Ok(command.spawn()?.id().cast_signed())
 }
 
-/// The three words from which the vDSO computes the time, shared with all tracees, and two for [devices](crate::device::Clock).
-pub struct ClockPage(&'static [AtomicI64; 5]);
+/// The three words from which the vDSO computes the time, shared with all tracees, and three for [devices](crate::device::Clock).
+pub struct ClockPage(&'static [AtomicI64; 6]);
 
 impl ClockPage {
     /// Maps the first page of `file` for the rest of this process's life.
@@ -343,13 +442,22 @@ impl ClockPage {
     pub fn take_hold_ns(&self) -> i64 {
         self.0[4].swap(0, Ordering::Relaxed)
     }
+
+    pub fn has_hold(&self) -> bool {
+        self.0[4].load(Ordering::Relaxed) != 0
+    }
+
+    /// Returns whether a device has announced a power cut, and forgets that.
+    pub fn take_power_cut(&self) -> bool {
+        self.0[5].swap(0, Ordering::Relaxed) != 0
+    }
 }
 
 /// The address at which tracees map the [`ClockPage`].
 pub const CLOCK_PAGE: u64 = 0x7ff0_0000_1000;
 
 /// The space for each function of the vDSO.
-pub const VDSO_FUNCTION_BYTES: usize = 128;
+pub const VDSO_FUNCTION_BYTES: usize = 256;
 
 /// The functions in [`vdso_code`].
 pub const VDSO_FUNCTIONS: [&str; 3] = ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
@@ -360,10 +468,12 @@ std::arch::global_asm!(
     ".balign {size}",
     ".globl labrys_vdso_code",
     "labrys_vdso_code:",
-    // clock_gettime(edi: clock, rsi: timespec). The mask has the clocks 0, 1, 4, 5, 6 and 7, of which 0 and 5 are wall clocks.
+    // clock_gettime(edi: clock, rsi: timespec). The mask has the clocks 0, 1, 4, 5, 6 and 7, of which 0 and 5 are wall clocks,
+    // and 5 and 6 are coarse.
     "2: cmp edi, 7; ja 5f; mov eax, 0xf3; bt eax, edi; jnc 5f",
     "movabs rcx, {page}; mov rax, [rcx]; add rax, {reading_ns}; cmp rax, [rcx + 16]; jg 5f; mov [rcx], rax",
-    "test edi, edi; jz 3f; cmp edi, 5; jne 4f",
+    "lea edx, [rdi - 5]; cmp edx, 1; ja 9f; mov r8d, {tick_ns}; xor edx, edx; div r8; mul r8",
+    "9: test edi, edi; jz 3f; cmp edi, 5; jne 4f",
     "3: add rax, [rcx + 8]",
     "4: xor edx, edx; mov ecx, 1000000000; div rcx; mov [rsi], rax; mov [rsi + 8], rdx; xor eax, eax; ret",
     "5: mov eax, {clock_gettime}; syscall; ret",
@@ -375,7 +485,7 @@ std::arch::global_asm!(
     "7: xor eax, eax; ret",
     ".balign {size}",
     // time(rdi: seconds or null)
-    "push rdi; sub rsp, 16; mov rsi, rsp; xor edi, edi; call 2b; pop rax; pop rdi; pop rdi",
+    "push rdi; sub rsp, 16; mov rsi, rsp; mov edi, 5; call 2b; pop rax; pop rdi; pop rdi",
     "test rdi, rdi; jz 8f; mov [rdi], rax",
     "8: ret",
     ".balign {size}",
@@ -383,6 +493,7 @@ std::arch::global_asm!(
     size = const VDSO_FUNCTION_BYTES,
     page = const CLOCK_PAGE,
     reading_ns = const 50,
+    tick_ns = const super::clock::TICK_NS,
     clock_gettime = const libc::SYS_clock_gettime,
 );
 

@@ -7,17 +7,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
 use labrys_seed::{Rng, Seed};
+use rand::Rng as _;
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
-use super::clock::{Clock, Deadline};
+use super::clock::{Clock, Deadline, Scale};
 use super::devices::Devices;
+use super::memory::Memory;
 use super::network::Network;
-use super::sys::{self, ClockPage, Event, Registers, Tid};
+use super::sandbox::processors;
+use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::probe::{Branch, Effect, Probes};
@@ -28,9 +31,30 @@ pub const TICKS_PER_SECOND: u64 = 100;
 
 pub struct Machine {
     pub clock: Clock,
-    /// What its programs get from `getrandom` and `/dev/urandom`.
-    pub random: Rng,
+    /// Decides how long its syncs take.
+    pub disk: Rng,
 }
+
+/// The random numbers of a thread. What other threads draw does not change them.
+pub struct Streams {
+    /// Derived from the thread's creator, and from how many threads that had created before.
+    lineage: Seed,
+    children: u64,
+    /// Decides when the thread runs, and when it stalls.
+    pub schedule: Rng,
+    /// What it gets from `getrandom` and `/dev/urandom`.
+    pub bytes: Rng,
+}
+
+impl Streams {
+    fn new(seed: Seed, lineage: Seed, children: u64) -> Streams {
+        let own = seed.fork("thread").fork_index(lineage.0);
+        Streams { lineage, children, schedule: own.fork("schedule").rng(), bytes: own.fork("bytes").rng() }
+    }
+}
+
+/// The real device and inode numbers of a file.
+pub type FileId = (u64, u64);
 
 /// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +74,12 @@ pub struct Process {
     pub is_stopped: bool,
     /// The virtual time for which its threads have run.
     pub cpu_ns: i64,
-    pub timers: BTreeMap<TimerId, Timer>,
+    /// Its executable.
+    pub program: FileId,
+    /// Whether it runs the program of its parent, and so may share memory with that.
+    pub is_fork: bool,
+    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when the supervisor last looked.
+    pub had_io_signal: Option<bool>,
     /// The mask of each signalfd, by descriptor.
     pub signal_files: BTreeMap<i32, u64>,
     /// Its virtual session. All are really in one, or the kernel would share out the CPU among them at every switch of threads.
@@ -59,18 +88,37 @@ pub struct Process {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimerId {
-    /// The timer of alarm(2) and setitimer(2).
-    Alarm,
-    /// The timerfd with this descriptor.
-    Descriptor(i32),
+    /// The timer of alarm(2) and setitimer(2), in a process.
+    Alarm(Tid),
+    /// A timer of timer_create(2), in a process.
+    Posix(Tid, i32),
+    /// A timerfd, by the tag that its open file carries.
+    File(i64),
 }
 
 #[derive(Clone, Copy)]
 pub struct Timer {
     pub machine: Ipv4Addr,
-    pub deadline: Deadline,
+    /// The clock of an absolute expiry.
+    pub scale: Scale,
+    /// `None` if it is not set.
+    pub deadline: Option<Deadline>,
     /// 0 if it expires only once.
     pub interval_ns: i64,
+    pub expiry: Expiry,
+}
+
+/// What happens when a timer expires.
+#[derive(Clone, Copy)]
+pub enum Expiry {
+    Nothing,
+    Signal {
+        signal: i32,
+        thread: Option<Tid>,
+        value: u64,
+    },
+    /// The file becomes readable. It was last seen as this descriptor of this process.
+    File(Tid, i32),
 }
 
 pub struct Thread {
@@ -83,10 +131,42 @@ pub struct Thread {
     pub may_have_signal: bool,
     /// How many times in a row it has polled in vain or yielded.
     pub idle_calls: u32,
-    spin: Option<Spin>,
+    pub random: Streams,
+    /// Of the threads that are ready, the one with the least rank runs. It draws a new rank for each turn.
+    pub rank: u32,
+    /// Those that are set.
+    pub breakpoints: Breakpoints,
+    /// The patience of the [survey](super::slow_points) that begins when it is resumed.
+    pub survey: Option<u32>,
+    pub since_call: SinceCall,
+    pub watch: Watch,
     /// Its watched call that no longer waits: the position in [`World::effects`], and the result once that is known. A device may still hold
     /// the thread before it sees the result.
     pub effect: Option<(usize, Option<i64>)>,
+}
+
+/// What a thread has done since its last call.
+#[derive(Default)]
+pub struct SinceCall {
+    /// The number of times that it has hit a breakpoint and gone on.
+    pub hits: u32,
+    /// The number of times that it was found spinning.
+    pub spins: u32,
+    /// Its states at the breakpoints in spin loops.
+    pub states: Vec<u64>,
+}
+
+/// What the [watchdog](super::watchdog) knows about a thread.
+#[derive(Default)]
+pub struct Watch {
+    /// The true time and the thread's CPU time at the tick from which the watchdog measures.
+    pub start: Option<(i64, Duration)>,
+    /// The number of times that it was suspended since it last waited in a call.
+    pub suspensions: u32,
+    /// Whether it has spun in a loop that cannot have a breakpoint.
+    pub is_suspect: bool,
+    /// Whether a SIGSTOP of the watchdog is pending.
+    pub has_stray_stop: bool,
 }
 
 pub enum State {
@@ -109,8 +189,10 @@ pub struct Pending {
     pub futex: Queued,
     /// The reading end of the FIFO that it opens.
     pub fifo: Option<OwnedFd>,
-    /// The bytes of a blocking write, and how many of them have been written.
-    pub output: (Vec<u8>, usize),
+    /// The bytes that it writes, or those that it has received so far.
+    pub bytes: Vec<u8>,
+    /// How many of them have been written.
+    pub written: usize,
     /// Its position in [`World::effects`], if it is watched.
     pub effect: Option<usize>,
 }
@@ -123,7 +205,8 @@ impl Pending {
             deadline: None,
             futex: Queued::No,
             fifo: None,
-            output: (Vec::new(), 0),
+            bytes: Vec::new(),
+            written: 0,
             effect: None,
         }
     }
@@ -163,6 +246,10 @@ pub struct Wait {
 pub struct World {
     /// The true time.
     pub now_ns: i64,
+    /// The wall time at the start.
+    pub epoch_ns: i64,
+    pub processors: u32,
+    pub timers: BTreeMap<TimerId, Timer>,
     pub threads: BTreeMap<Tid, Thread>,
     pub processes: BTreeMap<Tid, Process>,
     /// The true time at which each thread was created, also of those that have ended.
@@ -180,8 +267,8 @@ pub struct World {
     pub next_ticket: u64,
     /// See [`Summary::programs`](crate::Summary::programs).
     pub programs: BTreeSet<PathBuf>,
-    /// See [`Summary::denied`](crate::Summary::denied).
-    pub denied: BTreeSet<String>,
+    /// See [`Summary::missing`](crate::Summary::missing).
+    pub missing: BTreeSet<String>,
     /// The stopped processes whose parents have not waited for that yet.
     pub unreported_stops: BTreeSet<Tid>,
     pub trace: trace::Writer,
@@ -189,7 +276,7 @@ pub struct World {
     pub exit_codes: BTreeMap<Tid, u8>,
     pub first: Tid,
     /// The machine and the [`identity`] of the first program.
-    pub controller: (Ipv4Addr, (u64, u64)),
+    pub controller: (Ipv4Addr, FileId),
     /// The probes that are still to come.
     pub probes: Probes,
     /// The true time from which they count, once a program has set it.
@@ -197,12 +284,13 @@ pub struct World {
     /// See [`Request::Note`](crate::control::Request::Note).
     pub note: Vec<i64>,
     pub effects: Vec<Effect>,
-    seed: Seed,
+    pub seed: Seed,
     /// Threads whose end has been reported, but which are still in `threads`.
     ended: BTreeMap<Tid, u8>,
     /// New threads whose first stop was reported before their creation.
     newborn: BTreeSet<Tid>,
-    spin_limit: Duration,
+    /// See [`Config::spin_limit`].
+    pub spin_limit: Duration,
 }
 
 impl World {
@@ -211,8 +299,12 @@ impl World {
         let machine =
             config.addresses.first().copied().ok_or("it has no address").doing("creating the machine")?;
         let program = identity(format!("/proc/{first}/exe")).doing("identifying the program")?;
+        let date = config.date.duration_since(SystemTime::UNIX_EPOCH).doing("reading the date")?;
         let mut world = World {
             now_ns: 0,
+            epoch_ns: date.as_nanos().try_into().doing("reading the date")?,
+            processors: processors(config),
+            timers: BTreeMap::new(),
             threads: BTreeMap::new(),
             processes: BTreeMap::new(),
             started_ns: BTreeMap::new(),
@@ -225,7 +317,7 @@ impl World {
             urgent: VecDeque::new(),
             next_ticket: 0,
             programs: BTreeSet::new(),
-            denied: BTreeSet::new(),
+            missing: BTreeSet::new(),
             unreported_stops: BTreeSet::new(),
             trace,
             exit_codes: BTreeMap::new(),
@@ -242,18 +334,27 @@ impl World {
         };
         world.network.machines.extend(config.addresses.iter().map(|&address| (address, machine)));
         world.machine_at(machine);
-        world.adopt(first, first, machine)?;
-        world.process_of(first).trust = Trust::Controller;
+        let process = Process {
+            trust: Trust::Controller,
+            pidfd: pidfd_of(first)?,
+            is_stopped: false,
+            cpu_ns: 0,
+            program,
+            is_fork: false,
+            had_io_signal: None,
+            signal_files: BTreeMap::new(),
+            session: first,
+        };
+        world.processes.insert(first, process);
+        world.add_thread(first, first, machine, Seed(0))?;
         Ok(world)
     }
 
     /// Returns the machine that has `address`, and creates it if there is none.
     pub fn machine_at(&mut self, address: Ipv4Addr) -> Ipv4Addr {
         let machine = *self.network.machines.entry(address).or_insert(address);
-        let seed = seed_of(machine, self.seed);
-        self.machines
-            .entry(machine)
-            .or_insert_with(|| Machine { clock: Clock::ACCURATE, random: seed.rng() });
+        let new = || Machine { clock: Clock::new(self.epoch_ns), disk: disk_stream(machine, self.seed) };
+        self.machines.entry(machine).or_insert_with(new);
         machine
     }
 
@@ -267,7 +368,11 @@ impl World {
         (self.seed, self.note) = (branch.seed, branch.note);
         self.network.links.reseed(branch.seed.fork("network"));
         for (&address, machine) in &mut self.machines {
-            machine.random = seed_of(address, branch.seed).rng();
+            machine.disk = disk_stream(address, branch.seed);
+        }
+        for thread in self.threads.values_mut() {
+            thread.random = Streams::new(branch.seed, thread.random.lineage, thread.random.children);
+            thread.rank = thread.random.schedule.random();
         }
     }
 
@@ -276,10 +381,10 @@ impl World {
         for (&tid, thread) in self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Exited))
         {
             if let Some(Pending { registers: entry, .. }) = thread.call {
-                // Skip the call, and go back to the instruction that made it.
-                let before =
-                    Registers { orig_rax: u64::MAX, rax: entry.orig_rax, rip: entry.rip - 2, ..entry };
-                sys::set_registers(tid, before)?;
+                sys::set_registers(tid, before_call(entry))?;
+            }
+            if thread.breakpoints != Breakpoints::default() {
+                sys::set_breakpoints(tid, thread.breakpoints, Breakpoints::default())?;
             }
             sys::kill(thread.process, Some(tid), libc::SIGSTOP)?;
             sys::release(tid)?;
@@ -297,6 +402,12 @@ impl World {
 
     pub fn machine_of(&mut self, tid: Tid) -> &mut Machine {
         self.machines.get_mut(&self.threads[&tid].machine).expect("machines are never removed")
+    }
+
+    /// Returns whether a thread is on another machine than the first process, and is not just visiting it.
+    pub fn is_on_node(&self, tid: Tid) -> bool {
+        let thread = &self.threads[&tid];
+        thread.machine != self.controller.0 && self.processes[&thread.process].trust != Trust::Controller
     }
 
     pub fn threads_of(&self, process: Tid) -> Vec<Tid> {
@@ -321,20 +432,34 @@ impl World {
         format!("{} (thread {tid} on {})", program.trim(), thread.machine)
     }
 
-    /// Waits for the first stop of a new thread, and makes it runnable.
-    pub fn adopt(&mut self, tid: Tid, process: Tid, machine: Ipv4Addr) -> Result<(), Error> {
-        if tid == process {
-            let pid = Pid::from_raw(tid).expect("the kernel has chosen the ID");
-            let pidfd = pidfd_open(pid, PidfdFlags::empty()).doing("opening a pidfd")?;
-            let (timers, signal_files) = Default::default();
-            let trust = Trust::Container;
-            self.processes.insert(
-                tid,
-                Process { trust, pidfd, is_stopped: false, cpu_ns: 0, timers, signal_files, session: tid },
-            );
+    /// Takes on the thread or process that `parent` has just created.
+    pub fn adopt(&mut self, parent: Tid, child: Tid) -> Result<(), Error> {
+        let Thread { mut process, machine, ref mut random, .. } = *self.thread(parent);
+        random.children += 1;
+        let lineage = random.lineage.fork_index(random.children);
+        let is_thread = sys::kill(process, Some(child), 0).is_ok();
+        if !is_thread {
+            let inherited = &self.processes[&process];
+            let new = Process {
+                pidfd: pidfd_of(child)?,
+                is_stopped: false,
+                cpu_ns: 0,
+                is_fork: true,
+                had_io_signal: None,
+                signal_files: inherited.signal_files.clone(),
+                ..*inherited
+            };
+            self.processes.insert(child, new);
+            process = child;
         }
+        self.add_thread(child, process, machine, lineage)
+    }
+
+    /// Waits for the first stop of a new thread, and makes it runnable.
+    fn add_thread(&mut self, tid: Tid, process: Tid, machine: Ipv4Addr, lineage: Seed) -> Result<(), Error> {
         let may_have_signal =
             tid != process && self.threads.get(&process).is_some_and(|first| first.may_have_signal);
+        let mut random = Streams::new(self.seed, lineage, 0);
         let thread = Thread {
             process,
             machine,
@@ -342,7 +467,12 @@ impl World {
             call: None,
             may_have_signal,
             idle_calls: 0,
-            spin: None,
+            rank: random.schedule.random(),
+            random,
+            breakpoints: Breakpoints::default(),
+            survey: None,
+            since_call: SinceCall::default(),
+            watch: Watch::default(),
             effect: None,
         };
         self.threads.insert(tid, thread);
@@ -415,21 +545,51 @@ impl World {
     /// Waits until the thread `tid`, which has been resumed or killed, stops or ends.
     ///
     /// # Errors
-    /// Fails if it spins or blocks in the kernel.
+    /// Fails if it blocks in the kernel.
     pub fn next_event(&mut self, tid: Tid) -> Result<Event, Error> {
-        let mut sleeping_ticks = 0;
+        let mut asleep_since = None;
+        loop {
+            if let Some(event) = self.next_event_or_tick(tid, &mut asleep_since)? {
+                return Ok(event);
+            }
+        }
+    }
+
+    /// Like [`World::next_event`], but returns `None` at a [tick](sys::start_ticks). `asleep_since` is kept from one call to the next.
+    pub fn next_event_or_tick(
+        &mut self,
+        tid: Tid,
+        asleep_since: &mut Option<Instant>,
+    ) -> Result<Option<Event>, Error> {
         loop {
             if let Some(&code) = self.ended.get(&tid) {
-                return Ok(Event::Ended(code));
+                return Ok(Some(Event::Ended(code)));
             }
             match sys::wait(true) {
                 Ok(Some((from, Event::Ended(code)))) => self.note_end(from, code),
                 // A thread that executes a program takes the ID of its process.
-                Ok(Some((from, event))) if from == tid || event == Event::Executed => return Ok(event),
+                Ok(Some((from, event))) if from == tid || event == Event::Executed => return Ok(Some(event)),
                 Ok(Some((from, _))) => drop(self.newborn.insert(from)),
                 Ok(None) => {}
-                Err(Errno::INTR) => self.tick(tid, &mut sleeping_ticks)?,
+                Err(Errno::INTR) => return self.check_not_blocked(tid, asleep_since).map(|()| None),
                 Err(errno) => return Err(errno).doing("waiting for a thread"),
+            }
+        }
+    }
+
+    /// Moves a thread from the entry or the exit of a call to its entry, where it had these registers. Pending signals are discarded on the
+    /// way, so they must be ones that it ignores.
+    pub fn enter_again(&mut self, tid: Tid, entry: Registers) -> Result<(), Error> {
+        const RESTARTING: &str = "restarting a system call";
+        sys::set_registers(tid, before_call(entry)).doing(RESTARTING)?;
+        loop {
+            sys::resume(tid, Until::Event, 0).doing(RESTARTING)?;
+            match self.next_event(tid)? {
+                Event::Call => return Ok(()),
+                Event::Signal(_) => {}
+                event @ (Event::Boundary | Event::Spawned { .. } | Event::Executed | Event::Ended(_)) => {
+                    return Err(format!("unexpected {event:?}")).doing(RESTARTING);
+                }
             }
         }
     }
@@ -441,21 +601,11 @@ impl World {
         }
     }
 
-    fn tick(&mut self, tid: Tid, sleeping_ticks: &mut u64) -> Result<(), Error> {
-        let (Some(stat), Some(thread)) = (Stat::read(tid), self.threads.get_mut(&tid)) else { return Ok(()) };
-        let window = self.spin_limit / SPIN_RATIO;
-        thread.spin.take_if(|spin| Duration::from_nanos(self.now_ns.abs_diff(spin.since_ns)) > window);
-        let spin = thread.spin.get_or_insert(Spin { since_ns: self.now_ns, cpu_ticks: stat.cpu_ticks });
-        let seconds = stat.cpu_ticks.saturating_sub(spin.cpu_ticks) / TICKS_PER_SECOND;
-        if seconds >= 2 && sys::take_interrupt() {
-            return Err(Error::Interrupted);
-        }
-        if seconds >= self.spin_limit.as_secs() && stat.state == 'R' {
-            return Err(Error::Spinning { thread: self.describe(tid), seconds });
-        }
+    fn check_not_blocked(&self, tid: Tid, asleep_since: &mut Option<Instant>) -> Result<(), Error> {
         // Waiting for the CPU is 'R' and waiting for a disk is 'D', so a busy machine does not count.
-        *sleeping_ticks = if stat.state == 'S' { *sleeping_ticks + 1 } else { 0 };
-        if *sleeping_ticks > self.spin_limit.as_secs() {
+        if Stat::read(tid).is_none_or(|stat| stat.state != 'S') {
+            *asleep_since = None;
+        } else if asleep_since.get_or_insert_with(Instant::now).elapsed() > 3 * self.spin_limit {
             let call = std::fs::read_to_string(format!("/proc/{tid}/syscall")).unwrap_or_default();
             let number = call.split(' ').next().and_then(|number| number.parse().ok());
             let call = number.map_or_else(|| "the kernel".to_owned(), trace::name_of);
@@ -475,6 +625,9 @@ impl World {
     ///
     /// Processes that die together end in any order, so what the others have noticed is definite only after the last end.
     pub fn bury(&mut self, process: Tid) -> Result<(), Error> {
+        if self.page.take_power_cut() {
+            self.network.forget_connections(self.threads[&process].machine);
+        }
         let (mut dead, mut dying) = (BTreeSet::new(), Some(process));
         while let Some(process) = dying {
             // The end of the first thread is reported last.
@@ -493,7 +646,12 @@ impl World {
         while let Ok(Some((tid, Event::Ended(code)))) = sys::wait(false) {
             self.note_end(tid, code);
         }
+        self.timers.retain(|id, _| match id {
+            TimerId::Alarm(process) | TimerId::Posix(process, _) => !dead.contains(process),
+            TimerId::File(_) => true,
+        });
         dead.into_iter().for_each(|process| self.release_parent(process));
+        self.wake_changed_futexes(process);
         for (process, live) in self.live_threads() {
             if sys::has_process_signal(live) == Ok(true) {
                 self.signalled(process, None);
@@ -501,6 +659,41 @@ impl World {
             self.wake_waiters(process);
         }
         Ok(())
+    }
+
+    /// Wakes the threads whose futex no longer has the value on which they waited, if `process` could have changed it.
+    ///
+    /// When a thread ends, the kernel clears its ID and marks its robust mutexes, and wakes only its own queues.
+    pub fn wake_changed_futexes(&mut self, process: Tid) {
+        let has_changed = |(&tid, thread): (&Tid, &Thread)| {
+            let Queued::Waiting { key, address, value, .. } = thread.call.as_ref()?.futex else {
+                return None;
+            };
+            let is_reachable = thread.process == process || matches!(key, FutexKey::Shared { .. });
+            (is_reachable && Memory(tid).half_word(address) != Ok(value)).then_some(tid)
+        };
+        for tid in Vec::from_iter(self.threads.iter().filter_map(has_changed)) {
+            self.wake_from_futex(tid);
+        }
+    }
+
+    pub fn wake_from_futex(&mut self, tid: Tid) {
+        self.thread(tid).call.as_mut().expect("it waits in a call").futex = Queued::Woken;
+        self.wake(tid);
+    }
+
+    /// Wakes the processes to which the kernel has sent a signal about a descriptor.
+    pub fn notice_io_signals(&mut self) {
+        let mut signalled = Vec::new();
+        for (&pid, process) in &mut self.processes {
+            if let Some(had_signal) = &mut process.had_io_signal {
+                let has_signal = sys::has_process_signal(pid) == Ok(true);
+                if !std::mem::replace(had_signal, has_signal) && has_signal {
+                    signalled.push(pid);
+                }
+            }
+        }
+        signalled.into_iter().for_each(|process| self.signalled(process, None));
     }
 
     /// Returns, for each process, one of its threads that has not exited.
@@ -520,21 +713,22 @@ impl World {
 }
 
 /// Returns the real device and inode numbers of a file.
-pub fn identity(path: impl AsRef<Path>) -> Result<(u64, u64), Errno> {
+pub fn identity(path: impl AsRef<Path>) -> Result<FileId, Errno> {
     rustix::fs::stat(path.as_ref()).map(|file| (file.st_dev, file.st_ino))
 }
 
-fn seed_of(machine: Ipv4Addr, seed: Seed) -> Seed {
-    seed.fork("machine").fork_index(machine.to_bits().into())
+/// Returns the registers that skip the call, and go back to the instruction that made it.
+fn before_call(entry: Registers) -> Registers {
+    Registers { orig_rax: u64::MAX, rax: entry.orig_rax, rip: entry.rip - 2, ..entry }
 }
 
-/// A thread spins, whatever calls it makes, if it uses this many times more CPU time than virtual time passes.
-const SPIN_RATIO: u32 = 300;
+fn pidfd_of(process: Tid) -> Result<OwnedFd, Error> {
+    let pid = Pid::from_raw(process).expect("the kernel has chosen the ID");
+    pidfd_open(pid, PidfdFlags::empty()).doing("opening a pidfd")
+}
 
-/// The virtual time and a thread's CPU time, at the tick from which the watchdog measures.
-struct Spin {
-    since_ns: i64,
-    cpu_ticks: u64,
+fn disk_stream(machine: Ipv4Addr, seed: Seed) -> Rng {
+    seed.fork("disk").fork_index(machine.to_bits().into()).rng()
 }
 
 /// Fields of the real `/proc/TID/stat`.
@@ -542,7 +736,7 @@ pub struct Stat {
     pub state: char,
     pub parent: Tid,
     pub group: Tid,
-    cpu_ticks: u64,
+    pub cpu_time: Duration,
 }
 
 impl Stat {
@@ -557,7 +751,7 @@ impl Stat {
             state,
             parent: fields.get(1)?.parse().ok()?,
             group: fields.get(2)?.parse().ok()?,
-            cpu_ticks: number(11)? + number(12)?,
+            cpu_time: Duration::from_millis((number(11)? + number(12)?) * 1_000 / TICKS_PER_SECOND),
         })
     }
 }

@@ -495,6 +495,83 @@ def asynchronous_io():
 
 
 @case
+def listening_on_all_addresses_of_both_families():
+    server = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
+    client = socket.create_connection(("127.0.0.1", server.getsockname()[1]))
+    accepted, peer = server.accept()
+    print(peer[0], accepted.getsockname()[0], client.send(b"x"), accepted.recv(1))
+
+
+@case
+def sharing_a_port():
+    first = socket.create_server(("127.0.0.1", 0), reuse_port=True)
+    second = socket.create_server(first.getsockname(), reuse_port=True)
+    print(attempt(socket.socket().bind, first.getsockname()))
+    clients = [socket.create_connection(first.getsockname()) for _ in range(40)]
+    until(lambda: len(select.select([first, second], [], [], 0)[0]) == 2)
+
+
+@case
+def a_closed_connection_holds_its_port():
+    server = socket.socket()
+    server.bind(("127.0.0.1", 0)), server.listen()
+    address = server.getsockname()
+    client = socket.create_connection(address)
+    server.accept()[0].close(), server.close(), client.recv(1), client.close()
+    print(attempt(socket.socket().bind, address))
+
+
+@case
+def states_of_a_connection():
+    tcp_state = lambda end: end.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
+    (client, server), listener = pair(), socket.create_server(("127.0.0.1", 0))
+    print([tcp_state(end) for end in [client, server, listener, socket.socket()]])
+    client.shutdown(socket.SHUT_WR)
+    until(lambda: (tcp_state(client), tcp_state(server)) == (5, 8))
+
+
+@case
+def uptime_has_hundredths():
+    uptime = lambda: float(open("/proc/uptime").read().split()[0])
+    print(len({(time.sleep(0.02), uptime()) for _ in range(5)}))
+
+
+@case
+def a_timestamp_comes_from_the_clock():
+    SO_TIMESTAMP = 29
+    receiver = socket.socket(type=socket.SOCK_DGRAM)
+    receiver.bind(("127.0.0.1", 0)), receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+    receiver.sendto(b"x", receiver.getsockname())
+    print(abs(struct.unpack("qq", receiver.recvmsg(1, 99)[1][0][2])[0] - time.time()) < 60)
+
+
+@case
+def a_coarse_clock_stands_still_between_ticks():
+    MONOTONIC_COARSE = 6
+    readings = [time.clock_gettime_ns(MONOTONIC_COARSE) for _ in range(200)]
+    print(len(set(readings)) < 100, time.clock_getres(MONOTONIC_COARSE) >= 0.001)
+
+
+@case
+def a_timer_belongs_to_its_open_file():
+    timer = libc.timerfd_create(time.CLOCK_MONOTONIC, 0)
+    copy = os.dup(timer)
+    os.close(timer)
+    print(status(child(lambda: libc.timerfd_settime(copy, 0, bytes(16) + struct.pack("qq", 0, 10**7), None))), os.read(copy, 8))
+
+
+@case
+def a_robust_mutex_tells_of_its_owners_death():
+    memory, kind = mmap.mmap(-1, 64), ctypes.create_string_buffer(8)
+    mutex = ctypes.byref(ctypes.c_char.from_buffer(memory))
+    libc.pthread_mutexattr_setpshared(kind, 1), libc.pthread_mutexattr_setrobust(kind, 1), libc.pthread_mutex_init(mutex, kind)
+    owner = child(lambda: libc.pthread_mutex_lock(mutex) or time.sleep(600))
+    until(lambda: any(memory[:4]))
+    later(os.kill, owner, signal.SIGKILL)
+    print(errno.errorcode[libc.pthread_mutex_lock(mutex)], status(owner))
+
+
+@case
 def bad_descriptors():
     space = ctypes.create_string_buffer(256)
     for descriptor in [-1, -100, 999]:

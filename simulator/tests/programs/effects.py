@@ -33,7 +33,7 @@ def a_cut_holds_bytes_in_one_direction():
     listener = on(B, socket.create_server, (B, 80))
     impair("cut", [A], [B], "cut")
     a.send(b"one"), a.send(b"two"), b.send(b"back"), a_to_c.send(b"other")
-    assert not arrives(b, 3600) and a.recv(9) == b"back" and c.recv(9) == b"other"
+    assert not arrives(b, 600) and a.recv(9) == b"back" and c.recv(9) == b"other"
     assert fails_with(TimeoutError, on, A, socket.create_connection, (B, 80), 5) and not arrives(listener, 0)
     assert request("affected", "cut") >= 2
     request("repair", "cut")
@@ -61,7 +61,7 @@ def a_cut_of_data_lets_connections_through():
     impair("cut", [A], [B], "cut-data")
     a, b = pair(A, B)
     a.send(b"x"), b.send(b"y")
-    assert a.recv(1) == b"y" and not arrives(b, 3600)
+    assert a.recv(1) == b"y" and not arrives(b, 600)
     request("repair", "cut")
     assert b.recv(1) == b"x"
 
@@ -72,6 +72,40 @@ def a_reset_breaks_both_ends():
     b.send(b"x")
     assert fails_with(ConnectionResetError, a.recv, 1) and fails_with(ConnectionResetError, b.send, b"x")
     assert a_to_c.send(b"x") == 1 and c.recv(1) == b"x"
+
+
+def seconds_until_timeout(function, *arguments):
+    before = time.monotonic()
+    assert fails_with(TimeoutError, function, *arguments)
+    return round(time.monotonic() - before)
+
+
+def connections_time_out_as_tcp_7_says():
+    (plain, _a), (impatient, _b), (probing, _c), (idle, _d) = (pair(A, B) for _ in range(4))
+    impair("cut", [A, B], [A, B], "cut")
+    impatient.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000)
+    assert impatient.send(b"x") and seconds_until_timeout(impatient.recv, 1) == 3
+    for name, value in [(socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 2), (socket.TCP_KEEPCNT, 3)]:
+        probing.setsockopt(socket.IPPROTO_TCP, name, value)
+    probing.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    assert 13 <= seconds_until_timeout(probing.recv, 1) <= 16
+    assert 127 <= seconds_until_timeout(on, A, socket.create_connection, (B, 80)) <= 135
+    assert plain.send(b"x") and 900 < seconds_until_timeout(plain.recv, 1) < 1050
+    assert not arrives(idle, 86400)
+
+
+def an_acknowledgement_is_lost_with_its_reply():
+    a, b = pair(A, B)
+    a.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000)
+    a.send(b"x"), b.recv(1), impair("cut", [A, B], [A, B], "cut"), b.send(b"y")
+    assert seconds_until_timeout(a.recv, 1) == 3
+
+
+def a_machine_that_forgets_a_connection_resets_it_when_asked():
+    a, b = pair(A, B)
+    request("forget-connections", B)
+    b.close()
+    assert not arrives(a, 600) and a.send(b"x") and fails_with(ConnectionResetError, a.recv, 1)
 
 
 def machines_have_their_own_ports():
@@ -142,18 +176,16 @@ def print_what_varies():
 
 
 def call_something_unknown():
-    ctypes.CDLL(None).msgget(0, 0)
+    assert ctypes.CDLL(None).msgget(0, 0) == -1
+    fails_with(OSError, socket.socket().setsockopt, socket.IPPROTO_TCP, 1234, 1)
 
 
-def spin():
-    while True:
-        pass
-
-
-def spin_between_calls():
-    while True:
-        sum(range(5_000_000))
-        os.stat("/")
+def a_loop_without_end_does_not_stop_the_others():
+    for loop in ["while True: pass", "import os\nwhile True: sum(range(5_000_000)), os.stat('/')"]:
+        looping = on(A, subprocess.Popen, [sys.executable, "-S", "-c", loop])
+        time.sleep(2)
+        looping.kill()
+        assert looping.wait() == -9
 
 
 def block_in_the_kernel():

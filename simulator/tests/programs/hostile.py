@@ -14,6 +14,8 @@ REQUESTS = {
     "repair": "rule",
     "set-clock": {"machine": NODE, "offset_ns": 1, "drift_ppm": 0},
     "clock-offset": NODE,
+    "forget-connections": NODE,
+    "missing": None,
     "exit-of": 3,
     "start-device": {"command": ["/bin/true"], "output": "/tmp/output"},
     "tick": None,

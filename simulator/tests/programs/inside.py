@@ -4,7 +4,7 @@ import json, os
 
 
 def request(kind, value):
-    return int(os.readlink("/labrys-simulator/" + json.dumps({kind: value})))
+    return json.loads(os.readlink("/labrys-simulator/" + json.dumps({kind: value})))
 
 
 def on(address, function, *arguments, **options):

@@ -100,6 +100,23 @@ pub(crate) fn add_to(
     verdict.checks.push(CheckVerdict::new(NAME, validity, reason.unwrap_or_default(), Vec::new()));
     verdict.validity = verdict.validity.max(validity);
     verdict.coverage = Some(coverage);
+    verdict.assumptions.splice(..0, not_simulated(history, verdict.validity));
+}
+
+/// Names what programs have used although the simulator lacks it.
+fn not_simulated(history: &History, validity: Validity) -> Option<String> {
+    let features = observations(history).find_map(|(_, seen)| {
+        let Observation::NotSimulated(features) = seen else { return None };
+        Some(features.join(", "))
+    })?;
+    Some(match validity {
+        Validity::Valid => format!("the programs can do without what the simulator lacks: {features}"),
+        Validity::Unknown | Validity::Invalid => {
+            format!(
+                "the simulator is not to blame, but it may be: compare with `labrys test`. It lacks {features}"
+            )
+        }
+    })
 }
 
 /// Counts the leaders that follow an earlier one of the same group.

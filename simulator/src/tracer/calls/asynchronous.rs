@@ -1,25 +1,29 @@
 //! The kernel's asynchronous I/O (io_submit(2)). On the file systems that programs can write, a read or a write is complete when it has
 //! been submitted. Only those are allowed.
 
+use libc::{iocb, timespec};
 use rustix::fs::FileType;
 use rustix::io::Errno;
 
 use super::call::{Call, Failure, Outcome, Step};
 use super::stamps::is_read_only;
+use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::world::State;
 
 /// The operations of `struct iocb`.
 const READS: [u16; 2] = [0, 7];
 const WRITES: [u16; 2] = [1, 8];
 
-pub fn submit(call: &mut Call<'_>) -> Outcome {
-    for index in 0..u64::try_from(call.arguments[1].cast_signed()).map_err(|_| Errno::INVAL)? {
-        let request = call.memory.word(call.arguments[2] + 8 * index)?;
-        let operation = u16::from_le_bytes(call.memory.array(request + 16)?);
-        let file = call.descriptor(call.memory.half_word(request + 20)?.cast_signed())?;
+pub fn submit(call: &mut Call<'_>, _context: Address, count: i64, requests: Pointer<Address>) -> Outcome {
+    for request in call.memory.get_all(requests, count.try_into().map_err(|_| Errno::INVAL)?)? {
+        let request = call.memory.get(Pointer::<iocb>::new(request))?;
+        let (operation, file) = (request.aio_lio_opcode, call.descriptor(request.aio_fildes.cast_signed())?);
         let is_plain = READS.contains(&operation) || WRITES.contains(&operation);
         if !is_plain || file.kind != FileType::RegularFile || is_read_only(&file.file) {
-            return Err(call.refuse("io_submit for something else than reading or writing a file of the run"));
+            return Err(call.deny(
+                "io_submit for something else than reading or writing a file of the run",
+                Errno::INVAL,
+            ));
         }
         if WRITES.contains(&operation) {
             call.note_write(&file);
@@ -40,11 +44,17 @@ pub fn wake_waiters(call: &mut Call<'_>) -> Outcome {
     Ok(Step::Pass)
 }
 
-pub fn get_events(call: &mut Call<'_>) -> Outcome {
-    let [context, least, most, events_at, timeout_at, _] = call.arguments;
-    call.time_out_after(call.memory.timeout_ns(timeout_at, 1)?);
+pub fn get_events(
+    call: &mut Call<'_>,
+    context: Address,
+    least: u64,
+    most: u64,
+    events: Address,
+    timeout: Pointer<timespec>,
+) -> Outcome {
+    call.time_out_after(call.memory.timeout_ns(timeout)?);
     if completed(call, context)? >= least || call.has_timed_out() {
-        return Ok(Step::Return(call.execute_with([context, 0, most, events_at, 0, 0])?));
+        return Ok(Step::Return(call.execute_with(&[context, 0, most, events])?));
     }
     if call.is_interrupted()? { Err(Errno::INTR.into()) } else { call.block(Vec::new()) }
 }

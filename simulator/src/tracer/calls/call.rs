@@ -13,7 +13,7 @@ use super::files::Files;
 use crate::Error;
 use crate::error::Doing;
 use crate::tracer::clock::{Deadline, MILLISECOND, Scale};
-use crate::tracer::memory::Memory;
+use crate::tracer::memory::{Address, Memory, Pointer};
 use crate::tracer::sys::{self, Event, Registers, Tid, Until};
 use crate::tracer::world::{Pending, Process, State, Wait, World};
 
@@ -160,7 +160,6 @@ pub struct Call<'c> {
     pub process: Tid,
     pub machine: Ipv4Addr,
     pub memory: Memory,
-    pub arguments: [u64; 6],
     pub pending: Pending,
     /// For the trace: a hash of the bytes that the call writes.
     pub data_hash: u64,
@@ -170,36 +169,39 @@ pub struct Call<'c> {
 
 impl<'c> Call<'c> {
     pub fn new(world: &'c mut World, files: &'c mut Files, tid: Tid, pending: Pending) -> Call<'c> {
-        let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = pending.registers;
         let (process, machine) = (world.thread(tid).process, world.thread(tid).machine);
-        let (memory, arguments) = (Memory(tid), [rdi, rsi, rdx, r10, r8, r9]);
         Call {
             world,
             files,
             tid,
             process,
             machine,
-            memory,
-            arguments,
+            memory: Memory(tid),
             pending,
             data_hash: 0,
             has_executed: false,
         }
     }
 
-    /// Returns an argument that is a C `int`.
-    pub fn int(&self, index: usize) -> i32 {
-        self.arguments[index] as i32
+    /// Returns the arguments as they are. Emulations get them [typed](super::arguments).
+    pub fn registers(&self) -> [u64; 6] {
+        let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = self.pending.registers;
+        [rdi, rsi, rdx, r10, r8, r9]
     }
 
-    /// Returns the error that ends the run because of `what` the thread asked for.
-    pub fn refuse(&self, what: &str) -> Failure {
-        Error::Refused { thread: self.world.describe(self.tid), call: what.to_owned() }.into()
+    /// Returns the address of a few hundred free bytes: below the red zone, the stack is not in use.
+    pub fn scratch(&self) -> Address {
+        self.pending.registers.rsp - 512
     }
 
-    /// Returns `errno`, as a kernel without `feature` would, and notes that for the summary.
+    /// Notes for the summary that the thread has asked for something that the supervisor lacks.
+    pub fn note_missing(&mut self, feature: &str) {
+        self.world.missing.insert(feature.to_owned());
+    }
+
+    /// Returns `errno`, as a kernel without `feature` would, and notes that it is missing.
     pub fn deny(&mut self, feature: &str, errno: Errno) -> Failure {
-        self.world.denied.insert(feature.to_owned());
+        self.note_missing(feature);
         errno.into()
     }
 
@@ -220,7 +222,8 @@ impl<'c> Call<'c> {
                 Err(Errno::BADF.into())
             }
             Err(Errno::BADF | Errno::SRCH) => {
-                Err(self.refuse("a descriptor after the exit of its main thread"))
+                let call = "a descriptor after the exit of its main thread".to_owned();
+                Err(Error::Refused { thread: self.world.describe(self.tid), call }.into())
             }
             Err(errno) => Ok(Err(errno).doing("copying a descriptor")?),
         }
@@ -232,20 +235,18 @@ impl<'c> Call<'c> {
 
     /// Lets the kernel carry out the call, and returns its result. This can be done once in an attempt.
     pub fn execute(&mut self) -> Result<i64, Failure> {
-        self.execute_with(self.arguments)
+        self.execute_with(&self.registers())
     }
 
-    /// Like [`Call::execute`], with other arguments. The program's registers are restored afterwards.
-    pub fn execute_with(&mut self, arguments: [u64; 6]) -> Result<i64, Failure> {
+    /// Like [`Call::execute`], with other arguments; those that are left out are 0. The program's registers are restored afterwards.
+    pub fn execute_with(&mut self, arguments: &[u64]) -> Result<i64, Failure> {
         self.execute_as(self.pending.registers.orig_rax.cast_signed(), arguments)
     }
 
     /// Like [`Call::execute_with`], for another call.
-    pub fn execute_as(
-        &mut self,
-        number: i64,
-        [rdi, rsi, rdx, r10, r8, r9]: [u64; 6],
-    ) -> Result<i64, Failure> {
+    pub fn execute_as(&mut self, number: i64, arguments: &[u64]) -> Result<i64, Failure> {
+        let [rdi, rsi, rdx, r10, r8, r9] =
+            std::array::from_fn(|position| arguments.get(position).copied().unwrap_or(0));
         assert!(!self.has_executed, "the thread has already left the entry of the call");
         self.has_executed = true;
         let registers = Registers {
@@ -313,6 +314,11 @@ impl<'c> Call<'c> {
         Ok(Step::Block(Wait { deadline: Some(self.after(RETRY_NS)), ..Wait::default() }))
     }
 
+    /// Ends a call that a signal has interrupted. Linux does not restart one that has a timeout.
+    pub fn end_by_signal(&mut self) -> Outcome {
+        if self.pending.deadline.is_some() { Err(Errno::INTR.into()) } else { self.restart_after_signal() }
+    }
+
     /// Returns whether a pending signal interrupts the call.
     pub fn is_interrupted(&mut self) -> Result<bool, Failure> {
         if !self.world.thread(self.tid).may_have_signal {
@@ -322,12 +328,12 @@ impl<'c> Call<'c> {
         Ok(signals.interrupt(signals.blocked))
     }
 
-    /// Like [`Call::is_interrupted`], for a call that waits with the signal mask at `mask_at`, unless that is null.
-    pub fn is_interrupted_with(&mut self, mask_at: u64) -> Result<bool, Failure> {
-        if mask_at == 0 {
+    /// Like [`Call::is_interrupted`], for a call that waits with the signals of `mask` blocked, unless that is null.
+    pub fn is_interrupted_with(&mut self, mask: Pointer<u64>) -> Result<bool, Failure> {
+        if mask.is_null() {
             return self.is_interrupted();
         }
-        let mask = self.memory.word(mask_at)?;
+        let mask = self.memory.get(mask)?;
         Ok(self.signals()?.interrupt(mask))
     }
 
@@ -341,7 +347,7 @@ impl<'c> Call<'c> {
     pub fn restart_after_signal(&mut self) -> Outcome {
         if !self.has_executed {
             // The kernel restarts only a call that it has not skipped.
-            self.execute_as(libc::SYS_getpid, self.arguments)?;
+            self.execute_as(libc::SYS_getpid, &[])?;
         }
         Ok(Step::Return(-ERESTARTSYS))
     }
@@ -363,32 +369,15 @@ impl<'c> Call<'c> {
             }
             Step::Block(wait) => {
                 if self.has_executed {
-                    self.enter_again()?;
+                    self.world.enter_again(self.tid, self.pending.registers)?;
                 }
                 self.pending.is_first_attempt = false;
                 let thread = self.world.thread(self.tid);
+                thread.watch.suspensions = 0;
                 (thread.state, thread.call) = (State::Blocked(wait), Some(self.pending));
                 Ok(false)
             }
             Step::Gone => Ok(false),
-        }
-    }
-
-    /// Moves the thread from the exit of the call back to its entry.
-    fn enter_again(&mut self) -> Result<(), Error> {
-        let entry = self.pending.registers;
-        sys::set_registers(self.tid, Registers { rax: entry.orig_rax, rip: entry.rip - 2, ..entry })
-            .doing(EMULATING)?;
-        loop {
-            sys::resume(self.tid, Until::Event, 0).doing(EMULATING)?;
-            match self.world.next_event(self.tid)? {
-                Event::Call => return Ok(()),
-                // The signal is ignored, or the call would have been interrupted.
-                Event::Signal(_) => {}
-                event @ (Event::Boundary | Event::Spawned { .. } | Event::Executed | Event::Ended(_)) => {
-                    return Err(format!("unexpected {event:?}")).doing(EMULATING);
-                }
-            }
         }
     }
 }

@@ -18,7 +18,7 @@ impl Call<'_> {
         let is_watched = |at: &_| self.world.probes.watch.as_ref().is_some_and(|watch| watch.contains(at));
         let Some(at) = at.filter(is_watched) else { return };
         let Some(object) = object(self) else { return };
-        let written = &self.pending.output.0;
+        let written = &self.pending.bytes;
         self.pending.effect = Some(self.world.effects.len());
         self.world.effects.push(Effect {
             at,

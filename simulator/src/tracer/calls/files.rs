@@ -6,19 +6,19 @@ use std::mem::offset_of;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-use libc::{stat as Stat, statx as Statx};
 use rand::Rng as _;
 use rustix::fs::{FileType, Mode, OFlags, Timespec, fstatfs, makedev};
 use rustix::io::Errno;
 
-use super::call::{Call, Descriptor, Outcome, Step, is_error};
-use super::stamps::{Stamps, is_virtual, timespec};
+use super::arguments::Fd;
+use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
+use super::stamps::{Stamps, timespec};
 use super::{interfaces, requests};
 use crate::control::PREFIX;
 use crate::device::Notice;
-use crate::tracer::clock::{EPOCH_NS, MICROSECOND, Scale};
-use crate::tracer::memory::Buffer;
-use crate::tracer::sys;
+use crate::tracer::clock::{MICROSECOND, SECOND, Scale};
+use crate::tracer::memory::{Address, Buffer, Pointer};
+use crate::tracer::sys::{self, Readable};
 use crate::tracer::world::Wait;
 
 /// The virtual numbers of the files that programs have seen.
@@ -26,6 +26,7 @@ pub struct Files {
     pub stamps: Stamps,
     devices: BTreeMap<u64, u64>,
     inodes: BTreeMap<(u64, u64), u64>,
+    cookies: BTreeMap<u32, u32>,
     is_proc: BTreeMap<u64, bool>,
 }
 
@@ -35,6 +36,7 @@ impl Files {
             stamps: Stamps::new(started),
             devices: BTreeMap::new(),
             inodes: BTreeMap::new(),
+            cookies: BTreeMap::new(),
             is_proc: BTreeMap::new(),
         }
     }
@@ -43,6 +45,12 @@ impl Files {
     pub fn inode(&mut self, device: u64, inode: u64) -> u64 {
         let next = self.inodes.len() as u64 + 1000;
         *self.inodes.entry((device, inode)).or_insert(next)
+    }
+
+    /// Numbers the cookies of inotify(7) in the same way.
+    pub fn cookie(&mut self, cookie: u32) -> u32 {
+        let next = self.cookies.len() as u32 + 1;
+        *self.cookies.entry(cookie).or_insert(next)
     }
 
     fn device(&mut self, device: u64) -> u32 {
@@ -63,8 +71,15 @@ impl Files {
 /// The file that a call names: a directory's descriptor, and the address of a path.
 #[derive(Clone, Copy)]
 pub struct Named {
-    pub directory: i32,
-    pub path_at: u64,
+    pub directory: Fd,
+    pub path: Address,
+}
+
+impl Named {
+    /// Names a file relative to the working directory.
+    pub fn here(path: Address) -> Named {
+        Named { directory: libc::AT_FDCWD, path }
+    }
 }
 
 /// The fields of a file's metadata that are virtual.
@@ -76,7 +91,7 @@ struct Identity {
 
 /// Returns a path by which the supervisor reaches the file.
 pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno> {
-    let path = if named.path_at == 0 { Vec::new() } else { call.memory.path(named.path_at)? };
+    let path = if named.path == 0 { Vec::new() } else { call.memory.path(named.path)? };
     // From outside, `/proc/self` would be the supervisor.
     let own = [
         (&b"/proc/self/"[..], call.process, ""),
@@ -99,7 +114,7 @@ pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno
 
 /// Returns the virtual modification time of a file.
 fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Timespec {
-    if is_virtual(real.modified) {
+    if call.files.stamps.is_virtual(real.modified) {
         return real.modified;
     }
     let (now_ns, path) = (call.now_ns(Scale::Wall), path_from_outside(call, named));
@@ -111,134 +126,117 @@ fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Time
         .filter_map(|flags| Descriptor::new(open(flags)?).ok());
     let file = files.find(|file| (file.file_system, file.inode) == (real.device, real.inode));
     file.and_then(|file| call.files.stamps.modification_time(&file.file, now_ns).ok())
-        .unwrap_or(timespec(EPOCH_NS))
+        .unwrap_or(timespec(call.world.epoch_ns))
 }
 
-fn word_at(bytes: &[u8], offset: usize) -> u64 {
-    u64::from_le_bytes(*bytes[offset..].first_chunk().expect("the offset is that of a field"))
+pub fn stat(call: &mut Call<'_>, path: Address, result: Pointer<libc::stat>) -> Outcome {
+    fstatat(call, libc::AT_FDCWD, path, result)
 }
 
-fn put(bytes: &mut [u8], offset: usize, value: &[u8]) {
-    bytes[offset..][..value.len()].copy_from_slice(value);
+pub fn fstat(call: &mut Call<'_>, fd: Fd, result: Pointer<libc::stat>) -> Outcome {
+    fstatat(call, fd, 0, result)
 }
 
-fn time_at(bytes: &[u8], offset: usize) -> Timespec {
-    // The nanoseconds of `statx` have 32 bits, and padding follows.
-    Timespec {
-        tv_sec: word_at(bytes, offset).cast_signed(),
-        tv_nsec: (word_at(bytes, offset + 8) as u32).into(),
-    }
-}
-
-fn put_time(bytes: &mut [u8], offsets: &[usize], time: Timespec) {
-    for &offset in offsets {
-        put(bytes, offset, [time.tv_sec, time.tv_nsec].map(i64::to_le_bytes).as_flattened());
-    }
-}
-
-pub fn stat(call: &mut Call<'_>) -> Outcome {
-    stat_into(call, Named { directory: libc::AT_FDCWD, path_at: call.arguments[0] }, call.arguments[1])
-}
-
-pub fn fstat(call: &mut Call<'_>) -> Outcome {
-    stat_into(call, Named { directory: call.int(0), path_at: 0 }, call.arguments[1])
-}
-
-pub fn fstatat(call: &mut Call<'_>) -> Outcome {
-    stat_into(call, Named { directory: call.int(0), path_at: call.arguments[1] }, call.arguments[2])
-}
-
-fn stat_into(call: &mut Call<'_>, named: Named, address: u64) -> Outcome {
-    call.execute_then(|call, result| {
-        let mut bytes: [u8; size_of::<Stat>()] = call.memory.array(address)?;
-        let (device_at, inode_at) = (offset_of!(Stat, st_dev), offset_of!(Stat, st_ino));
-        let modified = time_at(&bytes, offset_of!(Stat, st_mtime));
-        let real =
-            Identity { device: word_at(&bytes, device_at), inode: word_at(&bytes, inode_at), modified };
-        put(&mut bytes, device_at, &makedev(0, call.files.device(real.device)).to_le_bytes());
-        put(&mut bytes, inode_at, &call.files.inode(real.device, real.inode).to_le_bytes());
-        let times = [offset_of!(Stat, st_atime), offset_of!(Stat, st_mtime), offset_of!(Stat, st_ctime)];
-        put_time(&mut bytes, &times, modification_time(call, named, &real));
-        call.memory.write(address, &bytes)?;
-        Ok(result)
+pub fn fstatat(call: &mut Call<'_>, directory: Fd, path: Address, result: Pointer<libc::stat>) -> Outcome {
+    call.execute_then(|call, returned| {
+        let mut stat = call.memory.get(result)?;
+        let modified = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec };
+        let real = Identity { device: stat.st_dev, inode: stat.st_ino, modified };
+        stat.st_dev = makedev(0, call.files.device(real.device));
+        stat.st_ino = call.files.inode(real.device, real.inode);
+        let Timespec { tv_sec, tv_nsec } = modification_time(call, Named { directory, path }, &real);
+        [stat.st_atime, stat.st_mtime, stat.st_ctime] = [tv_sec; 3];
+        [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] = [tv_nsec; 3];
+        call.memory.set(result, stat)?;
+        Ok(returned)
     })
 }
 
-pub fn statx(call: &mut Call<'_>) -> Outcome {
-    let [directory, path_at, flags, _, address, _] = call.arguments;
-    let result =
-        call.execute_with([directory, path_at, flags, libc::STATX_BASIC_STATS.into(), address, 0])?;
-    if result < 0 {
-        return Ok(Step::Return(result));
+/// Reports only the basic fields.
+pub fn statx(
+    call: &mut Call<'_>,
+    directory: Fd,
+    path: Address,
+    flags: u64,
+    _mask: u32,
+    result: Pointer<libc::statx>,
+) -> Outcome {
+    let returned =
+        call.execute_with(&[directory as u64, path, flags, libc::STATX_BASIC_STATS.into(), result.0])?;
+    if returned < 0 {
+        return Ok(Step::Return(returned));
     }
-    let mut bytes: [u8; size_of::<Statx>()] = call.memory.array(address)?;
-    let (device_at, inode_at) = (offset_of!(Statx, stx_dev_major), offset_of!(Statx, stx_ino));
-    let device = makedev(word_at(&bytes, device_at) as u32, (word_at(&bytes, device_at) >> 32) as u32);
-    let modified = time_at(&bytes, offset_of!(Statx, stx_mtime));
-    let real = Identity { device, inode: word_at(&bytes, inode_at), modified };
-    // Only the basic fields are reported. The ID of the mount is the first of the others.
-    put(&mut bytes, offset_of!(Statx, stx_mask), &libc::STATX_BASIC_STATS.to_le_bytes());
-    bytes[device_at..].fill(0);
-    put(&mut bytes, offset_of!(Statx, stx_dev_minor), &call.files.device(device).to_le_bytes());
-    put(&mut bytes, inode_at, &call.files.inode(device, real.inode).to_le_bytes());
-    let times = [
-        offset_of!(Statx, stx_atime),
-        offset_of!(Statx, stx_btime),
-        offset_of!(Statx, stx_ctime),
-        offset_of!(Statx, stx_mtime),
-    ];
-    put_time(&mut bytes, &times, modification_time(call, Named { directory: call.int(0), path_at }, &real));
-    call.memory.write(address, &bytes)?;
-    Ok(Step::Return(result))
+    let mut stat = call.memory.get(result)?;
+    let modified = Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() };
+    let real =
+        Identity { device: makedev(stat.stx_dev_major, stat.stx_dev_minor), inode: stat.stx_ino, modified };
+    stat.stx_mask = libc::STATX_BASIC_STATS;
+    stat.stx_dev_major = 0;
+    stat.stx_dev_minor = call.files.device(real.device);
+    stat.stx_ino = call.files.inode(real.device, real.inode);
+    let time = modification_time(call, Named { directory, path }, &real);
+    for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_ctime, &mut stat.stx_mtime] {
+        (stamp.tv_sec, stamp.tv_nsec) = (time.tv_sec, time.tv_nsec as u32);
+    }
+    call.memory.set(result, stat)?;
+    // The ID of the mount is the first of the other fields.
+    let others = offset_of!(libc::statx, stx_mnt_id);
+    call.memory.write(result.0 + others as u64, &vec![0; size_of::<libc::statx>() - others])?;
+    Ok(Step::Return(returned))
 }
 
 /// Reports every file system as large, and three quarters free unless a FUSE server says that it is full.
-pub fn statfs(call: &mut Call<'_>) -> Outcome {
+pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) -> Outcome {
     const TOTAL: u64 = 1 << 26;
-    call.execute_then(|call, result| {
-        let word = |offset: usize| call.memory.word(call.arguments[1] + offset as u64);
-        let is_fuse = word(offset_of!(libc::statfs, f_type))? == libc::FUSE_SUPER_MAGIC as u64;
-        let free = if is_fuse && word(offset_of!(libc::statfs, f_bfree))? == 0 { 0 } else { TOTAL / 4 * 3 };
-        // Blocks, free blocks, available blocks, inodes, free inodes, and the ID of the file system.
-        let words = [TOTAL, free, free, TOTAL, free, 0].map(u64::to_le_bytes);
-        call.memory
-            .write(call.arguments[1] + offset_of!(libc::statfs, f_blocks) as u64, words.as_flattened())?;
-        Ok(result)
+    call.execute_then(|call, returned| {
+        let mut system = call.memory.get(result)?;
+        let is_full = system.f_type == libc::FUSE_SUPER_MAGIC && system.f_bfree == 0;
+        [system.f_blocks, system.f_files] = [TOTAL; 2];
+        [system.f_bfree, system.f_bavail, system.f_ffree] = [if is_full { 0 } else { TOTAL / 4 * 3 }; 3];
+        system.f_fsid = libc::statfs::zeroed().f_fsid;
+        call.memory.set(result, system)?;
+        Ok(returned)
     })
 }
 
-pub fn getdents(call: &mut Call<'_>) -> Outcome {
-    let device = call.descriptor(call.int(0))?.file_system;
+pub fn getdents(call: &mut Call<'_>, fd: Fd, entries: Address) -> Outcome {
+    let device = call.descriptor(fd)?.file_system;
     call.execute_then(|call, length| {
-        let mut bytes = call.memory.read(call.arguments[1], length.cast_unsigned())?;
+        let mut bytes = call.memory.read(entries, length.cast_unsigned())?;
         let mut at = 0;
-        while at < bytes.len() {
-            let inode = call.files.inode(device, word_at(&bytes, at));
-            put(&mut bytes, at, &inode.to_le_bytes());
-            at += usize::from(word_at(&bytes, at + offset_of!(libc::dirent64, d_reclen)) as u16);
+        while let Some(inode) = u64::from_bytes(&bytes[at..]) {
+            bytes[at..][..8].copy_from_slice(&call.files.inode(device, inode).to_le_bytes());
+            let length = u16::from_bytes(&bytes[at + offset_of!(libc::dirent64, d_reclen)..]);
+            at += usize::from(length.ok_or(Errno::IO)?);
         }
-        call.memory.write(call.arguments[1], &bytes)?;
+        call.memory.write(entries, &bytes)?;
         Ok(length)
     })
 }
 
-/// Emulates readlink(2), whose path is the argument with the index `first`. This is also how [requests](crate::control) arrive.
-pub fn readlink(call: &mut Call<'_>, first: usize) -> Outcome {
-    let path_at = call.arguments[first];
-    let buffer =
-        Buffer { address: call.arguments[first + 1], length: call.arguments[first + 2] & 0x7fff_ffff };
-    let path = call.memory.path(path_at)?;
-    if let Some(json) = path.strip_prefix(PREFIX.as_bytes()) {
-        let reply = requests::answer(call, json)?.to_string();
+pub fn readlink(call: &mut Call<'_>, path: Address, address: Address, length: u32) -> Outcome {
+    readlinkat(call, libc::AT_FDCWD, path, address, length)
+}
+
+/// This is also how [requests](crate::control) arrive.
+pub fn readlinkat(
+    call: &mut Call<'_>,
+    directory: Fd,
+    path: Address,
+    address: Address,
+    length: u32,
+) -> Outcome {
+    let buffer = Buffer { address, length: length.into() };
+    if let Some(json) = call.memory.path(path)?.strip_prefix(PREFIX.as_bytes()) {
+        let reply = requests::answer(call, json)?;
         return Ok(Step::Return(call.memory.scatter(&[buffer], reply.as_bytes())? as i64));
     }
-    let named = Named { directory: if first == 0 { libc::AT_FDCWD } else { call.int(0) }, path_at };
     call.execute_then(|call, length| {
-        let target = call.memory.read(buffer.address, length.cast_unsigned())?;
-        match virtual_target(call, named, &String::from_utf8_lossy(&target)) {
+        let target = call.memory.read(address, length.cast_unsigned())?;
+        match virtual_target(call, Named { directory, path }, &String::from_utf8_lossy(&target)) {
             Some(replacement) => {
                 // No digit of the real number may stay behind in the buffer.
-                call.memory.write(buffer.address, &vec![0; target.len()])?;
+                call.memory.write(address, &vec![0; target.len()])?;
                 Ok(call.memory.scatter(&[buffer], replacement.as_bytes())? as i64)
             }
             None => Ok(length),
@@ -254,70 +252,108 @@ fn virtual_target(call: &mut Call<'_>, named: Named, target: &str) -> Option<Str
     Some(format!("{kind}:[{}]", call.files.inode(device, inode)))
 }
 
-/// Lets a sync take between 0.3 and 3 ms. As in Linux, signals do not interrupt it.
-pub fn sync(call: &mut Call<'_>) -> Outcome {
-    if call.pending.registers.orig_rax != libc::SYS_sync as u64
-        && let Ok(file) = call.descriptor(call.int(0))
-    {
-        call.record_on(&file, None);
-    }
+/// Lets a sync take between 0.3 and 3 ms, and returns `None` when they have passed. As in Linux, signals do not interrupt it.
+fn wait_for_disk(call: &mut Call<'_>) -> Option<Step> {
     if call.pending.is_first_attempt {
-        let latency_us = call.world.machine_of(call.tid).random.random_range(300..3_000);
+        let latency_us = call.world.machine_of(call.tid).disk.random_range(300..3_000);
         call.time_out_after(Some(latency_us * MICROSECOND));
     }
-    if !call.has_timed_out() {
-        return Ok(Step::Block(Wait { deadline: call.pending.deadline, ..Wait::default() }));
+    (!call.has_timed_out()).then(|| Step::Block(Wait { deadline: call.pending.deadline, ..Wait::default() }))
+}
+
+pub fn fsync(call: &mut Call<'_>, fd: Fd) -> Outcome {
+    let file = call.descriptor(fd)?;
+    call.record_on(&file, None);
+    Ok(wait_for_disk(call).unwrap_or(Step::Pass))
+}
+
+pub fn sync(call: &mut Call<'_>) -> Outcome {
+    match sync_devices(call, None) {
+        // sync(2) cannot fail.
+        Err(Failure::Errno(_)) => Ok(Step::Return(0)),
+        outcome => outcome,
     }
-    // These two would write back the real machine's disks.
-    let file_system = match call.pending.registers.orig_rax.cast_signed() {
-        libc::SYS_sync => None,
-        libc::SYS_syncfs => Some(call.descriptor(call.int(0))?.file_system),
-        _ => return Ok(Step::Pass),
-    };
+}
+
+pub fn syncfs(call: &mut Call<'_>, fd: Fd) -> Outcome {
+    let file = call.descriptor(fd)?;
+    call.record_on(&file, None);
+    sync_devices(call, Some(file.file_system))
+}
+
+/// The kernel would write back the real machine's disks.
+fn sync_devices(call: &mut Call<'_>, file_system: Option<u64>) -> Outcome {
+    if let Some(step) = wait_for_disk(call) {
+        return Ok(step);
+    }
     let synced = call.world.notify_devices(Notice::Sync { thread: call.tid.cast_unsigned(), file_system });
     if sys::event_message(call.tid) == Err(Errno::SRCH) {
         call.world.bury(call.process)?;
         return Ok(Step::Gone);
     }
-    // sync(2) cannot fail.
-    file_system.map_or(Ok(()), |_| synced)?;
-    Ok(Step::Return(0))
+    Ok(synced.map(|()| Step::Return(0))?)
 }
 
-pub fn flock(call: &mut Call<'_>) -> Outcome {
-    if call.int(1) & libc::LOCK_NB != 0 {
+pub fn flock(call: &mut Call<'_>, fd: Fd, operation: i32) -> Outcome {
+    if operation & libc::LOCK_NB != 0 {
         return Ok(Step::Pass);
     }
-    try_lock(call, call.int(1) | libc::LOCK_NB)
+    try_lock(call, fd, operation | libc::LOCK_NB, 0)
 }
 
-pub fn fcntl(call: &mut Call<'_>) -> Outcome {
+pub fn fcntl(call: &mut Call<'_>, fd: Fd, command: i32, argument: u64) -> Outcome {
     const F_SETOWN_EX: i32 = 15;
-    match call.int(1) {
-        libc::F_SETLKW => try_lock(call, libc::F_SETLK),
-        libc::F_OFD_SETLKW => try_lock(call, libc::F_OFD_SETLK),
-        // With these, the kernel would send signals that the supervisor does not see.
-        libc::F_SETOWN | F_SETOWN_EX | libc::F_SETLEASE | libc::F_NOTIFY => {
-            Err(call.refuse("signal-driven I/O"))
-        }
-        _ => Ok(Step::Pass),
+    match command {
+        libc::F_SETLKW => return try_lock(call, fd, libc::F_SETLK, argument),
+        libc::F_OFD_SETLKW => return try_lock(call, fd, libc::F_OFD_SETLK, argument),
+        libc::F_SETOWN if argument as i32 >= 0 => expect_io_signals(call, argument as i32),
+        libc::F_NOTIFY => expect_io_signals(call, call.process),
+        libc::F_SETOWN | F_SETOWN_EX => return Err(call.deny("SIGIO for a thread or a group", Errno::INVAL)),
+        // Breaking one blocks in the kernel.
+        libc::F_SETLEASE => return Err(call.deny("leases of files", Errno::INVAL)),
+        _ => {}
+    }
+    Ok(Step::Pass)
+}
+
+/// The kernel sends these signals during a call of the running thread, so only the wake-up is missing.
+fn expect_io_signals(call: &mut Call<'_>, process: i32) {
+    if let Some(process) = call.world.processes.get_mut(&process) {
+        process.had_io_signal.get_or_insert(false);
     }
 }
 
 /// Executes the form of a locking call that does not wait.
-fn try_lock(call: &mut Call<'_>, operation: i32) -> Outcome {
-    let [descriptor, _, lock_at, ..] = call.arguments;
-    let result = call.execute_with([descriptor, operation as u64, lock_at, 0, 0, 0])?;
-    if is_error(result, Errno::AGAIN) { call.retry() } else { Ok(Step::Return(result)) }
+fn try_lock(call: &mut Call<'_>, fd: Fd, operation: i32, lock: Address) -> Outcome {
+    let result = call.execute_with(&[fd as u64, operation as u64, lock])?;
+    if !is_error(result, Errno::AGAIN) {
+        return Ok(Step::Return(result));
+    }
+    // The kernel sees no waiter, so it cannot fail the call with EDEADLK.
+    call.time_out_after(Some(SECOND));
+    if operation == libc::F_SETLK && call.has_timed_out() {
+        call.note_missing("the detection of deadlocks between file locks");
+    }
+    call.retry()
 }
 
-pub fn ioctl(call: &mut Call<'_>) -> Outcome {
-    let request = call.int(1) as libc::Ioctl;
-    if matches!(request, libc::FIONREAD | libc::FIONBIO | libc::FIOCLEX | libc::FIONCLEX) {
+pub fn ioctl(call: &mut Call<'_>, fd: Fd, request: u32, argument: Address) -> Outcome {
+    let request = libc::Ioctl::from(request);
+    if matches!(request, libc::FIONREAD | libc::FIONBIO | libc::FIOCLEX | libc::FIONCLEX | libc::FIOASYNC) {
         return Ok(Step::Pass);
     }
-    // There is no terminal.
-    let is_about_interfaces = (0x8910..0x8950).contains(&request);
-    let is_socket = call.descriptor(call.int(0))?.kind == FileType::Socket;
-    if is_socket && is_about_interfaces { interfaces::ioctl(call) } else { Err(Errno::NOTTY.into()) }
+    let descriptor = call.descriptor(fd)?;
+    match (descriptor.kind, request) {
+        (FileType::Socket, 0x8910..0x8950) => interfaces::ioctl(call, request, argument),
+        (FileType::Socket, libc::TIOCOUTQ) => {
+            let Some((end, _)) = call.world.network.end(descriptor.inode) else { return Ok(Step::Pass) };
+            call.memory.set(Pointer::new(argument), end.outgoing_bytes as u32)?;
+            Ok(Step::Return(0))
+        }
+        // Harmless: these ask whether it is a terminal, or can share blocks with another file, and get this answer on real nodes too.
+        (_, libc::TCGETS | libc::TCGETS2 | libc::TIOCGWINSZ | libc::TIOCGPGRP | libc::FICLONE) => {
+            Err(Errno::NOTTY.into())
+        }
+        _ => Err(call.deny(&format!("the ioctl {request:#x}"), Errno::NOTTY)),
+    }
 }

@@ -1,102 +1,123 @@
 //! futex(2). The kernel's own queues stay empty.
 
+use libc::{FUTEX_OWNER_DIED, FUTEX_TID_MASK, FUTEX_WAITERS, timespec};
 use rustix::io::Errno;
 
 use super::call::{Call, Failure, Outcome, Step};
 use crate::error::Doing;
 use crate::tracer::clock::{Deadline, Scale};
-use crate::tracer::memory::Memory;
+use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::sys::Tid;
 use crate::tracer::world::{FutexKey, Queued, World};
 
 const ALL_BITS: u32 = u32::MAX;
 
-pub fn futex(call: &mut Call<'_>) -> Outcome {
-    let [address, _, _, _, _, third] = call.arguments;
-    if address % 4 != 0 {
+/// The kernel's code for a call that is restarted after any handler of a signal.
+const ERESTARTNOINTR: i64 = 513;
+
+#[derive(Clone, Copy)]
+struct Futex {
+    word: Pointer<u32>,
+    is_private: bool,
+}
+
+/// For the operations that requeue, `timeout` is a second count.
+pub fn futex(
+    call: &mut Call<'_>,
+    word: Pointer<u32>,
+    operation: i32,
+    value: u32,
+    timeout: Pointer<timespec>,
+    _: Address,
+    third: u32,
+) -> Outcome {
+    if !word.0.is_multiple_of(4) {
         return Err(Errno::INVAL.into());
     }
-    match call.int(1) & libc::FUTEX_CMD_MASK {
+    let futex = Futex { word, is_private: operation & libc::FUTEX_PRIVATE_FLAG != 0 };
+    let count = |value: u32| value.cast_signed().max(0) as usize;
+    let scale = if operation & libc::FUTEX_CLOCK_REALTIME == 0 { Scale::Monotonic } else { Scale::Wall };
+    let deadline = |call: &Call<'_>, scale| {
+        call.memory.timeout_ns(timeout).map(|at_ns| Some(Deadline { scale, at_ns: at_ns? }))
+    };
+    match operation & libc::FUTEX_CMD_MASK {
         libc::FUTEX_WAIT => {
-            call.time_out_after(call.memory.timeout_ns(call.arguments[3], 1)?);
-            wait(call, ALL_BITS)
+            call.time_out_after(call.memory.timeout_ns(timeout)?);
+            wait(call, futex, value, ALL_BITS)
         }
         libc::FUTEX_WAIT_BITSET => {
-            let scale =
-                if call.int(1) & libc::FUTEX_CLOCK_REALTIME == 0 { Scale::Monotonic } else { Scale::Wall };
+            call.pending.deadline = deadline(call, scale)?;
+            wait(call, futex, value, third)
+        }
+        // Linux wakes one thread even if it is asked for none.
+        libc::FUTEX_WAKE => wake(call, futex, count(value).max(1), ALL_BITS),
+        libc::FUTEX_WAKE_BITSET => wake(call, futex, count(value).max(1), third),
+        libc::FUTEX_CMP_REQUEUE if call.memory.get(word)? != third => Err(Errno::AGAIN.into()),
+        // This wakes the threads that would be moved to the other futex. Every user of futexes must expect a wake-up without a cause.
+        libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
+            wake(call, futex, count(value) + count(timeout.0 as u32), ALL_BITS)
+        }
+        command @ (libc::FUTEX_LOCK_PI | libc::FUTEX_LOCK_PI2) => {
             call.pending.deadline =
-                call.memory.timeout_ns(call.arguments[3], 1)?.map(|at_ns| Deadline { scale, at_ns });
-            wait(call, third as u32)
+                deadline(call, if command == libc::FUTEX_LOCK_PI { Scale::Wall } else { scale })?;
+            lock(call, futex, true)
         }
-        libc::FUTEX_WAKE => wake(call, ALL_BITS),
-        libc::FUTEX_WAKE_BITSET => wake(call, third as u32),
-        libc::FUTEX_CMP_REQUEUE if call.memory.half_word(address)? != third as u32 => {
-            Err(Errno::AGAIN.into())
+        libc::FUTEX_TRYLOCK_PI => lock(call, futex, false),
+        libc::FUTEX_UNLOCK_PI if call.memory.get(word)? & FUTEX_TID_MASK != call.tid.cast_unsigned() => {
+            Err(Errno::PERM.into())
         }
-        libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => requeue(call),
-        // glibc asks this way whether priority inheritance exists.
-        libc::FUTEX_UNLOCK_PI => Err(Errno::NOSYS.into()),
-        operation => Err(call.refuse(&format!("the futex operation {operation}"))),
+        libc::FUTEX_UNLOCK_PI => {
+            call.memory.set(word, 0)?;
+            wake(call, futex, usize::MAX, ALL_BITS).map(|_| Step::Return(0))
+        }
+        command => Err(call.deny(&format!("the futex operation {command}"), Errno::NOSYS)),
     }
 }
 
-fn wait(call: &mut Call<'_>, bits: u32) -> Outcome {
+fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
     match call.pending.futex {
         Queued::Woken => return Ok(Step::Return(0)),
         Queued::Waiting { .. } => {}
         Queued::No => {
-            let (address, value) = (call.arguments[0], call.arguments[2] as u32);
-            if call.memory.half_word(address)? != value {
+            if call.memory.get(futex.word)? != value {
                 return Err(Errno::AGAIN.into());
             }
             call.world.next_ticket += 1;
-            let (key, ticket) = (key_of(call, address)?, call.world.next_ticket);
-            call.pending.futex = Queued::Waiting { key, bits, ticket, address, value };
+            let (key, ticket) = (key_of(call, futex)?, call.world.next_ticket);
+            call.pending.futex = Queued::Waiting { key, bits, ticket, address: futex.word.0, value };
         }
     }
     if call.has_timed_out() {
         return Err(Errno::TIMEDOUT.into());
     }
-    if call.is_interrupted()? {
-        return if call.pending.deadline.is_some() {
-            Err(Errno::INTR.into())
-        } else {
-            call.restart_after_signal()
-        };
-    }
-    call.block(Vec::new())
+    if call.is_interrupted()? { call.end_by_signal() } else { call.block(Vec::new()) }
 }
 
-fn wake(call: &mut Call<'_>, bits: u32) -> Outcome {
-    let key = key_of(call, call.arguments[0])?;
-    let mut woken = queue(call.world, key, bits);
-    // Linux wakes one thread even if it is asked for none.
-    woken.truncate(call.int(2).max(1) as usize);
-    woken.iter().for_each(|&tid| set_woken(call.world, tid));
-    Ok(Step::Return(woken.len() as i64))
-}
-
-/// Wakes the threads that would be moved to the other futex. Every user of futexes must expect a wake-up without a cause.
-fn requeue(call: &mut Call<'_>) -> Outcome {
-    let key = key_of(call, call.arguments[0])?;
-    let mut woken = queue(call.world, key, ALL_BITS);
-    woken.truncate(call.int(2).max(0) as usize + call.int(3).max(0) as usize);
-    woken.iter().for_each(|&tid| set_woken(call.world, tid));
-    Ok(Step::Return(woken.len() as i64))
-}
-
-/// Wakes the threads whose futex no longer has the value on which they waited.
-///
-/// When a thread ends, the kernel clears its ID and marks its robust mutexes, and wakes only its own queues.
-pub fn wake_changed(world: &mut World, process: Tid) {
-    for tid in world.threads_of(process) {
-        if let Some(Queued::Waiting { address, value, .. }) =
-            world.thread(tid).call.as_ref().map(|call| call.futex)
-            && Memory(tid).half_word(address) != Ok(value)
-        {
-            set_woken(world, tid);
+/// Takes a futex with priority inheritance, whose word is the ID of its owner. There are no priorities to inherit.
+fn lock(call: &mut Call<'_>, futex: Futex, waits: bool) -> Outcome {
+    let (word, own) = (call.memory.get(futex.word)?, call.tid.cast_unsigned());
+    match word & FUTEX_TID_MASK {
+        0 => {
+            call.memory.set(futex.word, own | word & (FUTEX_OWNER_DIED | FUTEX_WAITERS))?;
+            Ok(Step::Return(0))
+        }
+        owner if owner == own => Err(Errno::DEADLK.into()),
+        _ if !waits => Err(Errno::AGAIN.into()),
+        // Signals do not make this fail.
+        _ if call.is_interrupted()? => call.restart_after_signal().map(|_| Step::Return(-ERESTARTNOINTR)),
+        _ => {
+            call.memory.set(futex.word, word | FUTEX_WAITERS)?;
+            call.pending.futex = Queued::No;
+            wait(call, futex, word | FUTEX_WAITERS, ALL_BITS)
         }
     }
+}
+
+fn wake(call: &mut Call<'_>, futex: Futex, most: usize, bits: u32) -> Outcome {
+    let mut woken = queue(call.world, key_of(call, futex)?, bits);
+    woken.truncate(most);
+    woken.iter().for_each(|&tid| call.world.wake_from_futex(tid));
+    Ok(Step::Return(woken.len() as i64))
 }
 
 /// Returns the threads that wait on a futex, the longest waiting first. O(threads).
@@ -114,14 +135,10 @@ fn queue(world: &World, wanted: FutexKey, mask: u32) -> Vec<Tid> {
     waiting.into_iter().map(|(_, tid)| tid).collect()
 }
 
-fn set_woken(world: &mut World, tid: Tid) {
-    world.thread(tid).call.as_mut().expect("it waits in a call").futex = Queued::Woken;
-    world.wake(tid);
-}
-
-fn key_of(call: &Call<'_>, address: u64) -> Result<FutexKey, Failure> {
+fn key_of(call: &Call<'_>, futex: Futex) -> Result<FutexKey, Failure> {
+    let address = futex.word.0;
     let private = FutexKey::Private { process: call.process, address };
-    if call.int(1) & libc::FUTEX_PRIVATE_FLAG != 0 {
+    if futex.is_private {
         return Ok(private);
     }
     let maps = std::fs::read(format!("/proc/{}/maps", call.tid)).doing("reading a memory map")?;

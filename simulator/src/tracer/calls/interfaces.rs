@@ -6,8 +6,8 @@ use std::os::fd::BorrowedFd;
 use rustix::io::Errno;
 use rustix::net::{self, SendFlags};
 
-use super::call::{Call, Outcome, Step};
-use crate::tracer::memory::internet_address;
+use super::call::{Call, Failure, Outcome, Step};
+use crate::tracer::memory::{Address, internet_address};
 
 /// The sizes of `struct nlmsghdr` and `struct ifreq`, and of the name at the start of the latter.
 const HEADER_BYTES: usize = 16;
@@ -103,7 +103,8 @@ pub fn netlink_address(port: i32) -> Vec<u8> {
 }
 
 /// Answers a netlink request, on a socket that is connected to itself. Any other request than for all links or addresses is unsupported.
-pub fn answer(call: &Call<'_>, socket: BorrowedFd<'_>, request: &[u8]) -> Result<(), Errno> {
+pub fn answer(call: &mut Call<'_>, socket: BorrowedFd<'_>) -> Result<(), Failure> {
+    let request = call.pending.bytes.clone();
     let header = request.get(..HEADER_BYTES).ok_or(Errno::INVAL)?;
     let message = |kind: u16, body: Vec<u8>| {
         let (length, flags) = ((HEADER_BYTES + body.len()) as u32, libc::NLM_F_MULTI as u16);
@@ -121,18 +122,17 @@ pub fn answer(call: &Call<'_>, socket: BorrowedFd<'_>, request: &[u8]) -> Result
             all.iter().flat_map(|it| message(libc::RTM_NEWADDR, it.address_message())).collect()
         }
         libc::RTM_GETADDR if is_dump => Vec::new(),
-        _ => return Err(Errno::OPNOTSUPP),
+        kind => return Err(call.deny(&format!("the netlink request {kind}"), Errno::OPNOTSUPP)),
     };
     reply.extend(message(libc::NLMSG_DONE as u16, vec![0; 4]));
-    net::send(socket, &reply, SendFlags::DONTWAIT).map(drop)
+    Ok(net::send(socket, &reply, SendFlags::DONTWAIT).map(drop)?)
 }
 
 /// Emulates the ioctls of netdevice(7) that read.
-pub fn ioctl(call: &Call<'_>) -> Outcome {
-    let (request, at, all) =
-        (u64::from(call.arguments[1] as u32), call.arguments[2], interfaces(call.machine));
+pub fn ioctl(call: &mut Call<'_>, request: u64, at: Address) -> Outcome {
+    let all = interfaces(call.machine);
     if request == libc::SIOCGIFCONF {
-        return list(call, &all);
+        return list(call, at, &all);
     }
     let asked: [u8; REQUEST_BYTES] = call.memory.array(at)?;
     if request == libc::SIOCGIFNAME {
@@ -144,24 +144,23 @@ pub fn ioctl(call: &Call<'_>) -> Outcome {
     let found = found.ok_or(Errno::NODEV)?;
     let value = match request {
         libc::SIOCGIFFLAGS => (found.flags as u16).to_le_bytes().to_vec(),
-        libc::SIOCGIFADDR => internet_address(found.address, 0),
-        libc::SIOCGIFNETMASK => internet_address(found.mask(), 0),
-        libc::SIOCGIFBRDADDR => internet_address(found.address | !found.mask(), 0),
+        libc::SIOCGIFADDR => internet_address((found.address, 0)),
+        libc::SIOCGIFNETMASK => internet_address((found.mask(), 0)),
+        libc::SIOCGIFBRDADDR => internet_address((found.address | !found.mask(), 0)),
         libc::SIOCGIFINDEX => found.index.to_le_bytes().to_vec(),
         libc::SIOCGIFMTU => found.mtu.to_le_bytes().to_vec(),
         libc::SIOCGIFHWADDR => [&found.hardware.to_le_bytes()[..], &found.hardware_address()].concat(),
-        _ => return Err(Errno::NOTTY.into()),
+        _ => return Err(call.deny(&format!("the ioctl {request:#x}"), Errno::NOTTY)),
     };
     call.memory.write(at + NAME_BYTES as u64, &value)?;
     Ok(Step::Return(0))
 }
 
 /// Fills a `struct ifconf`. Without a buffer, it reports the size that is needed.
-fn list(call: &Call<'_>, all: &[Interface]) -> Outcome {
-    let at = call.arguments[2];
+fn list(call: &Call<'_>, at: Address, all: &[Interface]) -> Outcome {
     let (room, buffer_at) = (call.memory.half_word(at)? as usize, call.memory.word(at + 8)?);
     let count = if buffer_at == 0 { all.len() } else { room / REQUEST_BYTES };
-    let entry = |it: &Interface| [it.padded_name(), internet_address(it.address, 0), vec![0; 8]].concat();
+    let entry = |it: &Interface| [it.padded_name(), internet_address((it.address, 0)), vec![0; 8]].concat();
     let bytes: Vec<u8> = all.iter().take(count).flat_map(entry).collect();
     call.memory.write_optional(buffer_at, &bytes)?;
     call.memory.write(at, &(bytes.len() as u32).to_le_bytes())?;

@@ -3,6 +3,7 @@
 //! A call that would block stays stopped at its entry. Its emulation runs again whenever the thread is woken, so it must be prepared for a
 //! wake-up without a cause.
 
+mod arguments;
 mod asynchronous;
 mod call;
 mod effects;
@@ -10,10 +11,12 @@ mod files;
 mod futex;
 mod interfaces;
 mod io;
+mod options;
 mod paths;
 mod poll;
 mod proc;
 mod processes;
+mod receive;
 mod requests;
 mod signal_files;
 mod signals;
@@ -22,7 +25,9 @@ mod stamps;
 mod system;
 mod table;
 mod time;
+mod timers;
 
+use rustix::io::Errno;
 use syscalls::Sysno;
 
 use self::call::{Call, Failure, Step};
@@ -30,7 +35,7 @@ pub use self::files::Files;
 pub use self::signal_files::announce_signals;
 pub use self::table::filter;
 use self::table::{Treatment, treatment};
-pub use self::time::fire_timers;
+pub use self::timers::fire_timers;
 use super::sys::Tid;
 use super::world::World;
 use crate::Error;
@@ -46,11 +51,10 @@ pub fn attempt(world: &mut World, files: &mut Files, tid: Tid) -> Result<bool, E
         (pending.registers.orig_rax, pending.is_first_attempt, world.now_ns);
     let mut call = Call::new(world, files, tid, pending);
     let known = usize::try_from(number).ok().and_then(Sysno::new);
-    let step = match known.map_or(Treatment::Refused, treatment) {
+    let step = match known.map_or(Treatment::Fails(Errno::NOSYS), treatment) {
         Treatment::Deterministic => Ok(Step::Pass),
         Treatment::Emulated(emulation) => emulation(&mut call),
         Treatment::Fails(errno) => Err(call.deny(&name_of(number), errno)),
-        Treatment::Refused => Err(call.refuse(&name_of(number))),
     };
     if is_first_attempt {
         let record =

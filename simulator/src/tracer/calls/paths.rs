@@ -7,48 +7,78 @@ use rustix::event::PollFlags;
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fcntl_getfl, fcntl_setfl, openat2};
 use rustix::io::{Errno, ioctl_fionread};
 
+use super::arguments::Fd;
 use super::call::{Call, Descriptor, Outcome, Step, is_error};
 use super::files::{Named, path_from_outside};
 use super::stamps::is_read_only;
+use crate::tracer::memory::Address;
 use crate::tracer::world::Trust;
 
-/// Which arguments name a file: a path alone, or a directory's descriptor and then a path.
-#[derive(Clone, Copy)]
-pub enum Argument {
-    Path(usize),
-    At(usize),
+pub fn change_name(call: &mut Call<'_>, path: Address) -> Outcome {
+    change_names(call, &[Named::here(path)])
 }
 
-impl Argument {
-    fn named(self, call: &Call<'_>) -> Named {
-        match self {
-            Argument::Path(index) => Named { directory: libc::AT_FDCWD, path_at: call.arguments[index] },
-            Argument::At(index) => Named { directory: call.int(index), path_at: call.arguments[index + 1] },
-        }
-    }
+pub fn change_name_at(call: &mut Call<'_>, directory: Fd, path: Address) -> Outcome {
+    change_names(call, &[Named { directory, path }])
+}
+
+pub fn link(call: &mut Call<'_>, _target: Address, path: Address) -> Outcome {
+    change_name(call, path)
+}
+
+pub fn linkat(call: &mut Call<'_>, _: Fd, _target: Address, directory: Fd, path: Address) -> Outcome {
+    change_name_at(call, directory, path)
+}
+
+pub fn symlinkat(call: &mut Call<'_>, _target: Address, directory: Fd, path: Address) -> Outcome {
+    change_name_at(call, directory, path)
+}
+
+pub fn rename(call: &mut Call<'_>, from: Address, to: Address) -> Outcome {
+    change_names(call, &[Named::here(from), Named::here(to)])
+}
+
+pub fn renameat(
+    call: &mut Call<'_>,
+    from_directory: Fd,
+    from: Address,
+    to_directory: Fd,
+    to: Address,
+) -> Outcome {
+    change_names(
+        call,
+        &[Named { directory: from_directory, path: from }, Named { directory: to_directory, path: to }],
+    )
 }
 
 /// Lets a call add or remove these names.
-pub fn change_names(call: &mut Call<'_>, arguments: &[Argument]) -> Outcome {
-    let paths = arguments.iter().map(|argument| path_from_outside(call, argument.named(call)));
+fn change_names(call: &mut Call<'_>, names: &[Named]) -> Outcome {
+    let paths = names.iter().map(|named| path_from_outside(call, *named));
     let paths = paths.collect::<Result<Vec<_>, _>>()?;
     paths.iter().for_each(|path| expect_change(call, path));
     call.record_on_names(&paths);
     Ok(Step::Pass)
 }
 
+pub fn change_file(call: &mut Call<'_>, path: Address) -> Outcome {
+    change_file_at(call, libc::AT_FDCWD, path)
+}
+
 /// Lets a call change the content or the times of a file.
-pub fn change_file(call: &mut Call<'_>, argument: Argument) -> Outcome {
-    let path = path_from_outside(call, argument.named(call))?;
+pub fn change_file_at(call: &mut Call<'_>, directory: Fd, path: Address) -> Outcome {
+    let path = path_from_outside(call, Named { directory, path })?;
     if let Ok(file) = handle(call, &path) {
         call.note_write(&file);
     }
     Ok(Step::Pass)
 }
 
-/// Lets a call change the file whose descriptor is the argument with this index.
-pub fn change_descriptor(call: &mut Call<'_>, index: usize) -> Outcome {
-    let file = call.descriptor(call.int(index))?;
+pub fn copy_file_range(call: &mut Call<'_>, _from: Fd, _offset: Address, to: Fd) -> Outcome {
+    change_descriptor(call, to)
+}
+
+pub fn change_descriptor(call: &mut Call<'_>, fd: Fd) -> Outcome {
+    let file = call.descriptor(fd)?;
     call.note_write(&file);
     Ok(Step::Pass)
 }
@@ -82,10 +112,17 @@ fn handle(call: &Call<'_>, path: &Path) -> Result<Descriptor, Errno> {
     }
 }
 
-/// Emulates a call of the family of open(2). `flags_index` is that of the flags, which are otherwise those of creat(2).
-pub fn open(call: &mut Call<'_>, argument: Argument, flags_index: Option<usize>) -> Outcome {
-    let flags = flags_index.map_or(libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC, |index| call.int(index));
-    let path = path_from_outside(call, argument.named(call))?;
+pub fn open(call: &mut Call<'_>, path: Address, flags: i32, mode: u64) -> Outcome {
+    openat(call, libc::AT_FDCWD, path, flags, mode)
+}
+
+pub fn creat(call: &mut Call<'_>, path: Address, mode: u64) -> Outcome {
+    open(call, path, libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC, mode)
+}
+
+pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mode: u64) -> Outcome {
+    let named = Named { directory, path };
+    let path = path_from_outside(call, named)?;
     let Ok(file) = handle(call, &path) else {
         if flags & libc::O_CREAT != 0 {
             expect_change(call, &path);
@@ -93,13 +130,11 @@ pub fn open(call: &mut Call<'_>, argument: Argument, flags_index: Option<usize>)
         }
         return Ok(Step::Pass);
     };
-    match (file.kind, flags_index) {
-        (FileType::RegularFile, _) if is_read_only(&file.file) => call.world.note_program(&file.link()),
-        (FileType::RegularFile, _) if flags & libc::O_TRUNC != 0 => call.note_write(&file),
-        (FileType::Fifo, Some(index))
-            if blocks_on_fifo(flags) && file.path().is_some_and(|it| it.is_absolute()) =>
-        {
-            return open_fifo(call, &file.link(), index);
+    match file.kind {
+        FileType::RegularFile if is_read_only(&file.file) => call.world.note_program(&file.link()),
+        FileType::RegularFile if flags & libc::O_TRUNC != 0 => call.note_write(&file),
+        FileType::Fifo if blocks_on_fifo(flags) && file.path().is_some_and(|it| it.is_absolute()) => {
+            return open_fifo(call, &file.link(), named, flags, mode);
         }
         _ => {}
     }
@@ -111,8 +146,8 @@ fn blocks_on_fifo(flags: i32) -> bool {
 }
 
 /// Opens a named pipe once its other end is open (fifo(7)). While a reader waits, the supervisor holds that end for it.
-fn open_fifo(call: &mut Call<'_>, path: &Path, flags_index: usize) -> Outcome {
-    if call.int(flags_index) & libc::O_ACCMODE == libc::O_RDONLY {
+fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u64) -> Outcome {
+    if flags & libc::O_ACCMODE == libc::O_RDONLY {
         let open =
             || rustix::fs::open(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
         let reader = call.pending.fifo.take().map_or_else(open, Ok)?;
@@ -120,9 +155,8 @@ fn open_fifo(call: &mut Call<'_>, path: &Path, flags_index: usize) -> Outcome {
             return call.retry();
         }
     }
-    let mut arguments = call.arguments;
-    arguments[flags_index] |= libc::O_NONBLOCK as u64;
-    let result = call.execute_with(arguments)?;
+    let arguments = [named.directory as u64, named.path, (flags | libc::O_NONBLOCK) as u64, mode];
+    let result = call.execute_as(libc::SYS_openat, &arguments)?;
     if is_error(result, Errno::NXIO) {
         return call.retry();
     }

@@ -2,11 +2,17 @@
 
 use std::os::fd::OwnedFd;
 
+use libc::{pollfd, timespec, timeval};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::{Errno, retry_on_intr};
 
+use super::arguments::Fd;
 use super::call::{Call, Failure, Outcome, Step};
 use crate::tracer::clock::{MICROSECOND, MILLISECOND};
+use crate::tracer::memory::{Address, Pointer, Time};
+
+/// The signals that are blocked during a call, or null.
+type Mask = Pointer<u64>;
 
 /// The number of calls in a row that a thread may make in vain before it counts as a busy loop.
 const PATIENCE: u32 = 8;
@@ -29,7 +35,7 @@ fn readiness(
     call: &mut Call<'_>,
     wanted: &[(i32, PollFlags)],
     timeout_ns: Option<i64>,
-    mask_at: u64,
+    mask: Mask,
 ) -> Result<Readiness, Failure> {
     let mut descriptors = Vec::new();
     for &(descriptor, events) in wanted {
@@ -54,7 +60,7 @@ fn readiness(
         Readiness::Ready
     } else if call.has_timed_out() {
         Readiness::TimedOut
-    } else if call.is_interrupted_with(mask_at)? {
+    } else if call.is_interrupted_with(mask)? {
         Readiness::Interrupted
     } else {
         Readiness::Waiting(descriptors)
@@ -73,88 +79,111 @@ fn milliseconds(timeout_ms: i32) -> Option<i64> {
     (timeout_ms >= 0).then(|| i64::from(timeout_ms) * MILLISECOND)
 }
 
-pub fn epoll_wait(call: &mut Call<'_>) -> Outcome {
-    epoll(call, milliseconds(call.int(3)), 0)
+pub fn epoll_wait(call: &mut Call<'_>, fd: Fd, _: Address, _: i32, timeout_ms: i32) -> Outcome {
+    epoll(call, fd, milliseconds(timeout_ms), Mask::new(0))
 }
 
-pub fn epoll_pwait(call: &mut Call<'_>) -> Outcome {
-    epoll(call, milliseconds(call.int(3)), call.arguments[4])
+pub fn epoll_pwait(call: &mut Call<'_>, fd: Fd, _: Address, _: i32, timeout_ms: i32, mask: Mask) -> Outcome {
+    epoll(call, fd, milliseconds(timeout_ms), mask)
 }
 
-pub fn epoll_pwait2(call: &mut Call<'_>) -> Outcome {
-    epoll(call, call.memory.timeout_ns(call.arguments[3], 1)?, call.arguments[4])
+pub fn epoll_pwait2(
+    call: &mut Call<'_>,
+    fd: Fd,
+    _: Address,
+    _: i32,
+    timeout: Pointer<timespec>,
+    mask: Mask,
+) -> Outcome {
+    epoll(call, fd, call.memory.timeout_ns(timeout)?, mask)
 }
 
-fn epoll(call: &mut Call<'_>, timeout_ns: Option<i64>, mask_at: u64) -> Outcome {
-    match readiness(call, &[(call.int(0), PollFlags::IN)], timeout_ns, mask_at)? {
+fn epoll(call: &mut Call<'_>, fd: Fd, timeout_ns: Option<i64>, mask: Mask) -> Outcome {
+    match readiness(call, &[(fd, PollFlags::IN)], timeout_ns, mask)? {
         Readiness::Ready | Readiness::Interrupted => Ok(Step::Pass),
         Readiness::TimedOut => Ok(Step::Return(0)),
         Readiness::Waiting(descriptors) => call.block(descriptors),
     }
 }
 
-/// Reads the array of `struct pollfd`.
-fn polled(call: &Call<'_>) -> Result<Vec<(i32, PollFlags)>, Errno> {
-    let bytes = call.memory.read(call.arguments[0], u64::from(call.arguments[1] as u32) * 8)?;
-    let entry = |&[a, b, c, d, low, high, _, _]: &[u8; 8]| {
-        (i32::from_le_bytes([a, b, c, d]), PollFlags::from_bits_retain(u16::from_le_bytes([low, high])))
-    };
-    Ok(bytes.as_chunks().0.iter().map(entry).filter(|(descriptor, _)| *descriptor >= 0).collect())
+fn polled(call: &Call<'_>, list: Pointer<pollfd>, count: u32) -> Result<Vec<(Fd, PollFlags)>, Errno> {
+    let entries = call.memory.get_all(list, count)?.into_iter().filter(|entry| entry.fd >= 0);
+    Ok(entries.map(|entry| (entry.fd, PollFlags::from_bits_retain(entry.events.cast_unsigned()))).collect())
 }
 
-pub fn poll(call: &mut Call<'_>) -> Outcome {
-    let [list, count, ..] = call.arguments;
-    match readiness(call, &polled(call)?, milliseconds(call.int(2)), 0)? {
+pub fn poll(call: &mut Call<'_>, list: Pointer<pollfd>, count: u32, timeout_ms: i32) -> Outcome {
+    match readiness(call, &polled(call, list, count)?, milliseconds(timeout_ms), Mask::new(0))? {
         Readiness::Ready | Readiness::Interrupted => Ok(Step::Pass),
-        Readiness::TimedOut => Ok(Step::Return(call.execute_with([list, count, 0, 0, 0, 0])?)),
+        Readiness::TimedOut => Ok(Step::Return(call.execute_with(&[list.0, count.into(), 0])?)),
         Readiness::Waiting(descriptors) => call.block(descriptors),
     }
 }
 
-pub fn ppoll(call: &mut Call<'_>) -> Outcome {
-    wait_and_update_timeout(call, &polled(call)?, (call.arguments[2], 1), call.arguments[3])
+pub fn ppoll(
+    call: &mut Call<'_>,
+    list: Pointer<pollfd>,
+    count: u32,
+    timeout: Pointer<timespec>,
+    mask: Mask,
+) -> Outcome {
+    wait_and_update_timeout(call, &polled(call, list, count)?, timeout, mask)
 }
 
 /// Reads the three `fd_set`s.
-fn selected(call: &Call<'_>) -> Result<Vec<(i32, PollFlags)>, Errno> {
-    let count = usize::try_from(call.int(0)).map_err(|_| Errno::INVAL)?;
+fn selected(call: &Call<'_>, count: i32, sets: [Address; 3]) -> Result<Vec<(Fd, PollFlags)>, Errno> {
+    let count = usize::try_from(count).map_err(|_| Errno::INVAL)?;
     let mut wanted = Vec::new();
-    for (&address, events) in call.arguments[1..4].iter().zip([PollFlags::IN, PollFlags::OUT, PollFlags::PRI])
-    {
+    for (address, events) in sets.into_iter().zip([PollFlags::IN, PollFlags::OUT, PollFlags::PRI]) {
         if address != 0 {
             let bits = call.memory.read(address, count.div_ceil(8) as u64)?;
             let members = (0..count).filter(|index| bits[index / 8] >> (index % 8) & 1 == 1);
-            wanted.extend(members.map(|index| (index as i32, events)));
+            wanted.extend(members.map(|index| (index as Fd, events)));
         }
     }
     Ok(wanted)
 }
 
-pub fn select(call: &mut Call<'_>) -> Outcome {
-    wait_and_update_timeout(call, &selected(call)?, (call.arguments[4], MICROSECOND), 0)
+pub fn select(
+    call: &mut Call<'_>,
+    count: i32,
+    input: Address,
+    output: Address,
+    urgent: Address,
+    timeout: Pointer<timeval>,
+) -> Outcome {
+    wait_and_update_timeout(call, &selected(call, count, [input, output, urgent])?, timeout, Mask::new(0))
 }
 
-pub fn pselect(call: &mut Call<'_>) -> Outcome {
-    let mask_at = if call.arguments[5] == 0 { 0 } else { call.memory.word(call.arguments[5])? };
-    wait_and_update_timeout(call, &selected(call)?, (call.arguments[4], 1), mask_at)
+/// `mask_at` points to the address of the mask.
+pub fn pselect(
+    call: &mut Call<'_>,
+    count: i32,
+    input: Address,
+    output: Address,
+    urgent: Address,
+    timeout: Pointer<timespec>,
+    mask_at: Pointer<Address>,
+) -> Outcome {
+    let mask = Mask::new(if mask_at.is_null() { 0 } else { call.memory.get(mask_at)? });
+    wait_and_update_timeout(call, &selected(call, count, [input, output, urgent])?, timeout, mask)
 }
 
 /// Emulates a call that takes its timeout from memory, and writes the remaining time back.
-fn wait_and_update_timeout(
+fn wait_and_update_timeout<T: Time>(
     call: &mut Call<'_>,
-    wanted: &[(i32, PollFlags)],
-    (timeout_at, unit_ns): (u64, i64),
-    mask_at: u64,
+    wanted: &[(Fd, PollFlags)],
+    timeout: Pointer<T>,
+    mask: Mask,
 ) -> Outcome {
-    let timeout_ns = call.memory.timeout_ns(timeout_at, unit_ns)?;
-    if let Readiness::Waiting(descriptors) = readiness(call, wanted, timeout_ns, mask_at)? {
+    let timeout_ns = call.memory.timeout_ns(timeout)?;
+    if let Readiness::Waiting(descriptors) = readiness(call, wanted, timeout_ns, mask)? {
         return call.block(descriptors);
     }
     if timeout_ns.is_none_or(|timeout_ns| timeout_ns == 0) {
         return Ok(Step::Pass);
     }
-    call.memory.write_time(timeout_at, unit_ns, 0)?;
+    call.memory.set(timeout, T::from_ns(0))?;
     let result = call.execute()?;
-    call.memory.write_time(timeout_at, unit_ns, call.remaining_ns().unwrap_or(0))?;
+    call.memory.set(timeout, T::from_ns(call.remaining_ns().unwrap_or(0)))?;
     Ok(Step::Return(result))
 }

@@ -1,12 +1,14 @@
 //! The content of `/proc` (proc(5)). A file that is not listed here cannot be read, as in a hardened container.
 
+use std::net::{SocketAddr, SocketAddrV4};
+
 use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use super::call::{Call, Descriptor, Outcome, Step};
 use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RESIDENT_BYTES, ticks};
-use crate::tracer::clock::{EPOCH_NS, SECOND, Scale, UPTIME_NS};
+use crate::tracer::clock::{SECOND, Scale, UPTIME_NS};
 use crate::tracer::memory::Buffer;
 use crate::tracer::sys::Tid;
 use crate::tracer::vdso::{self, PAGE_BYTES};
@@ -83,6 +85,7 @@ fn path_of(descriptor: &Descriptor) -> Result<String, Errno> {
 fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<Option<Vec<u8>>, Errno> {
     let parts: Vec<&str> = path.split('/').skip(2).collect();
     match parts[..] {
+        [.., "net", name] if parts[0] != "sys" => of_network(call, name).map(|text| Some(text.into_bytes())),
         [pid, name] | [_, "task", pid, name] if pid.parse::<Tid>().is_ok() => {
             // A container can mount one file at the path of another, which the supervisor would then read for it.
             if identity(path).map_err(|_| Errno::SRCH)? != (descriptor.file_system, descriptor.inode) {
@@ -92,7 +95,7 @@ fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<O
         }
         ["sys", "kernel", "random", "boot_id"] => Ok(Some(uuid(call.machine.to_bits().into()))),
         ["sys", "kernel", "random", "uuid"] => {
-            Ok(Some(uuid(call.world.machine_of(call.tid).random.random())))
+            Ok(Some(uuid(call.world.thread(call.tid).random.bytes.random())))
         }
         ["sys", ..] if !COUNTERS.iter().any(|counter| path.contains(counter)) => Ok(None),
         ["version" | "filesystems"] => Ok(None),
@@ -124,17 +127,71 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
              SwapTotal: 0 kB\nSwapFree: 0 kB\n"
         ),
         "loadavg" => "0.00 0.00 0.00 1/1 1\n".to_owned(),
-        "uptime" => format!("{0}.00 {0}.00\n", uptime_ns / SECOND),
+        "uptime" => format!("{0}.{1:02} {0}.{1:02}\n", uptime_ns / SECOND, ticks(uptime_ns) % 100),
         "stat" => {
             let times = format!("0 0 0 {} 0 0 0 0 0 0", ticks(uptime_ns));
-            format!("cpu  {times}\ncpu0 {times}\nctxt 0\nbtime {}\n", (EPOCH_NS - UPTIME_NS) / SECOND)
+            let cpus = String::from_iter((0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")));
+            format!("cpu  {times}\n{cpus}ctxt 0\nbtime {}\n", (call.world.epoch_ns - UPTIME_NS) / SECOND)
         }
-        "cpuinfo" => {
-            "processor\t: 0\nmodel name\t: Labrys\ncpu MHz\t\t: 1000.000\ncpu cores\t: 1\n\n".to_owned()
-        }
+        "cpuinfo" => processors(call.world.processors)?,
         "cgroups" => "#subsys_name\thierarchy\tnum_cgroups\tenabled\n".to_owned(),
         _ => return Err(Errno::ACCESS),
     })
+}
+
+/// Returns `/proc/cpuinfo`, with the real flags apart from those that `cpuid` hides.
+fn processors(count: u32) -> Result<String, Errno> {
+    const HIDDEN: [&str; 6] = ["rdrand", "hle", "rtm", "rdseed", "waitpkg", "rdpid"];
+    let real = real_text("/proc/cpuinfo")?;
+    let flags = real.lines().find(|line| line.starts_with("flags")).unwrap_or_default();
+    let flags = Vec::from_iter(flags.split(' ').filter(|flag| !HIDDEN.contains(flag))).join(" ");
+    let processor = |cpu| {
+        format!(
+            "processor\t: {cpu}\nmodel name\t: Labrys\ncpu MHz\t\t: 1000.000\nphysical id\t: 0\ncore id\t\t: {cpu}\n\
+             cpu cores\t: {count}\n{flags}\n\n"
+        )
+    };
+    Ok((0..count).map(processor).collect())
+}
+
+/// Returns a file of `/proc/net`.
+fn of_network(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
+    let is_ipv6 = match name {
+        "tcp" => false,
+        "tcp6" => true,
+        // No interface has an address of IPv6.
+        "if_inet6" => return Ok(String::new()),
+        _ => return Err(Errno::ACCESS),
+    };
+    let sockets_device =
+        rustix::fs::fstat(std::os::unix::net::UnixDatagram::unbound().map_err(|_| Errno::IO)?)?.st_dev;
+    let mut text =
+        "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
+            .to_owned();
+    let mut sockets = call.world.network.open_sockets(call.machine);
+    sockets.retain(|(id, ..)| call.world.network.sockets[id].is_ipv6 == is_ipv6);
+    // The real inode numbers differ from run to run.
+    sockets.sort_by_key(|&(_, own, peer)| (peer, own));
+    for (number, (id, own, peer)) in sockets.into_iter().enumerate() {
+        let shown = |address| hexadecimal(call.world.network.sockets[&id].shown(address));
+        let (own, other) = (shown(own), shown(peer.unwrap_or(SocketAddrV4::new(0.into(), 0))));
+        // Established, or listening.
+        let state = if peer.is_some() { "01" } else { "0A" };
+        let inode = call.files.inode(sockets_device, id);
+        text += &format!(
+            "{number:4}: {own} {other} {state} 00000000:00000000 00:00000000 00000000     0        0 {inode} 1 0 100 0 0 10 0\n"
+        );
+    }
+    Ok(text)
+}
+
+fn hexadecimal(address: SocketAddr) -> String {
+    let bytes = match address {
+        SocketAddr::V4(address) => address.ip().octets().to_vec(),
+        SocketAddr::V6(address) => address.ip().octets().to_vec(),
+    };
+    let words = bytes.as_chunks().0.iter().map(|word| format!("{:08X}", u32::from_le_bytes(*word)));
+    format!("{}:{:04X}", String::from_iter(words), address.port())
 }
 
 fn of_process(call: &mut Call<'_>, tid: Tid, name: &str, path: &str) -> Result<Option<Vec<u8>>, Errno> {

@@ -1,24 +1,23 @@
 //! Creating threads, ending them, and waiting for children.
 
+use libc::{rusage, siginfo_t};
 use rustix::io::Errno;
 
 use super::call::{Call, Outcome, Step};
-use super::futex::wake_changed;
 use super::signals::clear_child_times;
-use super::system::RUSAGE_BYTES;
 use crate::error::Doing;
-use crate::tracer::sys::{self, Until};
+use crate::tracer::memory::Pointer;
+use crate::tracer::sys::{self, Readable, Tid, Until};
 use crate::tracer::world::{Stat, State, Trust, Wait};
 
 /// Checks the flags of clone(2) or unshare(2).
-pub fn clone(call: &mut Call<'_>) -> Outcome {
-    let flags = call.int(0);
+pub fn clone(call: &mut Call<'_>, flags: i32) -> Outcome {
     let has = |flag| flags & flag != 0;
     if has(libc::CLONE_NEWPID) || has(libc::CLONE_NEWNET) {
-        return Err(call.refuse("a new PID or network namespace"));
+        return Err(call.deny("new PID and network namespaces", Errno::INVAL));
     }
     if has(libc::CLONE_UNTRACED) || (has(libc::CLONE_THREAD) && !has(libc::CLONE_FILES)) {
-        return Err(call.refuse(&format!("clone with the flags {flags:#x}")));
+        return Err(call.deny(&format!("clone with the flags {flags:#x}"), Errno::INVAL));
     }
     if has(libc::CLONE_NEWNS) {
         call.world.process_of(call.tid).trust = Trust::Container;
@@ -31,13 +30,13 @@ pub fn setsid(call: &mut Call<'_>) -> Outcome {
     if Stat::read(call.tid).is_some_and(|stat| stat.group == call.process) {
         return Err(Errno::PERM.into());
     }
-    call.execute_as(libc::SYS_setpgid, [0; 6])?;
+    call.execute_as(libc::SYS_setpgid, &[])?;
     call.world.process_of(call.tid).session = call.process;
     Ok(Step::Return(call.process.into()))
 }
 
-pub fn getsid(call: &mut Call<'_>) -> Outcome {
-    let tid = if call.int(0) == 0 { call.tid } else { call.int(0) };
+pub fn getsid(call: &mut Call<'_>, tid: Tid) -> Outcome {
+    let tid = if tid == 0 { call.tid } else { tid };
     let process = call.world.threads.get(&tid).ok_or(Errno::SRCH)?.process;
     Ok(Step::Return(call.world.processes[&process].session.into()))
 }
@@ -60,44 +59,54 @@ pub fn exit(call: &mut Call<'_>) -> Outcome {
         world.next_event(tid)?;
         world.remove_thread(tid);
     }
-    wake_changed(world, process);
+    world.wake_changed_futexes(process);
     Ok(Step::Gone)
 }
 
-pub fn wait4(call: &mut Call<'_>) -> Outcome {
-    let [pid, status_at, options, usage_at, ..] = call.arguments;
-    let mut result = call.execute_with([pid, status_at, options | libc::WNOHANG as u64, 0, 0, 0])?;
+pub fn wait4(
+    call: &mut Call<'_>,
+    pid: Tid,
+    status: Pointer<i32>,
+    options: i32,
+    usage: Pointer<rusage>,
+) -> Outcome {
+    let mut result = call.execute_with(&[pid as u64, status.0, (options | libc::WNOHANG) as u64])?;
     if result == 0
-        && call.int(2) & libc::WUNTRACED != 0
-        && let Some(child) = take_stopped_child(call, call.int(0))
+        && options & libc::WUNTRACED != 0
+        && let Some(child) = take_stopped_child(call, pid)
     {
-        call.memory.write_optional(status_at, &libc::W_STOPCODE(libc::SIGSTOP).to_le_bytes())?;
+        call.memory.set_optional(status, libc::W_STOPCODE(libc::SIGSTOP))?;
         result = child.into();
     }
-    if result == 0 && call.int(2) & libc::WNOHANG == 0 {
+    if result == 0 && options & libc::WNOHANG == 0 {
         return wait_for_child(call);
     }
     if result > 0 {
-        call.memory.write_optional(usage_at, &[0; RUSAGE_BYTES])?;
+        call.memory.set_optional(usage, rusage::zeroed())?;
     }
     Ok(Step::Return(result))
 }
 
-pub fn waitid(call: &mut Call<'_>) -> Outcome {
-    const PID_OFFSET: u64 = 16;
-    let [kind, id, information_at, options, usage_at, _] = call.arguments;
-    let blocks = call.int(3) & libc::WNOHANG == 0;
-    // Without the information, no result says whether a child was found. Below the red zone, the stack is free.
-    let scratch_at = if information_at == 0 { call.pending.registers.rsp - 256 } else { information_at };
-    let result = call.execute_with([kind, id, scratch_at, options | libc::WNOHANG as u64, 0, 0])?;
+pub fn waitid(
+    call: &mut Call<'_>,
+    kind: u64,
+    id: u64,
+    information: Pointer<siginfo_t>,
+    options: i32,
+    usage: Pointer<rusage>,
+) -> Outcome {
+    const PID_OFFSET: usize = 16;
+    // Without the information, no result says whether a child was found.
+    let information = if information.is_null() { Pointer::new(call.scratch()) } else { information };
+    let result = call.execute_with(&[kind, id, information.0, (options | libc::WNOHANG) as u64])?;
     if result < 0 {
         return Ok(Step::Return(result));
     }
-    if blocks && call.memory.half_word(scratch_at + PID_OFFSET)? == 0 {
+    if options & libc::WNOHANG == 0 && call.memory.get::<Tid>(information.field(PID_OFFSET))? == 0 {
         return wait_for_child(call);
     }
-    clear_child_times(call, information_at)?;
-    call.memory.write_optional(usage_at, &[0; RUSAGE_BYTES])?;
+    clear_child_times(call, information)?;
+    call.memory.set_optional(usage, rusage::zeroed())?;
     Ok(Step::Return(0))
 }
 
@@ -121,8 +130,8 @@ fn wait_for_child(call: &mut Call<'_>) -> Outcome {
     Ok(Step::Block(Wait { for_child: true, ..Wait::default() }))
 }
 
-pub fn prctl(call: &mut Call<'_>) -> Outcome {
-    match call.int(0) {
+pub fn prctl(call: &mut Call<'_>, option: i32) -> Outcome {
+    match option {
         libc::PR_SET_PDEATHSIG
         | libc::PR_GET_PDEATHSIG
         | libc::PR_SET_NAME
@@ -141,8 +150,12 @@ pub fn prctl(call: &mut Call<'_>) -> Outcome {
         | libc::PR_SET_THP_DISABLE
         | libc::PR_GET_THP_DISABLE
         | libc::PR_SET_TIMERSLACK
+        | libc::PR_GET_TIMERSLACK
+        | libc::PR_GET_SECUREBITS
+        | libc::PR_SET_SECUREBITS
         | libc::PR_SET_VMA => Ok(Step::Pass),
-        // This is how a kernel answers an option that it does not have.
-        _ => Err(Errno::INVAL.into()),
+        // Harmless: it admits a debugger, and is unknown to kernels without Yama.
+        libc::PR_SET_PTRACER => Err(Errno::INVAL.into()),
+        _ => Err(call.deny(&format!("the prctl option {option}"), Errno::INVAL)),
     }
 }

@@ -1,20 +1,27 @@
 //! Carries out the [requests](crate::control) of programs.
 
 use rustix::io::Errno;
+use serde_json::Value;
 
 use super::call::Call;
 use crate::control::Request;
 use crate::device::Notice;
-use crate::tracer::clock::{EPOCH_NS, Scale};
+use crate::tracer::clock::Scale;
 use crate::tracer::network::Rule;
 use crate::tracer::world::Trust;
 
-/// Returns the reply to a request in JSON.
-pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<i64, Errno> {
+const MOST_MISSING: usize = 30;
+
+/// Returns the reply to a request. Both are JSON.
+pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<String, Errno> {
     if call.world.process_of(call.tid).trust != Trust::Controller {
         return Err(Errno::PERM);
     }
-    let (world, request) = (&mut *call.world, serde_json::from_slice(json).map_err(|_| Errno::INVAL)?);
+    carry_out(call, serde_json::from_slice(json).map_err(|_| Errno::INVAL)?).map(|reply| reply.to_string())
+}
+
+fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
+    let world = &mut *call.world;
     let now_ns = world.now_ns;
     match request {
         Request::Join(address) => {
@@ -25,7 +32,7 @@ pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<i64, Errno> {
             world.network.set_rule(name, Some(Rule::new(from, to, impairment, now_ns)), now_ns);
         }
         Request::Affected(name) => {
-            return world.network.rule(&name).map(|rule| rule.affected).ok_or(Errno::NOENT);
+            return world.network.rule(&name).map(|rule| rule.affected.into()).ok_or(Errno::NOENT);
         }
         Request::Repair(name) => world.network.set_rule(name, None, now_ns),
         Request::SetClock { machine, offset_ns, drift_ppm } => {
@@ -34,7 +41,12 @@ pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<i64, Errno> {
         }
         Request::ClockOffset(machine) => {
             let clock = world.machines.get(&machine).ok_or(Errno::INVAL)?.clock;
-            return Ok(clock.read(Scale::Wall, now_ns) - EPOCH_NS - now_ns);
+            return Ok((clock.read(Scale::Wall, now_ns) - world.epoch_ns - now_ns).into());
+        }
+        Request::ForgetConnections(machine) => world.network.forget_connections(machine),
+        // The target of a link is limited to a page.
+        Request::Missing => {
+            return Ok(world.missing.iter().take(MOST_MISSING).map(|it| format!("{it:.100}")).collect());
         }
         Request::ExitOf(process) => return Ok((*world.exit_codes.get(&process).ok_or(Errno::NOENT)?).into()),
         Request::StartDevice { command, output } => {
@@ -42,8 +54,8 @@ pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<i64, Errno> {
             started.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
         }
         Request::Origin => world.origin_ns = Some(now_ns),
-        Request::Note(position) => return world.note.get(position).copied().ok_or(Errno::NOENT),
+        Request::Note(position) => return Ok((*world.note.get(position).ok_or(Errno::NOENT)?).into()),
         Request::Tick => world.notify_devices(Notice::Tick)?,
     }
-    Ok(0)
+    Ok(0.into())
 }

@@ -5,38 +5,40 @@ use std::os::fd::AsFd;
 
 use rustix::io::Errno;
 
+use super::arguments::Fd;
 use super::call::{Call, Descriptor, Failure, Outcome, Signals, Step};
-use super::time::{scale_of_timer, take_expirations};
-use crate::tracer::memory::Buffer;
+use super::timers::{tag_of, take_expirations};
+use crate::tracer::memory::{Buffer, Pointer};
 use crate::tracer::sys::{self, Tid};
-use crate::tracer::world::{TimerId, World};
+use crate::tracer::world::World;
 
 /// The size of `siginfo_t` and of `struct signalfd_siginfo`.
 const INFORMATION_BYTES: usize = 128;
 
-pub fn signalfd(call: &mut Call<'_>, flags: u64) -> Outcome {
-    let mask = call.memory.word(call.arguments[1])?;
-    let descriptor = match call.int(0) {
+pub fn signalfd(call: &mut Call<'_>, fd: Fd, mask: Pointer<u64>) -> Outcome {
+    signalfd4(call, fd, mask, 0, 0)
+}
+
+pub fn signalfd4(call: &mut Call<'_>, fd: Fd, mask: Pointer<u64>, _size: u64, flags: u64) -> Outcome {
+    let mask = call.memory.get(mask)?;
+    let descriptor = match fd {
         // The two calls have the same flags.
-        -1 => call.execute_as(libc::SYS_timerfd_create, [libc::CLOCK_MONOTONIC as u64, flags, 0, 0, 0, 0])?,
+        -1 => call.execute_as(libc::SYS_timerfd_create, &[libc::CLOCK_MONOTONIC as u64, flags])?,
         known if call.world.process_of(call.tid).signal_files.contains_key(&known) => known.into(),
         _ => return Err(Errno::INVAL.into()),
     };
     if descriptor >= 0 {
-        let process = call.world.process_of(call.tid);
-        process.timers.remove(&TimerId::Descriptor(descriptor as i32));
-        process.signal_files.insert(descriptor as i32, mask);
+        call.world.process_of(call.tid).signal_files.insert(descriptor as i32, mask);
         call.world.newly_signalled.insert(call.process);
     }
     Ok(Step::Return(descriptor))
 }
 
-/// Returns the signals of the descriptor in the first argument, if that is a signalfd.
-pub fn mask_of(call: &mut Call<'_>, descriptor: &Descriptor) -> Option<u64> {
-    let number = call.int(0);
-    let mask = call.world.process_of(call.tid).signal_files.get(&number).copied();
+/// Returns the signals of a descriptor, if that is a signalfd.
+pub fn mask_of(call: &mut Call<'_>, fd: Fd, descriptor: &Descriptor) -> Option<u64> {
+    let mask = *call.world.process_of(call.tid).signal_files.get(&fd)?;
     // The number may have been closed and used again.
-    if scale_of_timer(descriptor).is_ok() { mask } else { None }
+    (tag_of(descriptor) == Ok(0)).then_some(mask)
 }
 
 /// Takes one of the pending signals in `mask`.
@@ -58,10 +60,9 @@ pub fn read(call: &mut Call<'_>, descriptor: &Descriptor, mask: u64, buffers: &[
 
 /// Lets the thread accept a pending signal, and returns its `struct signalfd_siginfo`.
 fn take_signal(call: &mut Call<'_>, mask: u64) -> Result<Vec<u8>, Failure> {
-    // Below the red zone, the stack is free.
-    let mask_at = call.pending.registers.rsp - 512;
+    let mask_at = call.scratch();
     call.memory.write(mask_at, &mask.to_le_bytes())?;
-    call.execute_as(libc::SYS_rt_sigtimedwait, [mask_at, mask_at + 8, 0, 8, 0, 0])?;
+    call.execute_as(libc::SYS_rt_sigtimedwait, &[mask_at, mask_at + 8, 0, 8])?;
     let real: [u8; INFORMATION_BYTES] = call.memory.array(mask_at + 8)?;
     // The number, the error and the code; then the sender's process and user.
     let mut information = [&real[..12], &real[16..24]].concat();
@@ -88,7 +89,9 @@ pub fn announce_signals(world: &mut World) {
 /// Fails if the descriptor has been closed.
 fn announce(world: &World, process: Tid, descriptor: i32, mask: u64) -> Result<(), Failure> {
     let file = Descriptor::of(&world.processes[&process], descriptor)?;
-    scale_of_timer(&file)?;
+    if tag_of(&file)? != 0 {
+        return Err(Errno::BADF.into());
+    }
     take_expirations(&file)?;
     for tid in world.threads_of(process) {
         if Signals::of(tid)?.pending & mask != 0 {

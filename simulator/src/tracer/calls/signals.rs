@@ -5,45 +5,54 @@
 
 use std::os::fd::AsRawFd;
 
+use libc::{siginfo_t, timespec};
 use rustix::io::Errno;
 
+use super::arguments::Fd;
 use super::call::{Call, Outcome, Step};
+use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::sys::{self, Tid};
 use crate::tracer::world::Stat;
 
-pub fn kill(call: &mut Call<'_>) -> Outcome {
+pub fn kill(call: &mut Call<'_>, pid: Tid, signal: i32) -> Outcome {
     let all = call.world.processes.keys().copied();
     let in_group =
         |group| all.clone().filter(|&pid| Stat::read(pid).is_some_and(|it| it.group == group)).collect();
-    let processes: Vec<Tid> = match call.int(0) {
+    let processes: Vec<Tid> = match pid {
         -1 => all.clone().filter(|&pid| pid != call.process).collect(),
         0 => in_group(Stat::read(call.tid).ok_or(Errno::SRCH)?.group),
         group if group < 0 => in_group(group.saturating_neg()),
         tid => process_of(call, tid),
     };
-    send(call, &processes, None, call.int(1))
+    send(call, &processes, None, signal)
 }
 
-pub fn tkill(call: &mut Call<'_>) -> Outcome {
-    send(call, &process_of(call, call.int(0)), Some(call.int(0)), call.int(1))
+pub fn tkill(call: &mut Call<'_>, tid: Tid, signal: i32) -> Outcome {
+    send(call, &process_of(call, tid), Some(tid), signal)
 }
 
-pub fn tgkill(call: &mut Call<'_>) -> Outcome {
-    let mut processes = process_of(call, call.int(1));
-    processes.retain(|&pid| pid == call.int(0));
-    send(call, &processes, Some(call.int(1)), call.int(2))
+pub fn tgkill(call: &mut Call<'_>, process: Tid, tid: Tid, signal: i32) -> Outcome {
+    let mut processes = process_of(call, tid);
+    processes.retain(|&pid| pid == process);
+    send(call, &processes, Some(tid), signal)
 }
 
-pub fn pidfd_send_signal(call: &mut Call<'_>) -> Outcome {
-    if call.int(3) != 0 {
-        return Err(Errno::INVAL.into());
+pub fn pidfd_send_signal(
+    call: &mut Call<'_>,
+    fd: Fd,
+    signal: i32,
+    _information: Address,
+    flags: u32,
+) -> Outcome {
+    if flags != 0 {
+        return Err(call.deny("the flags of pidfd_send_signal", Errno::INVAL));
     }
-    let pidfd = call.copy_of(call.int(0))?;
+    let pidfd = call.copy_of(fd)?;
     let information = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd()));
     let pid = information
         .ok()
         .and_then(|text| text.lines().find_map(|line| line.strip_prefix("Pid:\t")?.parse().ok()));
-    send(call, &process_of(call, pid.ok_or(Errno::BADF)?), None, call.int(1))
+    send(call, &process_of(call, pid.ok_or(Errno::BADF)?), None, signal)
 }
 
 /// Returns the process of a live thread, or nothing.
@@ -61,7 +70,9 @@ fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal: i32
             processes.iter().for_each(|&pid| call.world.set_stopped(pid, true, call.tid));
             Ok(Step::Return(0))
         }
-        libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => Err(call.refuse("a signal of job control")),
+        libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => {
+            Err(call.deny("the signals of job control", Errno::INVAL))
+        }
         _ => call.execute_then(|call, result| {
             for &pid in processes {
                 if signal == libc::SIGCONT {
@@ -87,19 +98,27 @@ fn kill_in_turn(call: &mut Call<'_>, processes: &[Tid]) -> Outcome {
     Ok(if call.world.threads.contains_key(&call.tid) { Step::Return(0) } else { Step::Gone })
 }
 
-/// Emulates pause(2) and sigsuspend(2). Once a signal is pending, the real call returns at once.
-pub fn suspend(call: &mut Call<'_>, mask_at: u64) -> Outcome {
-    if call.is_interrupted_with(mask_at)? { Ok(Step::Pass) } else { call.block(Vec::new()) }
+pub fn pause(call: &mut Call<'_>) -> Outcome {
+    sigsuspend(call, Pointer::new(0))
 }
 
-pub fn sigtimedwait(call: &mut Call<'_>) -> Outcome {
-    let [set_at, information_at, timeout_at, ..] = call.arguments;
-    call.time_out_after(call.memory.timeout_ns(timeout_at, 1)?);
-    let (wanted, signals) = (call.memory.word(set_at)?, call.signals()?);
+/// Once a signal is pending, the real call returns at once.
+pub fn sigsuspend(call: &mut Call<'_>, mask: Pointer<u64>) -> Outcome {
+    if call.is_interrupted_with(mask)? { Ok(Step::Pass) } else { call.block(Vec::new()) }
+}
+
+pub fn sigtimedwait(
+    call: &mut Call<'_>,
+    wanted: Pointer<u64>,
+    information: Pointer<siginfo_t>,
+    timeout: Pointer<timespec>,
+) -> Outcome {
+    call.time_out_after(call.memory.timeout_ns(timeout)?);
+    let (wanted, signals) = (call.memory.get(wanted)?, call.signals()?);
     if signals.pending & wanted != 0 {
         return call.execute_then(|call, signal| {
             if signal == i64::from(libc::SIGCHLD) {
-                clear_child_times(call, information_at)?;
+                clear_child_times(call, information)?;
             }
             Ok(signal)
         });
@@ -110,7 +129,8 @@ pub fn sigtimedwait(call: &mut Call<'_>) -> Outcome {
     if signals.interrupt(signals.blocked) { Err(Errno::INTR.into()) } else { call.block(Vec::new()) }
 }
 
-/// Clears the real CPU times in the `siginfo_t` of a child, unless `information_at` is null.
-pub fn clear_child_times(call: &Call<'_>, information_at: u64) -> Result<(), Errno> {
-    if information_at == 0 { Ok(()) } else { call.memory.write(information_at + 32, &[0; 16]) }
+/// Clears the real CPU times in the information about a child, unless that is null.
+pub fn clear_child_times(call: &Call<'_>, information: Pointer<siginfo_t>) -> Result<(), Errno> {
+    const TIMES_OFFSET: u64 = 32;
+    if information.is_null() { Ok(()) } else { call.memory.write(information.0 + TIMES_OFFSET, &[0; 16]) }
 }

@@ -4,7 +4,7 @@
 //! program sees a real stamp, the supervisor replaces it, in the file, with that time. A change through a mapping needs no call, and gets
 //! the time at which it is first seen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -22,6 +22,8 @@ pub struct Stamps {
     started: Timespec,
     /// By file system and inode, the wall time of the last write that has not been seen yet.
     written_ns: BTreeMap<(u64, u64), i64>,
+    /// The times that have replaced real ones. A replay may happen at just the time that its clocks show.
+    given_ns: BTreeSet<i64>,
     /// The directories and names that the running thread's call changes.
     changing: Vec<(OwnedFd, PathBuf)>,
 }
@@ -32,11 +34,6 @@ fn real_time_s() -> i64 {
 
 pub fn timespec(time_ns: i64) -> Timespec {
     Timespec { tv_sec: time_ns / SECOND, tv_nsec: time_ns % SECOND }
-}
-
-/// Returns whether a time is too late to be one of the kernel's stamps.
-pub fn is_virtual(time: Timespec) -> bool {
-    time.tv_sec > real_time_s() + 1
 }
 
 pub fn is_read_only(file: impl AsFd) -> bool {
@@ -50,8 +47,15 @@ impl Stamps {
         Stamps {
             started: timespec(since.as_nanos() as i64),
             written_ns: BTreeMap::new(),
+            given_ns: BTreeSet::new(),
             changing: Vec::new(),
         }
+    }
+
+    /// Returns whether a time is known not to be one of the kernel's stamps.
+    pub fn is_virtual(&self, time: Timespec) -> bool {
+        time.tv_sec > real_time_s() + 1
+            || self.given_ns.contains(&time.tv_sec.saturating_mul(SECOND).saturating_add(time.tv_nsec))
     }
 
     pub fn note_write(&mut self, file_system: u64, inode: u64, now_ns: i64) {
@@ -80,7 +84,7 @@ impl Stamps {
         let stat = fstat(file)?;
         let real = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec.cast_signed() };
         let written_ns = self.written_ns.remove(&(stat.st_dev, stat.st_ino));
-        if is_virtual(real) || is_read_only(file) {
+        if self.is_virtual(real) || is_read_only(file) {
             return Ok(real);
         }
         let writable = [libc::TMPFS_MAGIC, libc::FUSE_SUPER_MAGIC, libc::OVERLAYFS_SUPER_MAGIC];
@@ -90,7 +94,9 @@ impl Stamps {
         if real < self.started {
             return Ok(real);
         }
-        let time = timespec(written_ns.unwrap_or(now_ns));
+        let time_ns = written_ns.unwrap_or(now_ns);
+        self.given_ns.insert(time_ns);
+        let time = timespec(time_ns);
         let times = Timestamps { last_access: time, last_modification: time };
         utimensat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), &times, AtFlags::empty()).map(|()| time)
     }

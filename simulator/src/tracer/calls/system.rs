@@ -1,9 +1,15 @@
-//! What programs learn about the machine: it has one processor and plenty of memory, and is otherwise idle.
+//! What programs learn about the machine, which has plenty of memory and is otherwise idle; and the IPC of System V.
 
-use super::call::{Call, Outcome, Step};
+use std::mem::offset_of;
+
+use libc::{rusage, sembuf, semid_ds, shmid_ds, timespec};
+use rustix::io::Errno;
+
+use super::call::{Call, Outcome, Step, is_error};
 use super::io::fill_randomly;
-use crate::tracer::clock::{MICROSECOND, SECOND, Scale};
-use crate::tracer::memory::Buffer;
+use crate::tracer::clock::{SECOND, Scale};
+use crate::tracer::memory::{Address, Buffer, Pointer, Time};
+use crate::tracer::sys::{Plain, Readable, Tid};
 use crate::tracer::vdso::PAGE_BYTES;
 use crate::tracer::world::TICKS_PER_SECOND;
 
@@ -13,8 +19,6 @@ pub const FREE_MEMORY_BYTES: u64 = 6 << 30;
 /// The resident size of every process.
 pub const RESIDENT_BYTES: u64 = 32 << 20;
 
-pub const RUSAGE_BYTES: usize = size_of::<libc::rusage>();
-
 /// The result of getpriority(2) for a nice value of 0.
 pub const NORMAL_PRIORITY: i64 = 20;
 
@@ -22,78 +26,124 @@ pub fn ticks(time_ns: i64) -> u64 {
     time_ns.cast_unsigned() / (SECOND.cast_unsigned() / TICKS_PER_SECOND)
 }
 
-fn write_words(call: &Call<'_>, address: u64, words: &[u64]) -> Outcome {
-    let bytes: Vec<u8> = words.iter().flat_map(|word| word.to_le_bytes()).collect();
-    call.memory.write_optional(address, &bytes)?;
+pub fn getrandom(call: &mut Call<'_>, address: Address, length: u64) -> Outcome {
+    fill_randomly(call, &[Buffer { address, length }])
+}
+
+pub fn getrusage(call: &mut Call<'_>, who: i32, result: Pointer<rusage>) -> Outcome {
+    let mut usage = rusage::zeroed();
+    usage.ru_maxrss = (RESIDENT_BYTES / 1024).cast_signed();
+    if who != libc::RUSAGE_CHILDREN {
+        usage.ru_utime = Time::from_ns(call.world.process_of(call.tid).cpu_ns);
+    }
+    call.memory.set(result, usage)?;
     Ok(Step::Return(0))
 }
 
-pub fn getrandom(call: &mut Call<'_>) -> Outcome {
-    fill_randomly(call, &[Buffer { address: call.arguments[0], length: call.arguments[1] }])
-}
-
-pub fn getrusage(call: &mut Call<'_>) -> Outcome {
-    let address = call.arguments[1];
-    call.memory.write(address, &[0; RUSAGE_BYTES])?;
-    if call.int(0) != libc::RUSAGE_CHILDREN {
-        call.memory.write_time(address, MICROSECOND, call.world.process_of(call.tid).cpu_ns)?;
-    }
-    write_words(
-        call,
-        address + std::mem::offset_of!(libc::rusage, ru_maxrss) as u64,
-        &[RESIDENT_BYTES / 1024],
-    )
-}
-
-pub fn times(call: &mut Call<'_>) -> Outcome {
-    let cpu_ticks = ticks(call.world.process_of(call.tid).cpu_ns);
-    write_words(call, call.arguments[0], &[cpu_ticks, 0, 0, 0])?;
+pub fn times(call: &mut Call<'_>, result: Pointer<libc::tms>) -> Outcome {
+    let tms_utime = ticks(call.world.process_of(call.tid).cpu_ns).cast_signed();
+    call.memory.set_optional(result, libc::tms { tms_utime, ..Readable::zeroed() })?;
     Ok(Step::Return(ticks(call.now_ns(Scale::Monotonic)).cast_signed()))
 }
 
-pub fn sysinfo(call: &mut Call<'_>) -> Outcome {
-    let uptime_s = (call.now_ns(Scale::Monotonic) / SECOND).cast_unsigned();
-    // Three load averages follow the uptime. The last word is the unit of the sizes.
-    write_words(
-        call,
-        call.arguments[0],
-        &[uptime_s, 0, 0, 0, MEMORY_BYTES, FREE_MEMORY_BYTES, 0, 0, 0, 0, 1, 0, 0, 1],
-    )
-}
-
-pub fn getcpu(call: &mut Call<'_>) -> Outcome {
-    call.arguments[..2].iter().try_for_each(|&address| call.memory.write_optional(address, &[0; 4]))?;
+pub fn sysinfo(call: &mut Call<'_>, result: Pointer<libc::sysinfo>) -> Outcome {
+    call.memory.write(result.0, &[0; size_of::<libc::sysinfo>()])?;
+    call.memory
+        .set(result.field(offset_of!(libc::sysinfo, uptime)), call.now_ns(Scale::Monotonic) / SECOND)?;
+    call.memory.set(result.field(offset_of!(libc::sysinfo, totalram)), MEMORY_BYTES)?;
+    call.memory.set(result.field(offset_of!(libc::sysinfo, freeram)), FREE_MEMORY_BYTES)?;
+    call.memory.set(result.field(offset_of!(libc::sysinfo, procs)), 1_u16)?;
+    call.memory.set(result.field(offset_of!(libc::sysinfo, mem_unit)), 1_u32)?;
     Ok(Step::Return(0))
 }
 
-pub fn sched_getaffinity(call: &mut Call<'_>) -> Outcome {
-    if call.arguments[1] < 8 {
-        return Err(rustix::io::Errno::INVAL.into());
+pub fn getcpu(call: &mut Call<'_>, cpu: Pointer<u32>, node: Pointer<u32>) -> Outcome {
+    call.memory.set_optional(cpu, call.tid.cast_unsigned() % call.world.processors)?;
+    call.memory.set_optional(node, 0)?;
+    Ok(Step::Return(0))
+}
+
+pub fn sched_getaffinity(call: &mut Call<'_>, tid: Tid, length: u32, mask: Pointer<u64>) -> Outcome {
+    if length < 8 {
+        return Err(Errno::INVAL.into());
     }
-    write_words(call, call.arguments[2], &[1])?;
+    if tid != 0 && !call.world.threads.contains_key(&tid) {
+        return Err(Errno::SRCH.into());
+    }
+    call.memory.set(mask, (1 << call.world.processors) - 1)?;
     Ok(Step::Return(8))
 }
 
-pub fn sched_getparam(call: &mut Call<'_>) -> Outcome {
-    call.memory.write(call.arguments[1], &[0; 4])?;
+pub fn sched_getparam(call: &mut Call<'_>, _: Tid, priority: Pointer<i32>) -> Outcome {
+    call.memory.set(priority, 0)?;
     Ok(Step::Return(0))
 }
 
-/// Clears the real times of a segment of shared memory.
-pub fn shmctl(call: &mut Call<'_>) -> Outcome {
+/// Clears the three real times of a segment of shared memory.
+pub fn shmctl(call: &mut Call<'_>, _id: i32, command: i32, state: Pointer<shmid_ds>) -> Outcome {
     call.execute_then(|call, result| {
-        if call.int(1) == libc::IPC_STAT {
-            let times_at = call.arguments[2] + std::mem::offset_of!(libc::shmid_ds, shm_atime) as u64;
-            write_words(call, times_at, &[0; 3])?;
+        if command == libc::IPC_STAT {
+            call.memory.write(state.0 + offset_of!(shmid_ds, shm_atime) as u64, &[0; 24])?;
         }
         Ok(result)
     })
 }
 
-/// Reports every mapped page as resident.
-pub fn mincore(call: &mut Call<'_>) -> Outcome {
+/// Replaces the real times of a set of semaphores. Programs look only at whether the first is set.
+pub fn semctl(
+    call: &mut Call<'_>,
+    _id: i32,
+    _number: i32,
+    command: i32,
+    state: Pointer<semid_ds>,
+) -> Outcome {
     call.execute_then(|call, result| {
-        call.memory.write(call.arguments[2], &vec![1; call.arguments[1].div_ceil(PAGE_BYTES) as usize])?;
+        if command == libc::IPC_STAT {
+            for time in [offset_of!(semid_ds, sem_otime), offset_of!(semid_ds, sem_ctime)]
+                .map(|at| state.field::<u64>(at))
+            {
+                call.memory.set(time, call.memory.get(time)?.min(1))?;
+            }
+        }
+        Ok(result)
+    })
+}
+
+pub fn semop(call: &mut Call<'_>, id: i32, operations: Pointer<sembuf>, count: u32) -> Outcome {
+    semtimedop(call, id, operations, count, Pointer::new(0))
+}
+
+pub fn semtimedop(
+    call: &mut Call<'_>,
+    id: i32,
+    operations: Pointer<sembuf>,
+    count: u32,
+    timeout: Pointer<timespec>,
+) -> Outcome {
+    const NO_WAIT: i16 = libc::IPC_NOWAIT as i16;
+    call.time_out_after(call.memory.timeout_ns(timeout)?);
+    // The limit of older kernels, which the scratch space holds.
+    if count > 32 {
+        return Err(Errno::TOOBIG.into());
+    }
+    let original = call.memory.get_all(operations, count)?;
+    let not_waiting =
+        original.iter().map(|it| sembuf { sem_flg: it.sem_flg | NO_WAIT, ..*it }.as_bytes().to_vec());
+    call.memory.write(call.scratch(), &Vec::from_iter(not_waiting.flatten()))?;
+    let result = call.execute_as(libc::SYS_semop, &[id as u64, call.scratch(), count.into()])?;
+    if !is_error(result, Errno::AGAIN)
+        || original.iter().any(|it| it.sem_flg & NO_WAIT != 0)
+        || call.has_timed_out()
+    {
+        return Ok(Step::Return(result));
+    }
+    if call.is_interrupted()? { Err(Errno::INTR.into()) } else { call.retry() }
+}
+
+/// Reports every mapped page as resident.
+pub fn mincore(call: &mut Call<'_>, _start: Address, length: u64, pages: Address) -> Outcome {
+    call.execute_then(|call, result| {
+        call.memory.write(pages, &vec![1; length.div_ceil(PAGE_BYTES) as usize])?;
         Ok(result)
     })
 }

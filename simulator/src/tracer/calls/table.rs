@@ -1,21 +1,28 @@
-//! What happens to each system call. A call that is not listed ends the run.
+//! What happens to each system call. A call that is not listed fails with `ENOSYS`, and is reported.
 
 use libc::sock_filter;
 use rustix::io::Errno;
 use syscalls::Sysno;
 
+use super::arguments::Emulation;
 use super::call::{Call, Outcome, Step};
-use super::paths::Argument::{At, Path};
-use super::{asynchronous, files, io, paths, processes, signal_files, signals, sockets, system};
+use super::{
+    asynchronous, files, io, options, paths, processes, receive, signal_files, signals, sockets, system,
+    timers,
+};
 
 pub enum Treatment {
     /// The kernel carries it out without a stop. It never waits for another thread, and its result depends only on earlier calls.
     Deterministic,
     Emulated(fn(&mut Call<'_>) -> Outcome),
-    /// It fails as on a kernel without the feature. Programs expect that, and fall back to another call.
+    /// It fails as on a kernel without the feature, and is reported as missing.
     Fails(Errno),
-    /// It ends the run with an error that names it.
-    Refused,
+}
+
+macro_rules! emulated {
+    ($emulation:expr) => {
+        Treatment::Emulated(|call| $emulation.run(call))
+    };
 }
 
 #[rustfmt::skip]
@@ -23,13 +30,16 @@ pub fn treatment(call: Sysno) -> Treatment {
     // These names are calls too, and the modules must win.
     use super::{futex, poll, time};
     use Sysno::*;
-    use Treatment::{Deterministic, Emulated, Fails, Refused};
+    use Treatment::{Deterministic, Emulated, Fails};
     match call {
         // Memory.
         brk | mmap | munmap | mprotect | mremap | madvise | msync | mlock | mlock2 | munlock | mlockall | munlockall
-        | memfd_create | membarrier | shmget | shmat | shmdt => Deterministic,
-        shmctl => Emulated(system::shmctl),
-        mincore => Emulated(system::mincore),
+        | memfd_create | membarrier | shmget | shmat | shmdt | semget => Deterministic,
+        shmctl => emulated!(system::shmctl),
+        semctl => emulated!(system::semctl),
+        semop => emulated!(system::semop),
+        semtimedop => emulated!(system::semtimedop),
+        mincore => emulated!(system::mincore),
 
         // Files.
         close | close_range | dup | dup2 | dup3 | lseek | access | faccessat | faccessat2 | getcwd | chdir | fchdir | chmod
@@ -39,104 +49,114 @@ pub fn treatment(call: Sysno) -> Treatment {
         | inotify_add_watch | inotify_rm_watch | epoll_create | epoll_create1 | epoll_ctl => Deterministic,
         // Its flags are in memory. What it creates gets its time when it is first seen, and a FIFO that blocks ends the run.
         openat2 => Deterministic,
-        open => Emulated(|call| paths::open(call, Path(0), Some(1))),
-        openat => Emulated(|call| paths::open(call, At(0), Some(2))),
-        creat => Emulated(|call| paths::open(call, Path(0), None)),
-        mkdir | rmdir | unlink | mknod => Emulated(|call| paths::change_names(call, &[Path(0)])),
-        mkdirat | unlinkat | mknodat => Emulated(|call| paths::change_names(call, &[At(0)])),
-        link | symlink => Emulated(|call| paths::change_names(call, &[Path(1)])),
-        linkat => Emulated(|call| paths::change_names(call, &[At(2)])),
-        symlinkat => Emulated(|call| paths::change_names(call, &[At(1)])),
-        rename => Emulated(|call| paths::change_names(call, &[Path(0), Path(1)])),
-        renameat | renameat2 => Emulated(|call| paths::change_names(call, &[At(0), At(2)])),
-        truncate | utime | utimes => Emulated(|call| paths::change_file(call, Path(0))),
-        futimesat | utimensat => Emulated(|call| paths::change_file(call, At(0))),
-        ftruncate | fallocate => Emulated(|call| paths::change_descriptor(call, 0)),
-        copy_file_range => Emulated(|call| paths::change_descriptor(call, 2)),
-        stat => Emulated(files::stat),
-        lstat => Emulated(files::stat),
-        fstat => Emulated(files::fstat),
-        newfstatat => Emulated(files::fstatat),
-        statx => Emulated(files::statx),
-        statfs | fstatfs => Emulated(files::statfs),
-        getdents64 => Emulated(files::getdents),
-        readlink => Emulated(|call| files::readlink(call, 0)),
-        readlinkat => Emulated(|call| files::readlink(call, 1)),
-        fsync | fdatasync | sync | syncfs => Emulated(files::sync),
-        flock => Emulated(files::flock),
-        fcntl => Emulated(files::fcntl),
-        ioctl => Emulated(files::ioctl),
+        open => emulated!(paths::open),
+        openat => emulated!(paths::openat),
+        creat => emulated!(paths::creat),
+        mkdir | rmdir | unlink | mknod => emulated!(paths::change_name),
+        mkdirat | unlinkat | mknodat => emulated!(paths::change_name_at),
+        link | symlink => emulated!(paths::link),
+        linkat => emulated!(paths::linkat),
+        symlinkat => emulated!(paths::symlinkat),
+        rename => emulated!(paths::rename),
+        renameat | renameat2 => emulated!(paths::renameat),
+        truncate | utime | utimes => emulated!(paths::change_file),
+        futimesat | utimensat => emulated!(paths::change_file_at),
+        ftruncate | fallocate => emulated!(paths::change_descriptor),
+        copy_file_range => emulated!(paths::copy_file_range),
+        stat | lstat => emulated!(files::stat),
+        fstat => emulated!(files::fstat),
+        newfstatat => emulated!(files::fstatat),
+        statx => emulated!(files::statx),
+        statfs | fstatfs => emulated!(files::statfs),
+        getdents64 => emulated!(files::getdents),
+        readlink => emulated!(files::readlink),
+        readlinkat => emulated!(files::readlinkat),
+        fsync | fdatasync => emulated!(files::fsync),
+        sync => emulated!(files::sync),
+        syncfs => emulated!(files::syncfs),
+        flock => emulated!(files::flock),
+        fcntl => emulated!(files::fcntl),
+        ioctl => emulated!(files::ioctl),
 
         // Reading and writing.
-        read => Emulated(io::read),
-        readv => Emulated(io::readv),
-        pread64 => Emulated(io::pread),
-        preadv => Emulated(io::preadv),
-        recvfrom => Emulated(io::recvfrom),
-        recvmsg => Emulated(io::recvmsg),
-        write | pwrite64 => Emulated(io::write),
-        writev | pwritev => Emulated(io::writev),
-        sendto => Emulated(io::sendto),
-        sendmsg => Emulated(io::sendmsg),
-        sendmmsg => Emulated(io::sendmmsg),
-        sendfile => Emulated(io::sendfile),
+        read => emulated!(io::read),
+        readv => emulated!(io::readv),
+        pread64 => emulated!(io::pread),
+        preadv => emulated!(io::preadv),
+        preadv2 => emulated!(io::preadv2),
+        recvfrom => emulated!(receive::recvfrom),
+        recvmsg => emulated!(receive::recvmsg),
+        write | pwrite64 => emulated!(io::write),
+        writev | pwritev => emulated!(io::writev),
+        pwritev2 => emulated!(io::pwritev2),
+        sendto => emulated!(io::sendto),
+        sendmsg => emulated!(io::sendmsg),
+        sendmmsg => emulated!(io::sendmmsg),
+        sendfile => emulated!(io::sendfile),
         splice | tee | vmsplice => Fails(Errno::INVAL),
-        preadv2 | pwritev2 | recvmmsg | io_uring_setup | io_pgetevents => Fails(Errno::NOSYS),
         io_setup | io_cancel => Deterministic,
-        io_destroy => Emulated(asynchronous::wake_waiters),
-        io_submit => Emulated(asynchronous::submit),
-        io_getevents => Emulated(asynchronous::get_events),
+        io_destroy => emulated!(asynchronous::wake_waiters),
+        io_submit => emulated!(asynchronous::submit),
+        io_getevents => emulated!(asynchronous::get_events),
 
         // Waiting.
-        poll => Emulated(poll::poll),
-        ppoll => Emulated(poll::ppoll),
-        select => Emulated(poll::select),
-        pselect6 => Emulated(poll::pselect),
-        epoll_wait => Emulated(poll::epoll_wait),
-        epoll_pwait => Emulated(poll::epoll_pwait),
-        epoll_pwait2 => Emulated(poll::epoll_pwait2),
-        sched_yield => Emulated(poll::sched_yield),
-        futex => Emulated(futex::futex),
+        poll => emulated!(poll::poll),
+        ppoll => emulated!(poll::ppoll),
+        select => emulated!(poll::select),
+        pselect6 => emulated!(poll::pselect),
+        epoll_wait => emulated!(poll::epoll_wait),
+        epoll_pwait => emulated!(poll::epoll_pwait),
+        epoll_pwait2 => emulated!(poll::epoll_pwait2),
+        sched_yield => emulated!(poll::sched_yield),
+        futex => emulated!(futex::futex),
 
         // Sockets.
-        socketpair | shutdown => Deterministic,
-        socket => Emulated(sockets::socket),
-        bind => Emulated(sockets::bind),
-        listen => Emulated(sockets::listen),
-        connect => Emulated(sockets::connect),
-        accept | accept4 => Emulated(sockets::accept),
-        getsockname => Emulated(sockets::getsockname),
-        getpeername => Emulated(sockets::getpeername),
-        getsockopt => Emulated(sockets::getsockopt),
-        setsockopt => Emulated(sockets::setsockopt),
+        socketpair => Deterministic,
+        socket => emulated!(sockets::socket),
+        bind => emulated!(sockets::bind),
+        listen => emulated!(sockets::listen),
+        connect => emulated!(sockets::connect),
+        accept => emulated!(sockets::accept),
+        accept4 => emulated!(sockets::accept4),
+        shutdown => emulated!(sockets::shutdown),
+        getsockname => emulated!(sockets::getsockname),
+        getpeername => emulated!(sockets::getpeername),
+        getsockopt => emulated!(options::getsockopt),
+        setsockopt => emulated!(options::setsockopt),
 
         // Time.
-        clock_gettime => Emulated(time::clock_gettime),
-        clock_getres => Emulated(time::clock_getres),
-        gettimeofday => Emulated(time::gettimeofday),
-        time => Emulated(time::time),
-        nanosleep => Emulated(time::nanosleep),
-        clock_nanosleep => Emulated(time::clock_nanosleep),
-        alarm => Emulated(time::alarm),
-        setitimer => Emulated(time::setitimer),
-        getitimer => Emulated(time::getitimer),
-        timerfd_create => Emulated(time::timerfd_create),
-        timerfd_settime => Emulated(time::timerfd_settime),
-        timerfd_gettime => Emulated(time::timerfd_gettime),
-        timer_create => Fails(Errno::NOSYS),
-        clock_settime | settimeofday | adjtimex | clock_adjtime => Fails(Errno::PERM),
+        clock_gettime => emulated!(time::clock_gettime),
+        clock_getres => emulated!(time::clock_getres),
+        gettimeofday => emulated!(time::gettimeofday),
+        time => emulated!(time::time),
+        nanosleep => emulated!(time::nanosleep),
+        clock_nanosleep => emulated!(time::clock_nanosleep),
+        adjtimex => emulated!(time::adjtimex),
+        clock_adjtime => emulated!(time::clock_adjtime),
+        alarm => emulated!(timers::alarm),
+        setitimer => emulated!(timers::setitimer),
+        getitimer => emulated!(timers::getitimer),
+        timerfd_create => emulated!(timers::timerfd_create),
+        timerfd_settime => emulated!(timers::timerfd_settime),
+        timerfd_gettime => emulated!(timers::timerfd_gettime),
+        timer_create => emulated!(timers::timer_create),
+        timer_settime => emulated!(timers::timer_settime),
+        timer_gettime => emulated!(timers::timer_gettime),
+        timer_delete => emulated!(timers::timer_delete),
+        // Only root outside a user namespace may set the time, so these fail on real nodes too.
+        clock_settime | settimeofday => Emulated(|_| Err(Errno::PERM.into())),
 
         // Signals.
         rt_sigaction | rt_sigprocmask | rt_sigreturn | rt_sigpending | sigaltstack | restart_syscall => Deterministic,
-        kill => Emulated(signals::kill),
-        tkill => Emulated(signals::tkill),
-        tgkill => Emulated(signals::tgkill),
-        pidfd_send_signal => Emulated(signals::pidfd_send_signal),
-        pause => Emulated(|call| signals::suspend(call, 0)),
-        rt_sigsuspend => Emulated(|call| signals::suspend(call, call.arguments[0])),
-        signalfd => Emulated(|call| signal_files::signalfd(call, 0)),
-        signalfd4 => Emulated(|call| signal_files::signalfd(call, call.arguments[3])),
-        rt_sigtimedwait => Emulated(signals::sigtimedwait),
+        kill | rt_sigqueueinfo => emulated!(signals::kill),
+        tkill => emulated!(signals::tkill),
+        tgkill | rt_tgsigqueueinfo => emulated!(signals::tgkill),
+        pidfd_send_signal => emulated!(signals::pidfd_send_signal),
+        pause => emulated!(signals::pause),
+        rt_sigsuspend => emulated!(signals::sigsuspend),
+        signalfd => emulated!(signal_files::signalfd),
+        signalfd4 => emulated!(signal_files::signalfd4),
+        rt_sigtimedwait => emulated!(signals::sigtimedwait),
 
         // Processes. The tracer sees new threads and programs as ptrace events.
         fork | vfork | execve | execveat | exit_group | set_tid_address | set_robust_list | get_robust_list | arch_prctl
@@ -144,33 +164,33 @@ pub fn treatment(call: Sysno) -> Treatment {
         | getgid | getegid | getresuid | getresgid | getgroups | setuid | setgid | setreuid | setregid | setresuid
         | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | setrlimit | prlimit64 | uname
         | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
-        clone | unshare => Emulated(processes::clone),
-        setsid => Emulated(processes::setsid),
-        getsid => Emulated(processes::getsid),
-        exit => Emulated(processes::exit),
-        wait4 => Emulated(processes::wait4),
-        waitid => Emulated(processes::waitid),
-        prctl => Emulated(processes::prctl),
-        // The C library tries these two in every program, so they would only clutter the summary.
-        clone3 | rseq => Emulated(|_| Err(Errno::NOSYS.into())),
-        fchmodat2 | cachestat | mseal | map_shadow_stack | landlock_create_ruleset | pkey_alloc | userfaultfd
-        | name_to_handle_at | keyctl | bpf => Fails(Errno::NOSYS),
+        clone | unshare => emulated!(processes::clone),
+        setsid => emulated!(processes::setsid),
+        getsid => emulated!(processes::getsid),
+        exit => emulated!(processes::exit),
+        wait4 => emulated!(processes::wait4),
+        waitid => emulated!(processes::waitid),
+        prctl => emulated!(processes::prctl),
 
-        // The machine: one processor, and nothing else to do.
-        getrandom => Emulated(system::getrandom),
-        getrusage => Emulated(system::getrusage),
-        times => Emulated(system::times),
-        sysinfo => Emulated(system::sysinfo),
-        getcpu => Emulated(system::getcpu),
-        sched_getaffinity => Emulated(system::sched_getaffinity),
-        sched_getparam => Emulated(system::sched_getparam),
+        // The machine has nothing else to do.
+        getrandom => emulated!(system::getrandom),
+        getrusage => emulated!(system::getrusage),
+        times => emulated!(system::times),
+        sysinfo => emulated!(system::sysinfo),
+        getcpu => emulated!(system::getcpu),
+        sched_getaffinity => emulated!(system::sched_getaffinity),
+        sched_getparam => emulated!(system::sched_getparam),
         getpriority => Emulated(|_| Ok(Step::Return(system::NORMAL_PRIORITY))),
+        sched_get_priority_max | sched_get_priority_min => Deterministic,
+
+        // Harmless: they only make some orders of threads more likely than others.
         sched_setaffinity | sched_setparam | sched_setscheduler | sched_getscheduler | setpriority | ioprio_set
         | ioprio_get => Emulated(|_| Ok(Step::Return(0))),
-        sched_get_priority_max | sched_get_priority_min => Deterministic,
-        get_mempolicy | set_mempolicy | mbind | perf_event_open | sched_getattr | sched_setattr => Fails(Errno::NOSYS),
+        // Harmless: libraries ask whether these exist, and get the same effect from an older call, or lose only speed.
+        clone3 | rseq | fchmodat2 | get_mempolicy | set_mempolicy | mbind | sched_getattr | sched_setattr | pkey_alloc
+        | map_shadow_stack | mseal => Emulated(|_| Err(Errno::NOSYS.into())),
 
-        _ => Refused,
+        _ => Fails(Errno::NOSYS),
     }
 }
 

@@ -6,12 +6,12 @@ use std::os::fd::BorrowedFd;
 use rustix::io::{Errno, Result};
 use rustix::net::{self, RecvFlags, SendFlags, SocketAddrUnix};
 
-use super::{Network, Protocol, SocketId, name, port_name, unix_socket};
+use super::{Network, Protocol, SocketId, name, unix_socket};
 
 /// The most that a datagram carries over IPv4.
 const LARGEST_BYTES: usize = 65_507;
 
-/// The start of the name of the supervisor's socket. The sender's address and a serial number follow.
+/// The start of the name of the supervisor's socket. The sender's address, the time of arrival and a serial number follow.
 const SENDER: &str = "labrys-sender ";
 
 /// Takes the place of the sender's address in the name if the datagram stands for an ICMP error.
@@ -38,7 +38,7 @@ impl Network {
         let own = self.sockets[&id].machine;
         let machine = self.machine_at(to, own).ok_or(Errno::NETUNREACH)?;
         if self.sockets[&id].bound.is_none() {
-            self.bind(id, file, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0))?;
+            self.bind(id, file, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0), 0)?;
         }
         let mut from = self.sockets[&id].bound.expect("it has been bound above");
         if from.ip().is_unspecified() {
@@ -56,14 +56,17 @@ impl Network {
         now_ns: i64,
     ) -> Result<()> {
         let peer = self.sockets[&id].peer;
-        let to = to.or(peer).ok_or(Errno::DESTADDRREQ)?;
+        let mut to = to.or(peer).ok_or(Errno::DESTADDRREQ)?;
+        if to.ip().is_unspecified() {
+            to.set_ip(Ipv4Addr::LOCALHOST);
+        }
         if bytes.len() > LARGEST_BYTES {
             return Err(Errno::MSGSIZE);
         }
         let (from, machine) = self.route(id, file, *to.ip())?;
         let connected_on = peer.map(|_| self.sockets[&id].machine);
         if peer.is_some() {
-            next_sender(file, peer)?;
+            next_arrival(file, peer)?;
         }
         for latency_ns in self.links.send_datagram((*from.ip(), *to.ip()), bytes.len(), now_ns) {
             self.last_serial += 1;
@@ -82,48 +85,57 @@ impl Network {
             }
             // It is lost if no socket is bound there, or that one has no room.
             let Datagram { from, to, machine, bytes, connected_on } = first.remove();
-            if deliver(&format!("{from} {serial}"), (machine, to), &bytes) == Err(Errno::CONNREFUSED)
+            if self.deliver(&format!("{from} {at_ns} {serial}"), (machine, to), from.port(), &bytes)
+                == Err(Errno::CONNREFUSED)
                 && let Some(machine) = connected_on
                 && !self.links.is_cut((*to.ip(), *from.ip()), false)
             {
-                let _ = deliver(&format!("{REFUSED} {serial}"), (machine, from), &[]);
+                let _ = self.deliver(&format!("{REFUSED} {at_ns} {serial}"), (machine, from), 0, &[]);
             }
         }
         None
     }
-}
 
-fn deliver(sender: &str, (machine, to): (Ipv4Addr, SocketAddrV4), bytes: &[u8]) -> Result<usize> {
-    let ours = unix_socket(Protocol::Udp)?;
-    net::bind(&ours, &name(&format!("{SENDER}{sender}"))?)?;
-    let send = |to| net::sendto(&ours, bytes, SendFlags::empty(), &port_name(Protocol::Udp, machine, to)?);
-    match send(to) {
-        Err(Errno::CONNREFUSED) => send(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, to.port())),
-        sent => sent,
+    fn deliver(
+        &self,
+        sender: &str,
+        (machine, to): (Ipv4Addr, SocketAddrV4),
+        lot: u16,
+        bytes: &[u8],
+    ) -> Result<usize> {
+        let ours = unix_socket(Protocol::Udp)?;
+        net::bind(&ours, &name(&format!("{SENDER}{sender}"))?)?;
+        self.ports.reach((Protocol::Udp, machine), to, lot.into(), |name| {
+            net::sendto(&ours, bytes, SendFlags::empty(), name)
+        })
     }
 }
 
-/// Returns the sender of the next datagram that a socket will receive. A connected socket first discards those of others than its `peer`,
-/// and fails once if that has refused a datagram.
-pub fn next_sender(file: BorrowedFd<'_>, peer: Option<SocketAddrV4>) -> Result<Option<SocketAddrV4>> {
+/// A datagram that waits in a socket.
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    pub from: SocketAddrV4,
+    /// In true time.
+    pub at_ns: i64,
+}
+
+/// Returns the next datagram that a socket will receive. A connected socket first discards those of others than its `peer`, and fails once
+/// if that has refused a datagram.
+pub fn next_arrival(file: BorrowedFd<'_>, peer: Option<SocketAddrV4>) -> Result<Option<Arrival>> {
     let peek = || {
         let (_, _, sender) = net::recvfrom(file, &mut [0; 0], RecvFlags::PEEK | RecvFlags::DONTWAIT).ok()?;
         let sender = SocketAddrUnix::try_from(sender?).ok()?;
-        Some(
-            String::from_utf8_lossy(sender.abstract_name()?)
-                .strip_prefix(SENDER)?
-                .split(' ')
-                .next()?
-                .parse()
-                .ok(),
-        )
+        let name = String::from_utf8_lossy(sender.abstract_name()?);
+        let mut words = name.strip_prefix(SENDER)?.split(' ');
+        let (from, at_ns) = (words.next()?.parse().ok(), words.next()?.parse().ok()?);
+        Some(from.map(|from| Arrival { from, at_ns }))
     };
-    while let Some(sender) = peek() {
-        if sender.is_some() && (peer.is_none() || peer == sender) {
-            return Ok(sender);
+    while let Some(arrival) = peek() {
+        if arrival.is_some_and(|arrival| peer.is_none_or(|peer| peer == arrival.from)) {
+            return Ok(arrival);
         }
         net::recv(file, &mut [0; 0], RecvFlags::DONTWAIT)?;
-        sender.ok_or(Errno::CONNREFUSED)?;
+        arrival.ok_or(Errno::CONNREFUSED)?;
     }
     Ok(None)
 }

@@ -10,7 +10,10 @@ use crate::control::{Degradation, Impairment};
 use crate::tracer::clock::MICROSECOND;
 
 /// The least time for which Linux waits before it sends a segment again.
-const RETRANSMISSION_US: u64 = 200_000;
+pub const RETRANSMISSION_US: u64 = 200_000;
+
+/// One in so many writes that need several packets arrives in parts.
+const SPLIT_ONE_IN: u32 = 3;
 
 /// How often one segment can be lost.
 const MOST_LOSSES: usize = 4;
@@ -121,11 +124,21 @@ impl Links {
         (0..copies).map(|_| nanoseconds(usual_latency_us(link, random).saturating_add(extra_us))).collect()
     }
 
-    /// Returns how long it takes until a segment is sent again after a cut.
-    pub fn retransmission_ns(&mut self, link: Link) -> i64 {
-        stream(&mut self.random, self.seed, link).random_range(0..RETRANSMISSION_US).cast_signed()
-            * MICROSECOND
+    /// Returns how many of these bytes arrive before the rest. Bytes beyond the first packet may come later, and be read on their own.
+    pub fn first_part(&mut self, link: Link, bytes: usize) -> usize {
+        let packet_bytes = packet_bytes(link);
+        let random = stream(&mut self.random, self.seed, link);
+        if bytes > packet_bytes && random.random_ratio(1, SPLIT_ONE_IN) {
+            packet_bytes * random.random_range(1..bytes.div_ceil(packet_bytes))
+        } else {
+            bytes
+        }
     }
+}
+
+/// Returns the maximum segment size: the MTU of Ethernet or of `lo`, less the headers.
+pub fn packet_bytes((from, to): Link) -> usize {
+    if from == to { 65_483 } else { 1_448 }
 }
 
 fn usual_latency_us((from, to): Link, random: &mut Rng) -> u64 {

@@ -1,4 +1,4 @@
-//! [`Network`]: simulated TCP and UDP over IPv4.
+//! [`Network`]: simulated TCP and UDP over IPv4. As on real nodes, an IPv6 socket has only IPv4 addresses.
 //!
 //! A program's socket is really a Unix socket. Binding it gives it an abstract name that holds its machine and address, so the kernel
 //! knows which ports are in use, and frees them on close.
@@ -6,9 +6,11 @@
 mod connection;
 mod datagrams;
 mod links;
+mod ports;
+mod timeouts;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use labrys_seed::Seed;
@@ -20,11 +22,12 @@ use rustix::net::{self, AddressFamily, SendFlags, SocketAddrUnix, SocketFlags, S
 use self::connection::{CLIENT, Connection, SERVER, Segment, Wire};
 pub use self::connection::{End, State};
 use self::datagrams::Datagram;
-pub use self::datagrams::next_sender;
+pub use self::datagrams::{Arrival, next_arrival};
 use self::links::Links;
-pub use self::links::Rule;
-
-const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
+pub use self::links::{Rule, packet_bytes};
+pub use self::ports::IPV6_ONLY;
+use self::ports::Ports;
+pub use self::timeouts::Keepalive;
 
 /// The most that one segment carries, and the most filler that a socket gets.
 const SCRATCH_BYTES: usize = 1 << 18;
@@ -38,7 +41,7 @@ const CALLER: &str = "labrys-connection-";
 /// The inode number of a program's socket.
 pub type SocketId = u64;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
     Tcp,
     Udp,
@@ -53,34 +56,73 @@ pub struct Socket {
     pub bound: Option<SocketAddrV4>,
     /// What a UDP socket is connected to.
     pub peer: Option<SocketAddrV4>,
-    /// The options that the Unix socket lacks, by level and name. They have no effect.
-    pub options: BTreeMap<(i32, i32), Vec<u8>>,
+    /// Whether its addresses are those of IPv6.
+    pub is_ipv6: bool,
+    /// The options that were set and that the Unix socket lacks, by level and name.
+    pub options: BTreeMap<(i32, i32), i32>,
     /// The index of its connection, and its side.
     end: Option<(usize, usize)>,
 }
 
 impl Socket {
-    pub fn new(machine: Ipv4Addr, protocol: Protocol) -> Socket {
-        Socket { machine, protocol, bound: None, peer: None, options: BTreeMap::new(), end: None }
+    pub fn new(machine: Ipv4Addr, protocol: Protocol, is_ipv6: bool) -> Socket {
+        Socket { machine, protocol, bound: None, peer: None, is_ipv6, options: BTreeMap::new(), end: None }
     }
+
+    /// Returns whether an option that is off by default has been turned on.
+    pub fn has(&self, level: i32, name: i32) -> bool {
+        self.options.get(&(level, name)).is_some_and(|value| *value != 0)
+    }
+
+    /// Returns an address as the program sees it.
+    pub fn shown(&self, address: SocketAddrV4) -> SocketAddr {
+        match *address.ip() {
+            _ if !self.is_ipv6 => address.into(),
+            Ipv4Addr::UNSPECIFIED | IPV6_ONLY => (Ipv6Addr::UNSPECIFIED, address.port()).into(),
+            ip => (ip.to_ipv6_mapped(), address.port()).into(),
+        }
+    }
+
+    /// Returns the address that the program means.
+    pub fn meant(&self, address: SocketAddr) -> Result<SocketAddrV4> {
+        let ip = match address {
+            SocketAddr::V4(address) => *address.ip(),
+            SocketAddr::V6(_) if !self.is_ipv6 => return Err(Errno::AFNOSUPPORT),
+            SocketAddr::V6(address) if !address.ip().is_unspecified() => {
+                address.ip().to_ipv4_mapped().ok_or(Errno::ADDRNOTAVAIL)?
+            }
+            SocketAddr::V6(_) if self.has(libc::IPPROTO_IPV6, libc::IPV6_V6ONLY) => IPV6_ONLY,
+            SocketAddr::V6(_) => Ipv4Addr::UNSPECIFIED,
+        };
+        Ok(SocketAddrV4::new(ip, address.port()))
+    }
+}
+
+/// A connection, and what the network knows about it.
+struct Entry {
+    connection: Connection,
+    /// The machine of each end.
+    machines: [Ipv4Addr; 2],
+    /// When it must next advance.
+    due_ns: Option<i64>,
 }
 
 pub struct Network {
     /// The machine of each address.
     pub machines: BTreeMap<Ipv4Addr, Ipv4Addr>,
     pub sockets: BTreeMap<SocketId, Socket>,
-    /// All connections so far, each with the machine of its server.
-    connections: Vec<(Connection, Ipv4Addr)>,
+    /// All connections so far.
+    connections: Vec<Entry>,
     pub links: Links,
-    /// When each connection must advance.
-    arrivals: BTreeSet<(i64, usize)>,
+    /// The connections that are due, by time.
+    agenda: BTreeSet<(i64, usize)>,
     /// The datagrams in flight, by time of arrival and serial number.
     datagrams: BTreeMap<(i64, u64), Datagram>,
     last_serial: u64,
     /// Reports the connections on which a program has written or closed.
     activity: OwnedFd,
     switch: OwnedFd,
-    last_ports: BTreeMap<Ipv4Addr, u16>,
+    ports: Ports,
     scratch: Vec<u8>,
 }
 
@@ -96,12 +138,12 @@ impl Network {
             sockets: BTreeMap::new(),
             connections: Vec::new(),
             links: Links::new(seed),
-            arrivals: BTreeSet::new(),
+            agenda: BTreeSet::new(),
             datagrams: BTreeMap::new(),
             last_serial: 0,
             activity: epoll::create(epoll::CreateFlags::CLOEXEC)?,
             switch,
-            last_ports: BTreeMap::new(),
+            ports: Ports::default(),
             scratch: vec![0; SCRATCH_BYTES],
         })
     }
@@ -109,30 +151,85 @@ impl Network {
     /// Returns the socket's end of its connection, and the address of the other end.
     pub fn end(&mut self, id: SocketId) -> Option<(&mut End, SocketAddrV4)> {
         let (index, side) = self.sockets.get(&id)?.end?;
-        let ends = &mut self.connections[index].0.ends;
+        let ends = &mut self.connections[index].connection.ends;
         let peer = ends[1 - side].address;
         Some((&mut ends[side], peer))
     }
 
-    /// Emulates bind(2). Port 0 stands for any free port.
-    pub fn bind(&mut self, id: SocketId, file: BorrowedFd<'_>, address: SocketAddrV4) -> Result<()> {
+    /// Lets a socket's connection advance at once, because its options have changed.
+    pub fn reconsider(&mut self, id: SocketId, now_ns: i64) {
+        if let Some((index, _)) = self.sockets[&id].end {
+            self.schedule(index, Some(now_ns));
+        }
+    }
+
+    fn schedule(&mut self, index: usize, due_ns: Option<i64>) {
+        if let Some(old_ns) = std::mem::replace(&mut self.connections[index].due_ns, due_ns) {
+            self.agenda.remove(&(old_ns, index));
+        }
+        self.agenda.extend(due_ns.map(|due_ns| (due_ns, index)));
+    }
+
+    /// Emulates bind(2). Port 0 stands for any free port. O(connections) for another.
+    pub fn bind(
+        &mut self,
+        id: SocketId,
+        file: BorrowedFd<'_>,
+        address: SocketAddrV4,
+        now_ns: i64,
+    ) -> Result<()> {
         let socket = self.sockets.get(&id).ok_or(Errno::NOTSOCK)?;
-        let (protocol, machine, ip) = (socket.protocol, socket.machine, *address.ip());
+        let (machine, ip) = (socket.machine, *address.ip());
         if socket.bound.is_some() || socket.end.is_some() {
             return Err(Errno::INVAL);
         }
-        if !ip.is_unspecified() && self.machine_at(ip, machine) != Some(machine) {
+        if ![Ipv4Addr::UNSPECIFIED, IPV6_ONLY].contains(&ip) && self.machine_at(ip, machine) != Some(machine)
+        {
             return Err(Errno::ADDRNOTAVAIL);
         }
-        let mut address = address;
-        if address.port() == 0 {
-            address.set_port(self.free_port(protocol, machine, ip)?);
-        } else if !self.is_free(protocol, machine, address) {
+        let is_shared = socket.has(libc::SOL_SOCKET, libc::SO_REUSEPORT);
+        let reuses_address = is_shared || socket.has(libc::SOL_SOCKET, libc::SO_REUSEADDR);
+        let holds_port = |entry: &Entry| {
+            let end = &entry.connection.ends[SERVER];
+            entry.machines[SERVER] == machine
+                && end.address.port() == address.port()
+                && (ip.is_unspecified() || *end.address.ip() == ip)
+                && end.holds_port(now_ns)
+                && !(reuses_address && end.reuses_address)
+        };
+        if socket.protocol == Protocol::Tcp && address.port() != 0 && self.connections.iter().any(holds_port)
+        {
             return Err(Errno::ADDRINUSE);
         }
-        net::bind(file, &port_name(protocol, machine, address)?)?;
+        let address = self.ports.bind(file, (socket.protocol, machine), address, is_shared)?;
         self.sockets.entry(id).and_modify(|socket| socket.bound = Some(address));
         Ok(())
+    }
+
+    /// Returns the TCP sockets of a machine that are bound and still open, or connected, each with its address and that of its peer.
+    pub fn open_sockets(&self, machine: Ipv4Addr) -> Vec<(SocketId, SocketAddrV4, Option<SocketAddrV4>)> {
+        let open = Ports::open_sockets();
+        let describe = |(&id, socket): (&SocketId, &Socket)| match socket.end {
+            _ if socket.machine != machine || socket.protocol != Protocol::Tcp || !open.contains(&id) => None,
+            Some((index, side)) => {
+                let ends = &self.connections[index].connection.ends;
+                (ends[side].state == State::Established)
+                    .then(|| (id, ends[side].address, Some(ends[1 - side].address)))
+            }
+            None => Some((id, socket.bound?, None)),
+        };
+        self.sockets.iter().filter_map(describe).collect()
+    }
+
+    /// Ends the connections between a machine and others at its own end, so that it sends nothing more.
+    pub fn forget_connections(&mut self, machine: Ipv4Addr) {
+        for Entry { connection, machines, .. } in &mut self.connections {
+            for side in [CLIENT, SERVER] {
+                if machines[side] == machine && machines[1 - side] != machine {
+                    connection.ends[side].abort(Errno::CONNRESET);
+                }
+            }
+        }
     }
 
     /// Starts to connect. The socket's [`End`] shows the outcome.
@@ -152,7 +249,7 @@ impl Network {
         let from = match bound {
             Some(bound) if bound.ip().is_unspecified() => SocketAddrV4::new(default_ip, bound.port()),
             Some(bound) => bound,
-            None => SocketAddrV4::new(default_ip, self.next_port(machine)),
+            None => SocketAddrV4::new(default_ip, self.ports.next_ephemeral(machine)),
         };
         net::connect(file, &name(SWITCH)?)?;
         let ours = net::accept_with(&self.switch, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
@@ -165,8 +262,8 @@ impl Network {
         let client = End::new(from, State::Connecting { filler_bytes }, Some(ours));
         let mut connection = Connection { ends: [client, End::new(to, State::Broken, None)] };
         connection.send(CLIENT, Segment::Syn, &mut self.links, now_ns);
-        self.connections.push((connection, server));
-        self.arrivals.insert((now_ns, index));
+        self.connections.push(Entry { connection, machines: [machine, server], due_ns: None });
+        self.schedule(index, Some(now_ns));
         self.sockets.entry(id).and_modify(|socket| socket.end = Some((index, CLIENT)));
         Ok(())
     }
@@ -181,36 +278,34 @@ impl Network {
         let caller = SocketAddrUnix::try_from(net::getpeername(file)?.ok_or(Errno::CONNABORTED)?)?;
         let caller = String::from_utf8_lossy(caller.abstract_name().unwrap_or_default());
         let index: Option<usize> = caller.strip_prefix(CALLER).and_then(|index| index.parse().ok());
-        let (index, (connection, machine)) =
+        let (index, Entry { connection, machines, .. }) =
             index.and_then(|index| Some((index, self.connections.get(index)?))).ok_or(Errno::CONNABORTED)?;
-        let options = self.sockets.get(&listener).ok_or(Errno::NOTSOCK)?.options.clone();
-        self.sockets.insert(
-            id,
-            Socket { options, end: Some((index, SERVER)), ..Socket::new(*machine, Protocol::Tcp) },
-        );
+        let listener = self.sockets.get(&listener).ok_or(Errno::NOTSOCK)?;
+        let socket = Socket::new(machines[SERVER], Protocol::Tcp, listener.is_ipv6);
+        self.sockets
+            .insert(id, Socket { options: listener.options.clone(), end: Some((index, SERVER)), ..socket });
         Ok(connection.ends[CLIENT].address)
     }
 
     /// Moves all segments that can move. Returns when the next one arrives.
     pub fn advance(&mut self, now_ns: i64) -> Result<Option<i64>> {
         let mut due = self.active_connections()?;
-        while let Some(&(at_ns, index)) = self.arrivals.first()
-            && at_ns <= now_ns
-        {
-            self.arrivals.pop_first();
-            due.insert(index);
-        }
+        due.extend(self.agenda.range(..=(now_ns, usize::MAX)).map(|&(_, index)| index));
         for index in due {
-            let (connection, machine) = &mut self.connections[index];
-            let (machine, address, activity) =
-                (*machine, connection.ends[SERVER].address, self.activity.as_fd());
+            let Entry { connection, machines, .. } = &mut self.connections[index];
+            let (machine, address) = (machines[SERVER], connection.ends[SERVER].address);
             let dial = || {
-                dial(machine, address, index).and_then(|ours| watch(activity, &ours, index).map(|()| ours))
+                let ours = unix_socket(Protocol::Tcp)?;
+                net::bind(&ours, &name(&format!("{CALLER}{index}"))?)?;
+                self.ports
+                    .reach((Protocol::Tcp, machine), address, index, |name| net::connect(&ours, name))?;
+                watch(&self.activity, &ours, index).map(|()| ours)
             };
             let mut wire = Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
-            self.arrivals.extend(connection.advance(&mut wire).map(|at_ns| (at_ns, index)));
+            let due_ns = connection.advance(&mut wire);
+            self.schedule(index, due_ns);
         }
-        let segment_ns = self.arrivals.first().map(|&(at_ns, _)| at_ns);
+        let segment_ns = self.agenda.first().map(|&(at_ns, _)| at_ns);
         Ok(segment_ns.into_iter().chain(self.deliver_datagrams(now_ns)).min())
     }
 
@@ -231,9 +326,9 @@ impl Network {
             Some(rule) => self.links.rules.insert(name, rule),
             None => self.links.rules.remove(&name),
         };
-        for (index, (connection, _)) in self.connections.iter_mut().enumerate() {
-            if connection.release(&mut self.links, now_ns) {
-                self.arrivals.insert((now_ns, index));
+        for index in 0..self.connections.len() {
+            if self.connections[index].connection.release(&self.links, now_ns) {
+                self.schedule(index, Some(now_ns));
             }
         }
     }
@@ -255,32 +350,6 @@ impl Network {
             }
         }
     }
-
-    fn next_port(&mut self, machine: Ipv4Addr) -> u16 {
-        let port = self.last_ports.entry(machine).or_insert(EPHEMERAL_PORTS.start);
-        *port = if *port + 1 == EPHEMERAL_PORTS.end { EPHEMERAL_PORTS.start } else { *port + 1 };
-        *port
-    }
-
-    fn free_port(&mut self, protocol: Protocol, machine: Ipv4Addr, ip: Ipv4Addr) -> Result<u16> {
-        for _ in EPHEMERAL_PORTS {
-            let port = self.next_port(machine);
-            if self.is_free(protocol, machine, SocketAddrV4::new(ip, port)) {
-                return Ok(port);
-            }
-        }
-        Err(Errno::ADDRINUSE)
-    }
-
-    /// Returns whether no socket is bound to the address, or to one that overlaps it.
-    fn is_free(&self, protocol: Protocol, machine: Ipv4Addr, address: SocketAddrV4) -> bool {
-        let others =
-            if address.ip().is_unspecified() { [machine, Ipv4Addr::LOCALHOST] } else { [*address.ip(); 2] };
-        others.into_iter().chain([Ipv4Addr::UNSPECIFIED]).all(|ip| {
-            let name = port_name(protocol, machine, SocketAddrV4::new(ip, address.port()));
-            name.and_then(|name| net::bind(unix_socket(protocol)?, &name)).is_ok()
-        })
-    }
 }
 
 fn unix_socket(protocol: Protocol) -> Result<OwnedFd> {
@@ -292,27 +361,7 @@ fn name(name: &str) -> Result<SocketAddrUnix> {
     SocketAddrUnix::new_abstract_name(name.as_bytes())
 }
 
-fn port_name(protocol: Protocol, machine: Ipv4Addr, address: SocketAddrV4) -> Result<SocketAddrUnix> {
-    name(&format!("labrys-{protocol:?}-{machine}-{address}"))
-}
-
 fn watch(activity: impl AsFd, socket: &OwnedFd, index: usize) -> Result<()> {
     let events = epoll::EventFlags::IN | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
     epoll::add(activity, socket, epoll::EventData::new_u64(index as u64), events)
-}
-
-/// Connects to the socket that listens on `address`, or on all addresses of its machine.
-fn dial(machine: Ipv4Addr, address: SocketAddrV4, index: usize) -> Result<OwnedFd> {
-    let ours = unix_socket(Protocol::Tcp)?;
-    net::bind(&ours, &name(&format!("{CALLER}{index}"))?)?;
-    match net::connect(&ours, &port_name(Protocol::Tcp, machine, address)?) {
-        Err(Errno::CONNREFUSED) => {
-            net::connect(
-                &ours,
-                &port_name(Protocol::Tcp, machine, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, address.port()))?,
-            )?;
-        }
-        other => other?,
-    }
-    Ok(ours)
 }

@@ -1,0 +1,115 @@
+//! [`Ports`]: which socket is bound to which address. The name of its Unix socket says so, and the kernel frees that on close.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::BorrowedFd;
+
+use rustix::io::{Errno, Result};
+use rustix::net::{self, SocketAddrUnix};
+
+use super::{Protocol, SocketId, name, unix_socket};
+
+const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
+
+/// Stands for `::` in a socket with `IPV6_V6ONLY`, which nothing can reach.
+pub const IPV6_ONLY: Ipv4Addr = Ipv4Addr::BROADCAST;
+
+/// A protocol on a machine, which has its own ports.
+type Space = (Protocol, Ipv4Addr);
+
+#[derive(Default)]
+pub struct Ports {
+    last_ephemeral: BTreeMap<Ipv4Addr, u16>,
+    /// The most sockets that have shared an address at once (`SO_REUSEPORT`). They have the slots from 1 on, and any other socket has 0.
+    sharers: BTreeMap<(Space, SocketAddrV4), usize>,
+}
+
+impl Ports {
+    pub fn next_ephemeral(&mut self, machine: Ipv4Addr) -> u16 {
+        let port = self.last_ephemeral.entry(machine).or_insert(EPHEMERAL_PORTS.start);
+        *port = if *port + 1 == EPHEMERAL_PORTS.end { EPHEMERAL_PORTS.start } else { *port + 1 };
+        *port
+    }
+
+    /// Binds a socket, and returns its address. Port 0 stands for any free port.
+    pub fn bind(
+        &mut self,
+        file: BorrowedFd<'_>,
+        space: Space,
+        mut address: SocketAddrV4,
+        is_shared: bool,
+    ) -> Result<SocketAddrV4> {
+        if address.port() == 0 {
+            let mut next_if_free = || {
+                let next = SocketAddrV4::new(*address.ip(), self.next_ephemeral(space.1));
+                self.is_free(space, next, false).then_some(next)
+            };
+            address = EPHEMERAL_PORTS.into_iter().find_map(|_| next_if_free()).ok_or(Errno::ADDRINUSE)?;
+        } else if !self.is_free(space, address, is_shared) {
+            return Err(Errno::ADDRINUSE);
+        }
+        let mut slot = usize::from(is_shared);
+        while is_taken(space, address, slot) {
+            slot += 1;
+        }
+        if is_shared {
+            self.sharers.insert((space, address), slot.max(self.sharer_count(space, address)));
+        }
+        net::bind(file, &port_name(space, address, slot)?).map(|()| address)
+    }
+
+    fn sharer_count(&self, space: Space, address: SocketAddrV4) -> usize {
+        self.sharers.get(&(space, address)).copied().unwrap_or(0)
+    }
+
+    /// Returns whether no socket is bound to the address, or to one that overlaps it. With `is_shared`, sockets that share do not count.
+    fn is_free(&self, space: Space, address: SocketAddrV4, is_shared: bool) -> bool {
+        let overlapping = match *address.ip() {
+            IPV6_ONLY => vec![IPV6_ONLY],
+            Ipv4Addr::UNSPECIFIED => vec![Ipv4Addr::UNSPECIFIED, space.1, Ipv4Addr::LOCALHOST],
+            ip => vec![Ipv4Addr::UNSPECIFIED, ip],
+        };
+        overlapping.into_iter().map(|ip| SocketAddrV4::new(ip, address.port())).all(|address| {
+            let last = if is_shared { 0 } else { self.sharer_count(space, address) };
+            (0..=last).all(|slot| !is_taken(space, address, slot))
+        })
+    }
+
+    /// Calls `attempt` with the name of each socket that could receive what is sent to `address`, until one does not refuse. `lot` chooses
+    /// among those that share.
+    pub fn reach<T>(
+        &self,
+        space: Space,
+        address: SocketAddrV4,
+        lot: usize,
+        attempt: impl Fn(&SocketAddrUnix) -> Result<T>,
+    ) -> Result<T> {
+        for address in [address, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, address.port())] {
+            let count = self.sharer_count(space, address);
+            let lot = xxhash_rust::xxh3::xxh3_64(&lot.to_le_bytes()) as usize >> 1;
+            for slot in (0..count).map(|offset| 1 + (lot + offset) % count).chain([0]) {
+                match attempt(&port_name(space, address, slot)?) {
+                    Err(Errno::CONNREFUSED) => {}
+                    result => return result,
+                }
+            }
+        }
+        Err(Errno::CONNREFUSED)
+    }
+
+    /// Returns the Unix sockets of the run that have not been closed.
+    pub fn open_sockets() -> BTreeSet<SocketId> {
+        let table = std::fs::read("/proc/self/net/unix").unwrap_or_default();
+        let inode = |line: &str| line.split_ascii_whitespace().nth(6)?.parse().ok();
+        String::from_utf8_lossy(&table).lines().filter_map(inode).collect()
+    }
+}
+
+fn is_taken(space: Space, address: SocketAddrV4, slot: usize) -> bool {
+    port_name(space, address, slot).and_then(|name| net::bind(unix_socket(space.0)?, &name))
+        == Err(Errno::ADDRINUSE)
+}
+
+fn port_name((protocol, machine): Space, address: SocketAddrV4, slot: usize) -> Result<SocketAddrUnix> {
+    name(&format!("labrys-{protocol:?}-{machine}-{address}-{slot}"))
+}

@@ -1,0 +1,305 @@
+//! [`Watchdog`]: ends the turn of a thread that does not stop by itself.
+//!
+//! The watchdog wakes on real time, so it must leave no trace of when it did. It steps a thread that has computed for a while, and looks
+//! for a *spin*: a cycle after which the thread is in the same state again, or a loop with a `pause`. No other thread runs, so a spin would
+//! never end. The thread is stepped to a fixed point of the cycle, and waits there. A tight loop also gets a breakpoint, so that the next
+//! spin in it costs no real time. If there is no spin, the thread goes on as if nothing had happened.
+//!
+//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is suspended wherever it is. That may not replay, and is
+//! reported as [missing](crate::Summary::missing).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::clock::{MICROSECOND, MILLISECOND, SECOND};
+use super::instruction::{Instruction, Stepped, step};
+use super::sys::{self, Event, Plain, Registers, Tid, Until};
+use super::world::{FileId, Stat, World};
+use crate::Error;
+use crate::error::Doing;
+
+const WATCHING: &str = "watching a thread";
+
+/// The interval of the ticks. They interrupt the supervisor's own calls, so they are fast only while a thread computes.
+pub const TICK: Duration = Duration::from_secs(1);
+const FAST_TICK: Duration = Duration::from_millis(10);
+
+/// How long a thread computes before it is first examined, unless it has spun before.
+const PATIENCE: Duration = Duration::from_millis(200);
+
+/// The most instructions of a cycle, and of one that gets a breakpoint.
+const LONGEST_CYCLE: usize = 3_000;
+const LONGEST_TIGHT_CYCLE: usize = 64;
+
+/// The most breakpoints of a program that are in spin loops.
+const MOST_SPIN_POINTS: usize = 3;
+
+/// A thread exceeds the limit only if it uses this many times more CPU time than virtual time passes.
+const OVERRUN_RATIO: u32 = 300;
+
+/// The CPU time that the supervisor, or a thread in one turn, may use after SIGTERM.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// The real time that all threads together may use after SIGTERM.
+const LONGEST_GRACE: Duration = Duration::from_secs(10);
+
+/// Why the turn of a thread has ended.
+pub enum Stop {
+    Event(Event),
+    /// It waits for so many nanoseconds.
+    Rest(i64),
+}
+
+#[derive(Default)]
+pub struct Watchdog {
+    /// The addresses of the tight spin loops of each program, the latest first.
+    spin_points: BTreeMap<FileId, Vec<u64>>,
+    /// The supervisor's CPU time and the real time when SIGTERM or SIGINT came.
+    interrupted_at: Option<(Duration, Duration)>,
+}
+
+impl Watchdog {
+    /// Passes on SIGTERM or SIGINT.
+    ///
+    /// # Errors
+    /// Fails if the programs take too long to end after that.
+    pub fn check_interrupt(&mut self, world: &mut World) -> Result<(), Error> {
+        let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
+        let (cpu_time, real_time) = (|| read(ClockId::ProcessCPUTime), || read(ClockId::Monotonic));
+        if sys::take_interrupt() {
+            self.interrupted_at.get_or_insert_with(|| (cpu_time(), real_time()));
+            sys::kill(world.first, None, libc::SIGTERM).doing("passing on a signal")?;
+            world.signalled(world.first, None);
+        }
+        if self
+            .interrupted_at
+            .is_some_and(|(cpu, real)| cpu_time() > cpu + GRACE || real_time() > real + LONGEST_GRACE)
+        {
+            Err(Error::Interrupted)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub fn spin_points(&self, program: FileId) -> &[u64] {
+        self.spin_points.get(&program).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns how long a thread waits that has hit one of the [`spin_points`](Watchdog::spin_points), if it does spin.
+    pub fn at_spin_point(&self, world: &mut World, tid: Tid, registers: &Registers) -> Option<i64> {
+        let state = state_of(tid, registers);
+        let since_call = &mut world.thread(tid).since_call;
+        if !since_call.states.contains(&state) && Instruction::at(tid, registers.rip) != Instruction::Pause {
+            since_call.states.push(state);
+            return None;
+        }
+        since_call.spins += 1;
+        Some((MICROSECOND << since_call.spins.min(12)).min(2 * MILLISECOND))
+    }
+
+    /// Waits until a thread that has been resumed stops, or has to rest.
+    pub fn await_stop(&mut self, world: &mut World, tid: Tid) -> Result<Stop, Error> {
+        let mut is_ticking_fast = world.thread(tid).watch.is_suspect;
+        let mut patience = if is_ticking_fast { FAST_TICK } else { PATIENCE };
+        if is_ticking_fast {
+            sys::start_ticks(FAST_TICK).doing(WATCHING)?;
+        }
+        let (mut asleep_since, mut began) = (None, None);
+        let stop = loop {
+            match world.next_event_or_tick(tid, &mut asleep_since)? {
+                Some(Event::Signal(libc::SIGSTOP)) if take_stray_stop(world, tid) => resume(tid)?,
+                Some(event) => break Stop::Event(event),
+                None => {
+                    if !std::mem::replace(&mut is_ticking_fast, true) {
+                        sys::start_ticks(FAST_TICK).doing(WATCHING)?;
+                    }
+                    if let Some(stop) = self.tick(world, tid, &mut began, &mut patience)? {
+                        break stop;
+                    }
+                }
+            }
+        };
+        if is_ticking_fast {
+            sys::start_ticks(TICK).doing(WATCHING)?;
+        }
+        Ok(stop)
+    }
+
+    /// `began` is the thread's CPU time at the first tick since it was resumed.
+    fn tick(
+        &mut self,
+        world: &mut World,
+        tid: Tid,
+        began: &mut Option<Duration>,
+        patience: &mut Duration,
+    ) -> Result<Option<Stop>, Error> {
+        let Some(Stat { state: 'R', cpu_time, .. }) = Stat::read(tid) else { return Ok(None) };
+        let computed = cpu_time.saturating_sub(*began.get_or_insert(cpu_time));
+        if computed > GRACE && (self.interrupted_at.is_some() || sys::take_interrupt()) {
+            return Err(Error::Interrupted);
+        }
+        let has_overrun = has_overrun(world, tid, cpu_time);
+        if computed < *patience && !has_overrun {
+            return Ok(None);
+        }
+        *patience = (*patience * 4).max(computed * 2);
+        if let Some(event) = interrupt(world, tid)? {
+            return Ok(Some(Stop::Event(event)));
+        }
+        if let Some(stop) = self.examine(world, tid)? {
+            return Ok(Some(stop));
+        }
+        if has_overrun {
+            return Ok(Some(suspend(world, tid)));
+        }
+        resume(tid).map(|()| None)
+    }
+
+    /// Steps a stopped thread. Returns `None` if it neither spins nor stops by itself.
+    fn examine(&mut self, world: &mut World, tid: Tid) -> Result<Option<Stop>, Error> {
+        let mut walk = Walk { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
+        let Some(is_tight) = walk.go_to_spin(world)? else { return Ok(walk.event.map(Stop::Event)) };
+        if is_tight {
+            let points = self.spin_points.entry(world.process_of(tid).program).or_default();
+            points.retain(|address| *address != walk.registers.rip);
+            points.insert(0, walk.registers.rip);
+            points.truncate(MOST_SPIN_POINTS);
+        }
+        let thread = world.thread(tid);
+        thread.watch.start = None;
+        thread.watch.is_suspect |= !is_tight;
+        thread.since_call.spins += 1;
+        thread.since_call.hits = 0;
+        let least_ns = if is_tight { MICROSECOND } else { MILLISECOND };
+        Ok(Some(Stop::Rest((least_ns << thread.since_call.spins.min(10)).min(SECOND))))
+    }
+}
+
+fn resume(tid: Tid) -> Result<(), Error> {
+    sys::resume(tid, Until::Event, 0).doing(WATCHING)
+}
+
+fn take_stray_stop(world: &mut World, tid: Tid) -> bool {
+    std::mem::take(&mut world.thread(tid).watch.has_stray_stop) && !world.page.has_hold()
+}
+
+fn has_overrun(world: &mut World, tid: Tid, cpu_time: Duration) -> bool {
+    let (now_ns, limit) = (world.now_ns, world.spin_limit);
+    let start = &mut world.thread(tid).watch.start;
+    start.take_if(|(since_ns, _)| Duration::from_nanos(now_ns.abs_diff(*since_ns)) > limit / OVERRUN_RATIO);
+    let (_, at_start) = *start.get_or_insert((now_ns, cpu_time));
+    cpu_time.saturating_sub(at_start) >= limit
+}
+
+/// Each suspension is much longer than the last, because each costs the whole limit in real time.
+fn suspend(world: &mut World, tid: Tid) -> Stop {
+    let seconds = world.spin_limit.as_secs();
+    world.missing.insert(format!(
+        "a measure of computing time (a thread computed for {seconds} s, and was suspended)"
+    ));
+    let watch = &mut world.thread(tid).watch;
+    watch.start = None;
+    watch.suspensions += 1;
+    Stop::Rest((100 * MILLISECOND) << (5 * (watch.suspensions - 1)).min(15))
+}
+
+/// Stops a running thread. Returns its next event, if it has reached that first.
+fn interrupt(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
+    // This fails if the thread has just ended.
+    let _ = sys::kill(world.thread(tid).process, Some(tid), libc::SIGSTOP);
+    let event = world.next_event(tid)?;
+    match event {
+        Event::Signal(libc::SIGSTOP) if !world.page.has_hold() => return Ok(None),
+        Event::Signal(libc::SIGSTOP) | Event::Ended(_) => {}
+        // The pending signal would interrupt the call.
+        Event::Call => world.enter_again(tid, sys::registers(tid).doing(WATCHING)?)?,
+        Event::Boundary | Event::Spawned { .. } | Event::Executed | Event::Signal(_) => {
+            world.thread(tid).watch.has_stray_stop = true;
+        }
+    }
+    Ok(Some(event))
+}
+
+/// Returns a hash of the general registers.
+fn position_of(registers: &Registers) -> u64 {
+    const TRAP_AND_RESUME_FLAGS: u64 = 1 << 8 | 1 << 16;
+    let plain = Registers { eflags: registers.eflags & !TRAP_AND_RESUME_FLAGS, orig_rax: 0, ..*registers };
+    xxhash_rust::xxh3::xxh3_64(plain.as_bytes())
+}
+
+/// Returns a hash of all places in which a loop usually counts: the registers, and the top of the stack with its red zone.
+fn state_of(tid: Tid, registers: &Registers) -> u64 {
+    let mut hash = Xxh3::with_seed(position_of(registers));
+    sys::vector_registers(tid).iter().flatten().for_each(|word| hash.update(&word.to_le_bytes()));
+    let mut stack = [0; 1024];
+    let count = sys::read_memory(tid, registers.rsp.wrapping_sub(128), &mut stack).unwrap_or(0);
+    hash.update(&stack[..count]);
+    hash.digest()
+}
+
+/// A thread that is being stepped.
+struct Walk {
+    tid: Tid,
+    registers: Registers,
+    /// The event that has ended the walk.
+    event: Option<Event>,
+}
+
+impl Walk {
+    /// Returns the instruction that was executed, or `None` if the walk cannot go on.
+    fn step(&mut self, world: &mut World) -> Result<Option<Instruction>, Error> {
+        let instruction = Instruction::at(self.tid, self.registers.rip);
+        if !instruction.can_be_stepped() {
+            return Ok(None);
+        }
+        match step(world, self.tid, self.registers.rip)? {
+            Stepped::To(registers) => self.registers = registers,
+            Stepped::Stopped(event) => self.event = Some(event),
+        }
+        Ok(self.event.is_none().then_some(instruction))
+    }
+
+    /// Steps until `is_there`, and returns whether it got there.
+    fn go_to(&mut self, world: &mut World, is_there: impl Fn(&Registers) -> bool) -> Result<bool, Error> {
+        for _ in 0..LONGEST_CYCLE {
+            if self.step(world)?.is_none() {
+                break;
+            }
+            if is_there(&self.registers) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// If the thread spins, steps it to the fixed point of its loop, and returns whether the loop is tight: no other code shares it.
+    fn go_to_spin(&mut self, world: &mut World) -> Result<Option<bool>, Error> {
+        let first = position_of(&self.registers);
+        let mut path = Vec::new();
+        while path.len() < LONGEST_CYCLE && (path.is_empty() || position_of(&self.registers) != first) {
+            let place = (self.registers.rip, position_of(&self.registers));
+            let Some(instruction) = self.step(world)? else { return Ok(None) };
+            path.push((place, instruction));
+        }
+        let pauses =
+            Vec::from_iter(path.iter().filter(|(_, it)| *it == Instruction::Pause).map(|((at, _), _)| *at));
+        if let Some(&pause) = pauses.iter().min()
+            && pauses.len() * LONGEST_TIGHT_CYCLE >= path.len()
+        {
+            return Ok(self.go_to(world, |registers| registers.rip == pause)?.then_some(true));
+        }
+        let Some(&((_, fixed), _)) = path.iter().min_by_key(|(place, _)| *place) else { return Ok(None) };
+        let is_fixed = |registers: &Registers| position_of(registers) == fixed;
+        if path.len() == LONGEST_CYCLE || !self.go_to(world, is_fixed)? {
+            return Ok(None);
+        }
+        let state = state_of(self.tid, &self.registers);
+        let is_same = self.go_to(world, is_fixed)? && state_of(self.tid, &self.registers) == state;
+        let is_tight =
+            path.len() <= LONGEST_TIGHT_CYCLE && path.iter().all(|(_, it)| *it != Instruction::FarTransfer);
+        Ok(is_same.then_some(is_tight))
+    }
+}
