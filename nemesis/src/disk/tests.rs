@@ -29,12 +29,12 @@ enum Step {
     SyncDirectory(usize),
 }
 
-/// A file as a kernel with a page cache of single sectors would keep it.
+/// A file as a kernel with a page cache would keep it.
 #[derive(Clone, Debug, Default)]
 struct Content {
     visible: Vec<u8>,
     durable: Vec<u8>,
-    dirty_sectors: BTreeSet<usize>,
+    dirty_pages: BTreeSet<usize>,
     /// The least length since the last sync.
     shortest: usize,
     /// The value of each write's bytes.
@@ -46,13 +46,13 @@ impl Content {
         let end = offset + data.len();
         self.visible.resize(self.visible.len().max(end), 0);
         self.visible[offset..end].copy_from_slice(data);
-        self.dirty_sectors.extend(offset / 512..end.div_ceil(512));
+        self.dirty_pages.extend(offset / 4096..end.div_ceil(4096));
         self.written.insert(data[0]);
     }
 
     fn resize(&mut self, length: usize) {
         if length < self.visible.len() {
-            self.dirty_sectors.insert(length / 512);
+            self.dirty_pages.insert(length / 4096);
         }
         self.visible.resize(length, 0);
         self.shortest = self.shortest.min(length);
@@ -62,8 +62,8 @@ impl Content {
         self.durable.truncate(self.shortest);
         self.shortest = self.visible.len();
         self.durable.resize(self.shortest, 0);
-        for sector in std::mem::take(&mut self.dirty_sectors) {
-            let range = (sector * 512).min(self.shortest)..(sector * 512 + 512).min(self.shortest);
+        for page in std::mem::take(&mut self.dirty_pages) {
+            let range = (page * 4096).min(self.shortest)..(page * 4096 + 4096).min(self.shortest);
             self.durable[range.clone()].copy_from_slice(&self.visible[range]);
         }
     }
@@ -190,7 +190,7 @@ impl Fixture {
             Step::FailSync(file_path) => {
                 let Some((ino, file)) = self.find(*file_path) else { return };
                 self.volume.file(ino).unwrap().1.fail_sync(WHOLE_FILE);
-                self.oracle.files[file].dirty_sectors.clear();
+                self.oracle.files[file].dirty_pages.clear();
             }
             Step::Rename(from, to) => {
                 if from == to {
@@ -303,7 +303,7 @@ proptest! {
         for (file_path, bytes) in found {
             let file = &fixture.oracle.files[left[&file_path]];
             let is_unchanged = file.shortest == file.durable.len() && file.shortest == file.visible.len();
-            if is_unchanged && file.dirty_sectors.is_empty() {
+            if is_unchanged && file.dirty_pages.is_empty() {
                 prop_assert_eq!(&bytes[..file.shortest], &file.durable);
             }
             prop_assert!(bytes.iter().all(|byte| *byte == 0 || file.written.contains(byte)), "{file_path:?}");

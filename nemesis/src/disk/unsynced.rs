@@ -4,8 +4,8 @@
 //! sync discards records, in O(records). A power cut undoes the newest records of each sector, so a sector always holds what it held at
 //! some moment.
 //!
-//! After a *failed* sync, the changes remain readable but no later sync writes them, unless their sector is changed again (Rebello et
-//! al., *Can Applications Recover from fsync Failures?*, ATC 2020). They stay in the log as *lost*. In any one sector, either all records
+//! After a *failed* sync, the changes remain readable but no later sync writes them, unless their page is changed again (Rebello et
+//! al., *Can Applications Recover from fsync Failures?*, ATC 2020). They stay in the log as *lost*. In any one page, either all records
 //! are lost or none.
 //!
 //! A prefix of the file is *settled* if it was durable before the last sync began. Corruption faults damage only settled data, because
@@ -222,7 +222,7 @@ impl Unsynced {
         let is_recorded = overwrites.is_some();
         for overwrite in overwrites.into_iter().flatten() {
             if self.may_have_lost {
-                self.set_lost(align(overwrite.offset..overwrite.end(), SECTOR_BYTES), false);
+                self.set_lost(align(overwrite.offset..overwrite.end(), PAGE_BYTES), false);
             }
             self.bytes += overwrite.length + RECORD_BYTES;
             self.overwrites.push(overwrite);

@@ -307,26 +307,36 @@ fn io_errors_hit_every_call_or_only_the_next() {
     });
 }
 
+/// Checks what is left of a write after `fail_sync`, a later append and a power cut. It also runs on ext4.
+pub fn expect_only_rewritten_pages(stage: &mut Stage<'_>, fail_sync: impl Fn(&mut Stage<'_>, u64, &File)) {
+    for (id, (start, length)) in (0..).step_by(2).zip([(7, 600), (1000, 5000), (4000, 96), (4000, 9000)]) {
+        let (path, end) = (stage.path(&format!("log-{id}")), start + length);
+        // With all blocks allocated, a failed sync does not break ext4's journal.
+        let log = write_durably(&path, &[b'.'; 16384]);
+        log.write_all_at(&vec![b'x'; length], start as u64).unwrap();
+        fail_sync(stage, id, &log);
+        log.sync_data().unwrap();
+        log.write_all_at(b"kept", end as u64).unwrap();
+        log.sync_data().unwrap();
+        drop(log);
+        let mut expected = std::fs::read(&path).unwrap();
+        assert_eq!(expected[start..end + 4], [&vec![b'x'; length][..], b"kept"].concat());
+        stage.cut_power(id + 1, PowerLoss::Everything);
+        stage.undo(id + 1);
+        // The last page was changed again, and so was written whole.
+        expected[start..start.max(end / 4096 * 4096)].fill(b'.');
+        assert!(std::fs::read(&path).unwrap() == expected, "{length} bytes at {start}");
+    }
+}
+
 #[test]
-fn after_a_failed_sync_the_next_one_succeeds_without_writing_the_lost_data() {
+fn after_a_failed_sync_the_next_one_writes_only_pages_that_were_changed_again() {
     on_a_disk(|stage| {
-        let log = write_durably(&stage.path("log"), b"durable");
-        stage.apply(0, DiskFault::NextSyncFails);
-        log.write_all_at(&[b'x'; 600], 7).unwrap();
-        assert_eq!(errno(log.sync_data()), EIO);
-        log.sync_data().unwrap();
-        log.write_all_at(b"kept", 607).unwrap();
-        log.sync_data().unwrap();
-        assert_eq!(affected(&stage.undo(0)), 1);
-        assert_eq!(
-            std::fs::read(stage.path("log")).unwrap(),
-            [&b"durable"[..], &[b'x'; 600], b"kept"].concat()
-        );
-        stage.cut_power(1, PowerLoss::Reordered);
-        stage.undo(1);
-        // The second sector was changed again, and so was written whole.
-        let expected = [&b"durable"[..], &[0; 505], &[b'x'; 95], b"kept"].concat();
-        assert_eq!(std::fs::read(stage.path("log")).unwrap(), expected);
+        expect_only_rewritten_pages(stage, |stage, id, log| {
+            stage.apply(id, DiskFault::NextSyncFails);
+            assert_eq!(errno(log.sync_data()), EIO);
+            assert_eq!(affected(&stage.undo(id)), 1);
+        });
     });
 }
 

@@ -8,10 +8,12 @@ use std::path::Path;
 use labrys_host::{DaemonSpec, Host as _, ProcessState, Signal};
 use labrys_nemesis::{DiskFault, DiskKind, Effect, Fault, Lost, Nodes, PowerLoss};
 use labrys_prerequisites::requires;
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 
 use crate::bench::effects;
 use crate::disk::{
-    Stage, errno, expect_loss, expect_start_without_disk, is_mounted, lost, mounts, stage, write_durably,
+    Stage, errno, expect_loss, expect_only_rewritten_pages, expect_start_without_disk, is_mounted, lost,
+    mounts, stage, write_durably,
 };
 use crate::local_host::idle_daemon;
 use crate::namespaces::{inside_root_namespaces, loop_files, role, test_of, wait_for};
@@ -163,5 +165,21 @@ fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
 fn a_node_restarts_after_a_power_cut_even_if_its_disk_process_was_killed() {
     with_ext4(|stage| {
         expect_start_without_disk(stage);
+    });
+}
+
+#[requires("root", "mkfs.ext4", "loop devices")]
+#[test]
+fn ext4_keeps_the_same_pages_after_a_failed_sync() {
+    with_ext4(|stage| {
+        expect_only_rewritten_pages(stage, |stage, _, log| {
+            // The loop device cannot write to an immutable image.
+            let image = File::open(stage.command_file().with_extension("json.ext4")).unwrap();
+            let flags = ioctl_getflags(&image).unwrap();
+            ioctl_setflags(&image, flags | IFlags::IMMUTABLE).unwrap();
+            let synced = log.sync_data();
+            ioctl_setflags(&image, flags).unwrap();
+            assert_eq!(errno(synced), EIO);
+        });
     });
 }
