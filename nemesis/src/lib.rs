@@ -20,6 +20,7 @@
 //! Invariants: no host is changed before the intent to apply the fault is durable in the journal. A fault stays outstanding until its undo
 //! has been verified on every node. The planner, the resolver and the file formats are pure, which `clippy.toml` enforces.
 
+mod connections;
 mod cpu_limiter;
 mod disk;
 #[cfg(test)]

@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod both_testbeds;
 mod broken;
 mod campaigns;
 mod check;

@@ -103,7 +103,7 @@ impl Disk {
     /// Kills the daemon, which has reached an I/O point where a fault is armed. Also cuts the power if that is the fault's action.
     pub fn crash(&mut self, fault_id: u64, armed: &Armed, time: &Time) {
         self.faults.record_kill(fault_id, armed.process.pid);
-        points::kill_tree(armed.process, time);
+        points::kill_tree(armed.process, armed.action, time);
         if armed.action == PointAction::PowerCut {
             self.count_power_cut(fault_id);
             if let Err(error) = self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng()) {

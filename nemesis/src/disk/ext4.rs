@@ -35,7 +35,9 @@ use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::Signal;
 
 use super::command::{DiskAction, DiskCommand, DiskOutcome, DiskResponse, image_file};
+use super::points::descendants;
 use super::process::Backend;
+use crate::connections::Connections;
 use crate::cpu_limiter::send;
 use crate::poll::{Timeouts, wait_until_us};
 use crate::types::{Lost, PowerLoss};
@@ -120,6 +122,8 @@ impl Ext4 {
         let directory = File::open(&self.directory)?;
         // This fills the kernel's caches, so that names and lengths remain readable after the shutdown.
         let early_listing = list_tree(&self.directory)?;
+        let pids = process.iter().flat_map(|daemon| descendants(*daemon).into_iter().chain([daemon.pid]));
+        let _connections = Connections::of(pids);
         if let Some(at_us) = *at_us {
             wait_until_us(at_us, MAX_WAIT);
         }

@@ -14,6 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::time::Time;
+use crate::connections::Connections;
 use crate::cpu_limiter::send;
 use crate::types::PointAction;
 
@@ -102,13 +103,27 @@ pub(super) fn name(operation: &str, path: &str) -> String {
     point
 }
 
-/// Sends SIGKILL to the daemon and all its descendants.
-pub(super) fn kill_tree(daemon: ProcessIdentity, time: &Time) {
+/// Returns the daemon's descendants.
+pub(super) fn descendants(daemon: ProcessIdentity) -> Vec<i32> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| *pid != daemon.pid && is_in_process_tree(*pid, daemon.pid)).collect()
+}
+
+/// Sends SIGKILL to the daemon and all its descendants. If the `action` is a power cut, their peers are not told.
+pub(super) fn kill_tree(daemon: ProcessIdentity, action: PointAction, time: &Time) {
     // Collect the descendants before killing anything: orphans are reparented, and could then no longer be found.
-    let descendants: Vec<i32> =
-        pids.filter(|pid| *pid != daemon.pid && is_in_process_tree(*pid, daemon.pid)).collect();
+    let descendants = descendants(daemon);
+    let _connections = match time {
+        _ if action != PointAction::PowerCut => None,
+        Time::Real(_) => Some(Connections::of(descendants.iter().copied().chain([daemon.pid]))),
+        Time::Virtual(clock) => {
+            clock
+                .announce_power_cut()
+                .unwrap_or_else(|error| eprintln!("cannot announce a power cut: {error}"));
+            None
+        }
+    };
     // These fail only if the process has already exited. A virtual start time cannot be compared with the real one.
     let _ = match time {
         Time::Real(_) => send(daemon, Signal::SIGKILL),

@@ -1,5 +1,5 @@
 //! Power cuts: the daemon is killed, its disk drops unsynced data as [`PowerLoss`] specifies, and it is restarted when the fault
-//! ends.
+//! ends. Unlike a kill, it does not close the node's [connections](crate::connections).
 //!
 //! With a FUSE disk, SIGKILL is sent first, so that the daemon cannot respond after data has been dropped. The cut then fails any
 //! sync in progress, which lets the daemon die, and the disk rejects all I/O until the fault ends. Overlaps work as for kills
@@ -13,11 +13,14 @@
 //! cut of a disk that was never written is only a kill, and does not count.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use labrys_host::Signal;
+use labrys_host::{ProcessIdentity, Signal};
+use labrys_simulator::control::{Request, request};
 
 use super::disk;
 use super::injector::{Injector, Node, StepError, StepResult};
+use crate::connections::Connections;
 use crate::disk::{DiskAction, DiskOutcome, DiskResponse};
 use crate::types::{DiskKind, Effect, Fault};
 
@@ -45,6 +48,8 @@ impl Injector for PowerCut {
         let timeouts = node.run.timeouts;
         let (killed, answer) = match kind {
             DiskKind::Fuse | DiskKind::Journaled => {
+                // Replies that arrive until the daemon is gone are still acknowledged, so they are not sent again.
+                let _connections = daemon.map(|process| disconnect(node, process)).transpose()?;
                 let is_killed = daemon.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
                 let killed = if is_killed { daemon } else { None };
                 let answer = disk.change_actions(timeouts, cut)?;
@@ -85,6 +90,17 @@ impl Injector for PowerCut {
         }
         node.restart()
     }
+}
+
+/// Keeps the kill that must follow from telling the node's peers.
+fn disconnect(node: &Node<'_>, daemon: ProcessIdentity) -> Result<Connections, StepError> {
+    if let (true, IpAddr::V4(address)) = (node.host.is_supervised(), node.host.address()) {
+        node.signal(daemon, Signal::Stop)?;
+        request(&Request::ForgetConnections(address)).map_err(|error| error.to_string())?;
+        return Ok(Connections::default());
+    }
+    let processes = node.host.other_processes(daemon).into_iter().chain([daemon]);
+    Ok(Connections::of(processes.map(|process| process.pid)))
 }
 
 /// Returns the fault's outcome. Fails if the disk process has died or does not support the fault.
