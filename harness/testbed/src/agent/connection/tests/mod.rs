@@ -279,7 +279,13 @@ fn heal_waits_for_a_disconnected_harness_to_reconnect() {
     });
     fixture.connection.daemon().expect("the connection is restored");
     drop_connection();
-    let healed = heal(&directory, false).expect("the harness did not reconnect");
+    // The agent refuses until it too has noticed that the connection is lost.
+    let mut healed = None;
+    eventually("the agent ends without its harness", || {
+        healed = heal(&directory, false).ok();
+        healed.is_some()
+    });
+    let healed = healed.expect("it has been waited for");
     assert_eq!((healed.left.len(), healed.ended.len()), (0, 1), "{healed:?}");
     fixture.agent.join().expect("no panic").expect("the agent exits cleanly");
 }
