@@ -4,10 +4,12 @@
 //! reads and writes fail, which the node must not see. So its sockets are first duplicated, which keeps them open through the kill, and
 //! are changed only afterwards.
 
+use std::io;
 use std::net::TcpStream;
 
 use nix::sys::socket::{setsockopt, sockopt};
-use rustix::net::sockopt::set_tcp_quickack;
+use rustix::net::SocketType;
+use rustix::net::sockopt::{set_tcp_quickack, socket_type};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 /// Duplicates of a node's connections to other machines. Dropping this closes them without telling the peers.
@@ -16,30 +18,58 @@ pub(crate) struct Connections(Vec<TcpStream>);
 
 impl Connections {
     /// Takes hold of the connections of these local processes. Those that have exited are skipped.
-    pub fn of(pids: impl IntoIterator<Item = i32>) -> Connections {
-        Connections(pids.into_iter().filter_map(connections_of).flatten().collect())
+    ///
+    /// # Errors
+    /// Fails if this process may not duplicate their sockets, as Yama's `ptrace_scope` can forbid. The peers would then get a FIN.
+    pub fn of(pids: impl IntoIterator<Item = i32>) -> io::Result<Connections> {
+        let mut connections = Vec::new();
+        for pid in pids.into_iter().filter_map(Pid::from_raw) {
+            if add_connections(pid, &mut connections)
+                .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+                && std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|command| !command.is_empty())
+            {
+                let problem = format!(
+                    "a power cut must silence the connections of process {pid}, and needs the right to trace it"
+                );
+                return Err(io::Error::other(problem));
+            }
+        }
+        Ok(Connections(connections))
     }
 }
 
 impl Drop for Connections {
     fn drop(&mut self) {
         for connection in &self.0 {
-            // A peer that still waits for a delayed acknowledgement would send again, and be told by a reset. These calls fail for UDP.
+            // A peer that still waits for a delayed acknowledgement would send again, and be told by a reset.
             let _ = set_tcp_quickack(connection, true);
-            let _ = setsockopt(connection, sockopt::TcpRepair, &1);
+            if let Err(error) = setsockopt(connection, sockopt::TcpRepair, &1) {
+                eprintln!("a connection ends with a FIN in spite of the power cut: TCP_REPAIR: {error}");
+            }
         }
     }
 }
 
-fn connections_of(pid: i32) -> Option<Vec<TcpStream>> {
-    let process = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
-    let connection = |entry: std::fs::DirEntry| {
-        // Closing the duplicate of a file would send a request to its disk, which may be the caller.
+fn add_connections(pid: Pid, connections: &mut Vec<TcpStream>) -> io::Result<()> {
+    let process = pidfd_open(pid, PidfdFlags::empty())?;
+    // Closing the duplicate of a file would send a request to its disk, which may be the caller.
+    let socket = |entry: std::fs::DirEntry| {
         std::fs::read_link(entry.path()).ok()?.to_str()?.strip_prefix("socket:")?;
-        let descriptor = entry.file_name().to_str()?.parse().ok()?;
-        let socket = TcpStream::from(pidfd_getfd(&process, descriptor, PidfdGetfdFlags::empty()).ok()?);
-        // A connection within the machine must end, because its other end may be a helper that survives.
-        (socket.peer_addr().ok()?.ip() != socket.local_addr().ok()?.ip()).then_some(socket)
+        entry.file_name().to_str()?.parse().ok()
     };
-    Some(std::fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten().filter_map(connection).collect())
+    for descriptor in std::fs::read_dir(format!("/proc/{pid}/fd"))?.flatten().filter_map(socket) {
+        let socket = match pidfd_getfd(&process, descriptor, PidfdGetfdFlags::empty()) {
+            // It has been closed just now.
+            Err(rustix::io::Errno::BADF) => continue,
+            socket => TcpStream::from(socket?),
+        };
+        // A connection within the machine must end, because its other end may be a helper that survives.
+        if let (Ok(peer), Ok(own)) = (socket.peer_addr(), socket.local_addr())
+            && peer.ip() != own.ip()
+            && socket_type(&socket)? == SocketType::STREAM
+        {
+            connections.push(socket);
+        }
+    }
+    Ok(())
 }

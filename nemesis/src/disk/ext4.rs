@@ -123,7 +123,7 @@ impl Ext4 {
         // This fills the kernel's caches, so that names and lengths remain readable after the shutdown.
         let early_listing = list_tree(&self.directory)?;
         let pids = process.iter().flat_map(|daemon| descendants(*daemon).into_iter().chain([daemon.pid]));
-        let _connections = Connections::of(pids);
+        let _connections = Connections::of(pids)?;
         if let Some(at_us) = *at_us {
             wait_until_us(at_us, MAX_WAIT);
         }

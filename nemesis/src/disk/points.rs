@@ -116,7 +116,9 @@ pub(super) fn kill_tree(daemon: ProcessIdentity, action: PointAction, time: &Tim
     let descendants = descendants(daemon);
     let _connections = match time {
         _ if action != PointAction::PowerCut => None,
-        Time::Real(_) => Some(Connections::of(descendants.iter().copied().chain([daemon.pid]))),
+        Time::Real(_) => Connections::of(descendants.iter().copied().chain([daemon.pid]))
+            .inspect_err(|error| eprintln!("{error}"))
+            .ok(),
         Time::Virtual(clock) => {
             clock
                 .announce_power_cut()

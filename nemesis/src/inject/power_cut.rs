@@ -100,7 +100,7 @@ fn disconnect(node: &Node<'_>, daemon: ProcessIdentity) -> Result<Connections, S
         return Ok(Connections::default());
     }
     let processes = node.host.other_processes(daemon).into_iter().chain([daemon]);
-    Ok(Connections::of(processes.map(|process| process.pid)))
+    Ok(Connections::of(processes.map(|process| process.pid)).map_err(|error| error.to_string())?)
 }
 
 /// Returns the fault's outcome. Fails if the disk process has died or does not support the fault.

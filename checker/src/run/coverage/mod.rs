@@ -113,7 +113,7 @@ fn not_simulated(history: &History, validity: Validity) -> Option<String> {
         Validity::Valid => format!("the programs can do without what the simulator lacks: {features}"),
         Validity::Unknown | Validity::Invalid => {
             format!(
-                "the simulator is not to blame, but it may be: compare with `labrys test`. It lacks {features}"
+                "the result is not due to what the simulator lacks (to be sure, compare with `labrys test`): {features}"
             )
         }
     })
