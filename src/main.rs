@@ -90,7 +90,7 @@ enum Command {
     SupervisorProcess,
     /// Perform a run under the supervisor; started by it
     #[command(name = commands::supervised::RUN, hide = true)]
-    SupervisedRun { here: PathBuf },
+    SupervisedRun,
     /// Serve the disk of a node; started by `labrys test`
     #[command(name = processes::DISK, hide = true)]
     DiskProcess { commands: PathBuf },
@@ -178,7 +178,7 @@ fn run(command: Command) -> Outcome {
         Command::Agent(arguments) => commands::agent::run(&arguments),
         Command::NemesisProcess { setup } => processes::serve_nemesis(&setup),
         Command::SupervisorProcess => commands::supervised::serve_supervisor(),
-        Command::SupervisedRun { here } => commands::supervised::run_inside(&here),
+        Command::SupervisedRun => commands::supervised::run_inside(),
         Command::DiskProcess { commands } => processes::serve_disk(&commands),
         Command::ContainerProcess { words } => processes::enter_image(&words),
         Command::PacketProcess { commands } => processes::change_packets(&commands),

@@ -2,7 +2,7 @@
 //!
 //! [`run`] starts one program and traces it and all its descendants with ptrace(2) and seccomp(2). Exactly one thread runs at a time, and
 //! the seed chooses it. Time is virtual, and jumps ahead when no thread can run. TCP and UDP pass through the supervisor, which
-//! delays, holds or drops their bytes. The same seed, programs and machine therefore give the same execution, whatever else the machine does.
+//! delays, holds or drops their bytes. The same seed and programs therefore give the same execution, whatever else the machine does.
 //!
 //! Each system call is emulated, known to be deterministic, or fails and is [reported](Summary::missing); `tracer/calls/table.rs` lists them. Programs inside create
 //! machines, cut links and change clocks with [`control`], and
@@ -13,12 +13,13 @@
 pub mod control;
 pub mod device;
 mod error;
+pub mod places;
 pub mod probe;
 pub mod trace;
 #[cfg(target_arch = "x86_64")]
 mod tracer;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -57,12 +58,37 @@ pub struct Config {
     /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and all other files are
     /// read-only, so that one run cannot influence the next. Those three directories themselves cannot be kept.
     pub visible: Vec<PathBuf>,
+    /// The user's directory, which programs see at [`places::HERE`].
+    pub here: Option<PathBuf>,
+    /// Further files and directories that appear at fixed paths: the real path of each, by its path below [`places::MOVED`].
+    pub moved: BTreeMap<PathBuf, PathBuf>,
+    /// The [slow points](Summary::slow_points) of the run that this one replays. Code that is new, such as a print, then gets none.
+    pub slow_points: Option<BTreeSet<u64>>,
     /// The file that receives the [`trace`].
     pub trace: PathBuf,
-    /// The CPU time that a thread may use while next to no virtual time passes. It is then suspended for a while.
+    /// The CPU time that a thread may use while next to no virtual time passes. Its computing then takes virtual time.
     pub spin_limit: Duration,
     /// How the run is examined.
     pub probes: probe::Probes,
+}
+
+impl Config {
+    /// Returns the real path of a file that programs see at `path`.
+    pub fn outside(&self, path: &Path) -> PathBuf {
+        let moved = self.moved.iter().find_map(|(fixed, real)| places::rebased(path, fixed, real));
+        moved.or_else(|| Some(places::outside(path, self.here.as_ref()?))).unwrap_or_else(|| path.to_owned())
+    }
+}
+
+/// What the processes of one program have cost.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cost {
+    /// The number of times that it was executed.
+    pub starts: u64,
+    /// The number of times that a thread has stopped in the supervisor, apart from single steps. The seed determines it.
+    pub stops: u64,
+    /// The real time of its turns, with the work of the supervisor and the devices for it.
+    pub time: Duration,
 }
 
 /// How a run ended.
@@ -74,10 +100,16 @@ pub struct Summary {
     pub elapsed: Duration,
     /// The number of system calls that stopped in the supervisor.
     pub calls: u64,
-    /// A hash of the trace. Two runs with the same digest made the same calls at the same times, and wrote the same bytes.
+    /// A hash of the trace. Two runs with the same digest made the same calls at the same times, with the same arguments and results.
     pub digest: u64,
     /// The executables that were run, and the scripts and libraries that they read from the machine.
     pub programs: BTreeSet<PathBuf>,
+    /// Hashes of the log lines at which threads have stalled, and of the instructions that have had a breakpoint.
+    pub slow_points: BTreeSet<u64>,
+    /// What cannot be hidden of the real machine, by name: its kernel, and the features that its processor lacks.
+    pub machine: BTreeMap<String, String>,
+    /// The cost of each program, by its file name and by whether it ran on a node.
+    pub costs: BTreeMap<String, Cost>,
     /// What programs used and the supervisor lacks. Calls fail as on a kernel without the feature, and most programs then use another way.
     pub missing: BTreeSet<String>,
     /// What programs did while the run was [watched](probe::Probes::watch), in order.

@@ -1,4 +1,5 @@
-//! The trace of a run: one fixed-size record for each system call that stopped in the supervisor.
+//! The trace of a run: one fixed-size record when a system call that stopped in the supervisor begins to wait, and one when it returns.
+//! Lookups of the machine's own files are left out, because they depend on search paths and caches.
 //!
 //! Comparing the traces of two runs shows the first call at which they diverge.
 
@@ -11,7 +12,10 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::Xxh3;
 
-const RECORD_BYTES: usize = 32;
+const RECORD_BYTES: usize = 40;
+
+/// Stands for no result in the file.
+const NO_RESULT: i64 = i64::MIN;
 
 /// A system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,14 +28,16 @@ pub struct Record {
     pub thread: u32,
     /// Its number.
     pub number: u64,
-    /// A hash of the bytes that it writes, or 0.
+    /// A hash of its arguments apart from addresses, of the paths that it opens or changes, and of the bytes that it writes.
     pub data: u64,
+    /// What it has returned, if it has.
+    pub result: Option<i64>,
 }
 
 impl Record {
-    fn to_words(self) -> [u64; 4] {
+    fn to_words(self) -> [u64; 5] {
         let caller = u64::from(self.machine.to_bits()) << 32 | u64::from(self.thread);
-        [self.time_ns, caller, self.number, self.data]
+        [self.time_ns, caller, self.number, self.data, self.result.unwrap_or(NO_RESULT).cast_unsigned()]
     }
 
     /// Reads the next record, or returns `None` at the end of the trace.
@@ -42,9 +48,11 @@ impl Record {
             other => other?,
         }
         let (words, _) = bytes.as_chunks();
-        let [time_ns, caller, number, data] = std::array::from_fn(|index| u64::from_le_bytes(words[index]));
+        let [time_ns, caller, number, data, result] =
+            std::array::from_fn(|index| u64::from_le_bytes(words[index]));
         let machine = Ipv4Addr::from_bits((caller >> 32) as u32);
-        Ok(Some(Record { time_ns, machine, thread: caller as u32, number, data }))
+        let result = Some(result.cast_signed()).filter(|result| *result != NO_RESULT);
+        Ok(Some(Record { time_ns, machine, thread: caller as u32, number, data, result }))
     }
 }
 
@@ -53,10 +61,11 @@ impl fmt::Display for Record {
         let seconds = Duration::from_nanos(self.time_ns).as_secs_f64();
         let (thread, machine) = (self.thread, self.machine);
         write!(formatter, "{} by thread {thread} on {machine} at {seconds:.6} s", name_of(self.number))?;
-        if self.data != 0 {
-            write!(formatter, ", of bytes with the hash {:016x}", self.data)?;
+        write!(formatter, " (arguments with the hash {:016x}", self.data)?;
+        match self.result {
+            Some(result) => write!(formatter, ", result {result})"),
+            None => write!(formatter, ")"),
         }
-        Ok(())
     }
 }
 
@@ -111,24 +120,22 @@ pub fn time_reached(path: &Path) -> Option<Duration> {
 pub(crate) struct Writer {
     file: BufWriter<File>,
     digest: Xxh3,
-    count: u64,
 }
 
 impl Writer {
     pub fn new(file: File) -> Writer {
-        Writer { file: BufWriter::with_capacity(1 << 16, file), digest: Xxh3::new(), count: 0 }
+        Writer { file: BufWriter::with_capacity(1 << 16, file), digest: Xxh3::new() }
     }
 
     pub fn append(&mut self, record: Record) -> io::Result<()> {
         let words = record.to_words().map(u64::to_le_bytes);
         self.digest.update(words.as_flattened());
-        self.count += 1;
         self.file.write_all(words.as_flattened())
     }
 
-    /// Flushes the file. Returns the number of records and the digest.
-    pub fn finish(&mut self) -> io::Result<(u64, u64)> {
+    /// Flushes the file. Returns the digest.
+    pub fn finish(&mut self) -> io::Result<u64> {
         self.file.flush()?;
-        Ok((self.count, self.digest.digest()))
+        Ok(self.digest.digest())
     }
 }

@@ -47,6 +47,10 @@ impl Run {
         std::fs::read_to_string(self.directory.path().join("work").join(name)).unwrap()
     }
 
+    fn digest(&self) -> u64 {
+        self.result.as_ref().unwrap().digest
+    }
+
     fn trace(&self) -> PathBuf {
         self.directory.path().join("work.trace")
     }
@@ -118,7 +122,7 @@ fn a_hostile_program_gets_nothing() {
 fn the_seed_decides_everything_that_varies() {
     let [first, again, other] = [1, 1, 2].map(|seed| Run::new(seed, &["effects.py", "print_what_varies"]));
     assert_eq!(first.output(), again.output());
-    assert_eq!(first.result, again.result);
+    assert_eq!(first.digest(), again.digest());
     assert_eq!(first_difference(&first.trace(), &again.trace()).unwrap(), None);
 
     // The order of the threads, and the random numbers.
@@ -152,7 +156,7 @@ fn what_is_not_simulated_fails_and_is_named() {
 fn a_cluster_of_etcd_replays_under_faults() {
     let [first, again] = [7, 7].map(|seed| Run::new(seed, &["etcd.py"]));
     assert_eq!(first.output(), again.output());
-    assert_eq!(first.result, again.result);
+    assert_eq!(first.digest(), again.digest());
     for log in ["10.0.0.1.log", "10.0.0.2.log", "10.0.0.3.log"] {
         assert_eq!(first.read(log), again.read(log));
     }

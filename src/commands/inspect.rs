@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_campaign::configure;
-use labrys_harness::config::{TestOptions, TestbedKind};
+use labrys_harness::config::TestbedKind;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{ReadOptions, read_history};
 use labrys_reports::cause::Cause;
@@ -57,7 +57,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let pool = rayon::ThreadPoolBuilder::new().num_threads(1).use_current_thread();
     pool.build_global().context("keeping to one thread")?;
     let run = RunDirectory::open(&arguments.run).map_err(Failure::usage)?;
-    let options = TestOptions::read(&run.config()).map_err(Failure::usage)?;
+    let options = super::setting::adopt(&run.config()).map_err(Failure::usage)?;
     let seed = if options.testbed == Some(TestbedKind::Sim) { options.seed } else { None };
     let Some(seed) = seed else {
         let fix = format!("Simulate it first: labrys sim {}", run.config().display());

@@ -16,6 +16,7 @@ pub mod report;
 pub mod run_output;
 mod series;
 pub mod serve;
+mod setting;
 pub mod shrink;
 pub mod sim;
 mod steps;
@@ -39,5 +40,5 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
 
 /// Returns a runner that executes each run by starting another `labrys` process.
 fn runner() -> anyhow::Result<Runner> {
-    Ok(Runner { program: std::env::current_exe()?, log: crate::progress::log })
+    Ok(Runner { program: std::env::current_exe()?, log: crate::progress::log, replayed: setting::replayed() })
 }

@@ -148,7 +148,7 @@ fn read_options(arguments: &Arguments) -> anyhow::Result<Option<TestOptions>> {
     let Some(from) = &arguments.from else { return Ok(None) };
     let fix = "Give the directory of a run, or a TOML file with its options";
     anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {fix}", from.display());
-    Ok(Some(TestOptions::read(&if from.is_dir() { from.join("test.toml") } else { from.clone() })?))
+    Ok(Some(super::setting::adopt(&if from.is_dir() { from.join("test.toml") } else { from.clone() })?))
 }
 
 /// Returns the run to shrink. Options without a file or a testbed mean what they mean to `labrys sim`.

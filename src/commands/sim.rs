@@ -34,7 +34,7 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> Outcome {
     let mut pipeline = Pipeline::new(&arguments.run.outputs);
-    let file = arguments.campaign.as_deref().map(TestOptions::read).transpose();
+    let file = arguments.campaign.as_deref().map(super::setting::adopt).transpose();
     let options =
         file.and_then(|file| simulated_options(&arguments.run.given()?, file)).map_err(Failure::usage);
     let outcome = options

@@ -23,16 +23,17 @@ use labrys_harness::faults::note_of_kept;
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, Recorded};
-use labrys_harness::system::{System, find_programs};
+use labrys_harness::system::System;
 use labrys_sanitize::secrets;
 use labrys_seed::Seed;
 use labrys_simulator::probe::{Branch, Probes};
 use labrys_simulator::trace::{Difference, first_difference, time_reached};
-use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary};
+use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
 use super::{run_output, steps};
+use crate::commands::setting;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::sanitized;
 use crate::progress;
@@ -46,26 +47,13 @@ const RECORDED: &str = "recorded.json";
 /// The file of a run directory that holds its [`Replay`].
 const REPLAY: &str = "replay.json";
 
+/// The file of a run directory that holds what each program has [cost](Summary::costs).
+const COSTS: &str = "costs.json";
+
 const SPIN_LIMIT: Duration = Duration::from_secs(10);
 
 /// A run that is this many times slower than real time gets a hint.
 const SLOW_RATIO: u32 = 30;
-
-/// The environment variables that programs inside get, by the start of their names. Others, such as `OLDPWD`, would make a run depend on
-/// the shell that started it.
-const INHERITED: [&str; 11] = [
-    "PATH",
-    "HOME",
-    "LANG",
-    "LC_",
-    "XDG_CACHE_HOME",
-    "LABRYS_",
-    "PYTHON",
-    "VIRTUAL_ENV",
-    "JAVA_HOME",
-    "LD_LIBRARY_PATH",
-    "RUST_LOG",
-];
 
 /// How a run relates to an earlier one.
 enum Comparison {
@@ -81,11 +69,11 @@ enum Comparison {
 struct Replay {
     /// The run's `test.toml`, without its output directory.
     options_crc32c: u32,
-    /// A hash of all system calls and the bytes that they wrote.
+    /// A hash of the system calls, with their arguments and results, and of the history.
     digest: String,
     /// The first call at which a repetition differed, if one did.
     difference: Option<String>,
-    /// The checksum of each executable, library and script, by its path, and of each inherited variable, as `$NAME`.
+    /// The checksum of each executable, library and script, by its path, and of each inherited variable, as `$NAME`. The kernel and the processor have one too.
     inputs_crc32c: BTreeMap<String, u32>,
 }
 
@@ -125,6 +113,9 @@ pub fn record(
         return Ok(directory);
     }
     let mut replay = Replay::of(config, &executions.first, &summary.programs, summary.digest);
+    replay
+        .inputs_crc32c
+        .extend(summary.machine.iter().map(|(name, it)| (name.clone(), crc32c::crc32c(it.as_bytes()))));
     let must_repeat = match earlier.map_or(Comparison::OtherRun, |earlier| replay.compare(&earlier)) {
         Comparison::Identical => false,
         Comparison::OtherRun => outcome.verdict.validity != Validity::Valid,
@@ -138,6 +129,8 @@ pub fn record(
             Some(difference) => warning!("this run does not replay: {difference}"),
         }
     }
+    setting::record(&executions.first, &summary, &replay.inputs_crc32c)?;
+    std::fs::write(directory.path().join(COSTS), serde_json::to_vec_pretty(&summary.costs)?)?;
     std::fs::write(directory.path().join(REPLAY), serde_json::to_vec_pretty(&replay)?)?;
     Ok(directory)
 }
@@ -250,36 +243,24 @@ impl Executions {
 }
 
 fn supervision(config: &TestConfig, system: &System, directory: &Path, trace: PathBuf) -> Result<Config> {
-    let (program, here) = (std::env::current_exe()?, std::env::current_dir()?);
-    let is_inherited = |name: &String| INHERITED.iter().any(|start| name.starts_with(start));
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let mut environment: BTreeMap<String, String> =
-        variables.filter(|(name, _)| is_inherited(name)).collect();
-    environment.extend(secrets::environment());
-
-    // A built-in system's own programs exist only once the run has unpacked them. The run reports any other that is missing.
-    let programs = find_programs(system).unwrap_or_default().into_iter().chain([program.clone()]);
-    let files = programs.chain([&config.workload, &config.model].map(|file| here.join(file)));
-    let mut visible: Vec<PathBuf> = files.filter_map(|file| Some(file.parent()?.to_owned())).collect();
-    visible.extend([here.clone(), here.join(&system.directory)]);
-    visible.extend(system.directory.canonicalize());
-    for name in ["PATH", "PYTHONPATH", "VIRTUAL_ENV", "XDG_CACHE_HOME", "HOME"] {
-        visible.extend(environment.get(name).into_iter().flat_map(std::env::split_paths));
-    }
-    Ok(Config {
+    let mut supervision = Config {
         seed: config.seed.fork("supervisor"),
         date: config.date().unwrap_or_else(labrys_simulator::next_midnight),
-        program,
-        arguments: vec![JSON_MESSAGES.to_owned(), RUN.to_owned(), here.to_string_lossy().into_owned()],
-        environment: environment.into_iter().collect(),
+        program: PathBuf::new(),
+        arguments: vec![JSON_MESSAGES.to_owned(), RUN.to_owned()],
+        environment: Vec::new(),
         addresses: vec![HARNESS_ADDRESS, OBSERVER_ADDRESS],
         directory: directory.to_owned(),
-        visible,
+        visible: Vec::new(),
+        here: None,
+        moved: BTreeMap::new(),
+        slow_points: None,
         trace,
         spin_limit: SPIN_LIMIT,
         probes: Probes::default(),
-    })
+    };
+    setting::arrange(&mut supervision, config, system)?;
+    Ok(supervision)
 }
 
 /// Runs the supervisor in a child process, and shows its progress.
@@ -335,7 +316,12 @@ fn take_result(
         let content = std::fs::read(&path).with_context(|| path.display().to_string())?;
         std::fs::remove_file(&path).with_context(|| path.display().to_string()).map(|()| content)
     };
-    let seen_from_outside = |text: &str| text.replace(DIRECTORY, &directory.path().to_string_lossy());
+    let seen_from_outside = |text: &str| {
+        let text = text
+            .replace(places::HERE, ".")
+            .replace(&format!("{}/cache/labrys", places::MOVED), &labrys_systems::cache().to_string_lossy());
+        text.replace(&format!("{DIRECTORY}/"), &format!("{}/", directory.path().display()))
+    };
     let error = Message::receive(&take(OUTPUT)?, |text| warning!("{}", seen_from_outside(text)));
     if summary.exit_code != 0 {
         // The signal may have come before the harness could handle it.
@@ -362,17 +348,24 @@ fn missing(summary: &Summary) -> Option<String> {
 
 impl Replay {
     fn of(config: &TestConfig, supervision: &Config, programs: &BTreeSet<PathBuf>, digest: u64) -> Replay {
-        let options = TestConfig { out: PathBuf::new(), ..config.clone() }.to_toml();
+        let mut options = TestConfig { out: PathBuf::new(), ..config.clone() };
+        // The inputs cover the content of these files, wherever they are.
+        [&mut options.system, &mut options.workload, &mut options.model]
+            .into_iter()
+            .filter(|name| Path::new(name).exists())
+            .for_each(String::clear);
+        let options = options.to_toml();
+        let history =
+            setting::checksum(supervision, &supervision.directory.join("history.jsonl")).unwrap_or(0);
         // The programs that the run itself has written are gone.
-        let file =
-            |path: &PathBuf| Some((path.display().to_string(), crc32c::crc32c(&std::fs::read(path).ok()?)));
+        let file = |path: &PathBuf| Some((path.display().to_string(), setting::checksum(supervision, path)?));
         // A checksum would help to guess a secret.
         let secret: Vec<String> = secrets::environment().into_keys().collect();
         let variables = supervision.environment.iter().filter(|(name, _)| !secret.contains(name));
         let variables = variables.map(|(name, value)| (format!("${name}"), crc32c::crc32c(value.as_bytes())));
         Replay {
             options_crc32c: crc32c::crc32c(options.as_bytes()),
-            digest: format!("{digest:016x}"),
+            digest: format!("{digest:016x}{history:08x}"),
             difference: None,
             inputs_crc32c: programs.iter().filter_map(file).chain(variables).collect(),
         }
@@ -380,11 +373,10 @@ impl Replay {
 
     /// Warns if a replay of this run under `supervision` will differ from it.
     fn warn_of_changes(&self, config: &TestConfig, supervision: &Config) {
-        // The run's file is untrusted, and could name a device or a pipe.
-        let programs = self.inputs_crc32c.keys().map(PathBuf::from).filter(|path| path.is_file()).collect();
+        let programs = self.inputs_crc32c.keys().map(PathBuf::from).collect();
         let (now, before) =
             (Replay::of(config, supervision, &programs, 0).inputs_crc32c, &self.inputs_crc32c);
-        if let Some(name) = now.keys().chain(before.keys()).find(|name| now.get(*name) != before.get(*name)) {
+        if let Some(name) = now.keys().find(|name| now.get(*name) != before.get(*name)) {
             warning!("{} has changed, so this replay may differ from the run", sanitized(name));
         }
         if let Some(difference) = &self.difference {
@@ -401,12 +393,14 @@ impl Replay {
         // Another execution can read other files, which says nothing about the cause.
         let has_changed = |name: &&String| match (now.get(*name), before.get(*name)) {
             (Some(now), Some(before)) => now != before,
-            _ => name.starts_with('$') || name.ends_with(".pyc"),
+            _ => name.starts_with('$') || name.ends_with(".pyc") && self.digest != earlier.digest,
         };
         let changed: BTreeSet<&String> = now.keys().chain(before.keys()).filter(has_changed).collect();
         let why = match changed.iter().take(5).map(|name| name.as_str()).collect::<Vec<_>>()[..] {
             [] => "no program has changed, but the machine may have".to_owned(),
-            ref names => format!("these have changed: {}", sanitized(&names.join(", "))),
+            ref names => {
+                format!("these have changed: {}", sanitized(&names.join(", ").replace(places::HERE, ".")))
+            }
         };
         if self.digest == earlier.digest {
             let although = if changed.is_empty() { String::new() } else { format!(", although {why}") };
@@ -426,11 +420,11 @@ pub fn serve_supervisor() -> Outcome {
     Ok(0)
 }
 
-/// The harness inside the supervisor. Relative paths in its options start at `here`.
-pub fn run_inside(here: &Path) -> Outcome {
+/// The harness inside the supervisor.
+pub fn run_inside() -> Outcome {
     interrupt::install()?;
     let directory = RunDirectory::open(Path::new(DIRECTORY))?;
-    let (config, system) = configure_inside(&directory, here).map_err(Failure::usage)?;
+    let (config, system) = configure_inside(&directory).map_err(Failure::usage)?;
     let Ran::Unchecked(recorded) = super::test::perform(&config, &system, None, &directory)? else {
         return Err(Failure::usage(anyhow!("only `labrys sim` starts this command")));
     };
@@ -438,9 +432,10 @@ pub fn run_inside(here: &Path) -> Outcome {
     Ok(0)
 }
 
-fn configure_inside(directory: &RunDirectory, here: &Path) -> Result<(TestConfig, System)> {
-    std::env::set_current_dir(here).with_context(|| here.display().to_string())?;
-    let options = TestOptions { out: Some(DIRECTORY.into()), ..TestOptions::read(&directory.config())? };
+fn configure_inside(directory: &RunDirectory) -> Result<(TestConfig, System)> {
+    std::env::set_current_dir(places::HERE).context(places::HERE)?;
+    let mut options = TestOptions { out: Some(DIRECTORY.into()), ..TestOptions::read(&directory.config())? };
+    options.make_relative_to(&places::real_path(Path::new(places::HERE)));
     let Some(seed) = options.seed else { bail!("{} has no seed", directory.config().display()) };
     Ok(configure(&options, seed)?)
 }

@@ -112,7 +112,7 @@ fn merged_options(arguments: &Arguments) -> Result<TestOptions, ConfigError> {
     if let Some(resolved) = &arguments.resolved {
         return TestOptions::parse(resolved, Path::new("--resolved"));
     }
-    let from_file = arguments.campaign.as_deref().map(TestOptions::read).transpose()?;
+    let from_file = arguments.campaign.as_deref().map(super::setting::adopt).transpose()?;
     // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
     let from_file = from_file.map(|mut file| {
         file.testbed.take_if(|testbed| *testbed == TestbedKind::Sim);

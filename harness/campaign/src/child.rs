@@ -20,6 +20,9 @@ const USAGE_EXIT_CODE: i32 = 254;
 /// The option with which `labrys` writes only [`Message`]s to standard error, as JSON Lines. It precedes the command.
 pub const JSON_MESSAGES: &str = "--json-messages";
 
+/// The environment variable in which a child gets [`Runner::replayed`].
+pub const REPLAYED_VARIABLE: &str = "LABRYS_REPLAYED";
+
 /// What a `labrys` process tells its user, or the `labrys` process that has started it.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -65,6 +68,7 @@ pub(crate) fn run(
     if let Some(experiment) = experiment {
         command.args(["--experiment", &serde_json::to_string(experiment)?]);
     }
+    command.envs(runner.replayed.iter().map(|file| (REPLAYED_VARIABLE, file)));
     // Only the parent reports to GitHub.
     command.env_remove("GITHUB_ACTIONS");
     command.envs(secrets::environment()).stdin(Stdio::null());

@@ -19,7 +19,7 @@ pub mod server;
 mod shard;
 pub mod shrink;
 
-pub use child::{JSON_MESSAGES, Message};
+pub use child::{JSON_MESSAGES, Message, REPLAYED_VARIABLE};
 pub use parallel::{in_parallel, job_count};
 pub use result::{RunResult, detection_times, first_violation};
 pub use runner::{Runner, configure};

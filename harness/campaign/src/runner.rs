@@ -15,6 +15,8 @@ pub struct Runner {
     pub program: PathBuf,
     /// Receives progress lines and warnings.
     pub log: fn(&str),
+    /// The options of a simulated run whose paths and environment all runs get.
+    pub replayed: Option<PathBuf>,
 }
 
 impl Runner {

@@ -23,7 +23,8 @@ impl TestConfig {
     /// Returns the time at which a simulated run starts, if it is set.
     pub fn date(&self) -> Option<std::time::SystemTime> {
         // Clocks have 64 bits of nanoseconds, and faults move them both ways.
-        humantime::parse_rfc3339(&self.date).ok().filter(|_| ("1971".."2200").contains(&self.date.as_str()))
+        let after = |years: u64| std::time::UNIX_EPOCH + Duration::from_secs(years * 31_556_952);
+        humantime::parse_rfc3339(&self.date).ok().filter(|date| (after(1)..after(230)).contains(date))
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {

@@ -320,6 +320,25 @@ impl TestOptions {
         }
     }
 
+    /// Returns the options that may name files.
+    pub fn file_names(&mut self) -> impl Iterator<Item = &mut String> {
+        [&mut self.system, &mut self.workload, &mut self.model].into_iter().flatten()
+    }
+
+    /// Names the files below `directory` by relative paths, so that the options also work in another checkout.
+    pub fn make_relative_to(&mut self, directory: &Path) {
+        for name in self.file_names() {
+            if let Ok(rest) = Path::new(name).strip_prefix(directory) {
+                *name = Path::new(".")
+                    .join(rest)
+                    .components()
+                    .collect::<PathBuf>()
+                    .to_string_lossy()
+                    .into_owned();
+            }
+        }
+    }
+
     /// Reads a campaign file.
     pub fn read(path: &Path) -> Result<TestOptions, ConfigError> {
         let text = std::fs::read_to_string(path)

@@ -47,7 +47,7 @@ pub use labrys_checker::observer::Observation;
 pub use oracles::LogPatterns;
 pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::{find_other_version, not_found};
-pub use program::{find_program, find_programs};
+pub use program::{find_program, find_programs, is_our_own};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use roles::{Role, is_node_name};
 pub use settings::{AttachedCluster, ClusterSettings, NodeClock};

@@ -11,12 +11,12 @@ use super::System;
 const SHOWN_PLACES: usize = 3;
 
 /// Returns whether a program comes with Labrys. Like Labrys itself, it is then copied to other machines.
-pub(super) fn is_our_own(program: &str) -> bool {
+pub fn is_our_own(program: &str) -> bool {
     program.starts_with("labrys-")
 }
 
 /// Returns the path of the node program: the selected version's, or for our own `labrys-NAME` the value of `LABRYS_NAME_BINARY`. Otherwise searches
-/// next to this executable, in `program-directories`, and in `PATH`. The path is empty if all nodes run images.
+/// next to this executable if it is our own, in `program-directories`, and in `PATH`. The path is empty if all nodes run images.
 pub fn find_program(system: &System) -> Result<PathBuf> {
     let description = &system.description;
     if description.program().is_empty() {
@@ -70,8 +70,8 @@ pub(super) fn find(system: &System, name: &str, named: Option<PathBuf>) -> Resul
         Some(candidate) => vec![candidate],
         None if name.contains('/') => vec![system.directory.join(name)],
         None => {
-            let directories =
-                executable_directories().into_iter().chain(description.program_directories.clone());
+            let own = if is_our_own(name) { executable_directories() } else { Vec::new() };
+            let directories = own.into_iter().chain(description.program_directories.clone());
             directories.chain(std::env::split_paths(&path)).map(|directory| directory.join(name)).collect()
         }
     };

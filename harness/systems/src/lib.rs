@@ -37,6 +37,7 @@ use labrys_harness::system::{
 };
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
+use labrys_simulator::places::real_path;
 use labrys_workloads::register;
 
 static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../systems");
@@ -76,6 +77,11 @@ pub fn names() -> Vec<&'static str> {
     names
 }
 
+/// Returns whether `name` is that of a built-in system or workload.
+pub fn is_built_in(name: &str) -> bool {
+    names().contains(&name) || labrys_workloads::entry(name).is_ok()
+}
+
 /// Loads a built-in system by name, or a description from a file or a directory with a `system.toml`. `NAME@VERSION` selects a
 /// version of a system that was installed with [`install`].
 ///
@@ -106,6 +112,7 @@ fn name_in_cache(system: &System) -> String {
         return system.name.clone();
     }
     let directory = system.directory.canonicalize().unwrap_or_else(|_| system.directory.clone());
+    let directory = real_path(&directory);
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
     format!("{name}-{:016x}", Seed(0).fork(&directory.to_string_lossy()).0)
 }
@@ -123,7 +130,7 @@ fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), Conf
 }
 
 /// Returns the cache directory, into which [`install`] puts versions and Python packages.
-fn cache() -> PathBuf {
+pub fn cache() -> PathBuf {
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
     cache.unwrap_or_else(std::env::temp_dir).join("labrys")
@@ -333,6 +340,11 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let mut options = options.or(defaults);
     let workload = options.workload.clone().unwrap_or_else(|| TestConfig::defaults().workload);
     options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
+    if options.testbed == Some(TestbedKind::Sim)
+        && let Ok(here) = std::env::current_dir()
+    {
+        options.make_relative_to(&here);
+    }
     let config = options.resolve(fresh_seed)?;
     let system = for_workload(system, &config.workload);
     let config = TestConfig { groups: system.description.groups(&config.node_names()), ..config };

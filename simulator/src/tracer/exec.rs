@@ -1,8 +1,14 @@
 //! Prepares a program that has just been executed, and emulates the instructions that would reveal the real machine.
 
+use std::ffi::OsString;
+use std::io::Read;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+
 use rand::RngCore;
 use rustix::io::Errno;
 
+use super::clock::Scale;
 use super::memory::Memory;
 use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
@@ -15,6 +21,9 @@ const PREPARING: &str = "preparing a new program";
 /// The `syscall` instruction.
 const SYSCALL: u64 = 0x050f;
 
+/// The stack starts at a multiple of this, so that the size of the environment does not move it. Linux has mapped twice as much.
+const STACK_ALIGNMENT: u64 = 64 << 10;
+
 /// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes, and lowers its [`Trust`].
 pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let program = format!("/proc/{tid}/exe");
@@ -23,26 +32,36 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let process = world.process_of(tid);
     process.program = file;
     process.is_fork = false;
+    process.exact_naps = is_go(&program).then_some(0);
     if !is_controller {
         process.trust = process.trust.min(Trust::Program);
     }
     world.thread(tid).breakpoints = Breakpoints::default();
     world.timers.retain(|id, _| !matches!(*id, TimerId::Posix(process, _) if process == tid));
     world.note_program(program.as_ref());
+    world.open_account(tid, &std::fs::read_link(&program).doing(PREPARING)?);
     let registers = sys::registers(tid).doing(PREPARING)?;
     let code = Memory(tid).word(registers.rip).doing(PREPARING)?;
     let mask = sys::swap_signal_mask(tid, u64::MAX).doing(PREPARING)?;
     sys::poke(tid, registers.rip, SYSCALL).doing(PREPARING)?;
     map_vdso(world, tid, registers)?;
     // Make `cpuid` fault. Where the processor cannot, only repeating a run shows that a program uses `rdrand`.
-    const ARCH_SET_CPUID: u64 = 0x1012;
-    let _ = inject(world, tid, registers, libc::SYS_arch_prctl, [ARCH_SET_CPUID, 0, 0, 0, 0, 0])?;
+    let _ = inject(world, tid, registers, libc::SYS_arch_prctl, [sys::ARCH_SET_CPUID, 0, 0, 0, 0, 0])?;
     sys::poke(tid, registers.rip, code).doing(PREPARING)?;
-    sys::set_registers(tid, registers).doing(PREPARING)?;
     sys::swap_signal_mask(tid, mask).doing(PREPARING)?;
-    let mut random = [0; 16];
-    world.thread(tid).random.bytes.fill_bytes(&mut random);
-    rewrite_auxiliary_vector(Memory(tid), registers.rsp, random).doing(PREPARING)
+    let end = rewrite_auxiliary_vector(world, tid, registers.rsp).doing(PREPARING)?;
+    let vectors = Memory(tid).read(registers.rsp, end - registers.rsp).doing(PREPARING)?;
+    let rsp = registers.rsp - registers.rsp % STACK_ALIGNMENT;
+    let rsp = Memory(tid).write(rsp, &vectors).map_or(registers.rsp, |()| rsp);
+    sys::set_registers(tid, Registers { rsp, ..registers }).doing(PREPARING)
+}
+
+/// Returns whether an executable has the note with Go's build ID.
+fn is_go(path: &str) -> bool {
+    const TYPE_AND_NAME: &[u8] = b"\x04\0\0\0Go\0\0";
+    let mut start = [0; PAGE_BYTES as usize];
+    std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && start.windows(TYPE_AND_NAME.len()).step_by(4).any(|bytes| bytes == TYPE_AND_NAME)
 }
 
 fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Error> {
@@ -88,8 +107,11 @@ fn inject(
     Ok(u64::try_from(result).map_err(|_| Errno::from_raw_os_error(-result as i32)))
 }
 
-/// Points the auxiliary vector (getauxval(3)) to our vDSO, and replaces its random bytes.
-fn rewrite_auxiliary_vector(memory: Memory, stack: u64, random: [u8; 16]) -> rustix::io::Result<()> {
+/// Points the auxiliary vector (getauxval(3)) to our vDSO, and replaces its random bytes. Returns its end.
+fn rewrite_auxiliary_vector(world: &mut World, tid: Tid, stack: u64) -> rustix::io::Result<u64> {
+    let memory = Memory(tid);
+    let mut random = [0; 16];
+    world.thread(tid).random.bytes.fill_bytes(&mut random);
     // The vector follows the number of arguments, the arguments and the environment. A null pointer ends each list.
     let mut at = stack + 8 * (memory.word(stack)? + 2);
     while memory.word(at)? != 0 {
@@ -98,7 +120,14 @@ fn rewrite_auxiliary_vector(memory: Memory, stack: u64, random: [u8; 16]) -> rus
     at += 8;
     loop {
         match memory.word(at)? {
-            libc::AT_NULL => return Ok(()),
+            libc::AT_NULL => return Ok(at + 16),
+            // The name under which the program was found.
+            libc::AT_EXECFN if world.process_of(tid).trust != Trust::Container => {
+                let path = PathBuf::from(OsString::from_vec(memory.path(memory.word(at + 8)?)?));
+                if path.is_absolute() && path.is_symlink() && !path.starts_with("/proc") {
+                    world.programs.insert(path);
+                }
+            }
             libc::AT_SYSINFO_EHDR => memory.write(at + 8, &vdso::ADDRESS.to_le_bytes())?,
             libc::AT_RANDOM => memory.write(memory.word(at + 8)?, &random)?,
             _ => {}
@@ -107,11 +136,21 @@ fn rewrite_auxiliary_vector(memory: Memory, stack: u64, random: [u8; 16]) -> rus
     }
 }
 
-/// Emulates `rdtsc`, `rdtscp` or `cpuid`, if one of them has caused the thread's SIGSEGV. Returns whether it has.
-pub fn emulate_instruction(tid: Tid, monotonic_ns: i64) -> rustix::io::Result<bool> {
+/// An instruction that faults, so that the supervisor can emulate it.
+#[derive(PartialEq, Eq)]
+pub enum Trapped {
+    /// `rdtsc` or `rdtscp`.
+    Counter,
+    Cpuid,
+}
+
+/// Emulates the instruction that has caused the thread's SIGSEGV, if it is a trapped one.
+pub fn emulate_instruction(world: &mut World, tid: Tid) -> rustix::io::Result<Option<Trapped>> {
     let mut registers = sys::registers(tid)?;
-    let Ok(code) = Memory(tid).array::<3>(registers.rip) else { return Ok(false) };
-    let cycles = monotonic_ns.cast_unsigned();
+    let Ok(code) = Memory(tid).array::<3>(registers.rip) else { return Ok(None) };
+    let now_ns = world.now_ns;
+    let cycles = world.machine_of(tid).clock.read(Scale::Monotonic, now_ns).cast_unsigned();
+    let mut trapped = Trapped::Counter;
     match code {
         [0x0f, 0x31, _] => {
             (registers.rax, registers.rdx) = (cycles & 0xffff_ffff, cycles >> 32);
@@ -122,26 +161,12 @@ pub fn emulate_instruction(tid: Tid, monotonic_ns: i64) -> rustix::io::Result<bo
             registers.rip += 3;
         }
         [0x0f, 0xa2, _] => {
-            let result = cpuid(registers.rax as u32, registers.rcx as u32).map(u64::from);
+            trapped = Trapped::Cpuid;
+            let result = world.processor.cpuid(registers.rax as u32, registers.rcx as u32).map(u64::from);
             [registers.rax, registers.rbx, registers.rcx, registers.rdx] = result;
             registers.rip += 2;
         }
-        _ => return Ok(false),
+        _ => return Ok(None),
     }
-    sys::set_registers(tid, registers).map(|()| true)
-}
-
-/// Returns the real `cpuid`, without the number of the core and without the instructions whose results vary.
-fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
-    const RDRAND: u32 = 1 << 30;
-    const HLE_RTM_RDSEED: u32 = 1 << 4 | 1 << 11 | 1 << 18;
-    const WAITPKG_RDPID: u32 = 1 << 5 | 1 << 22;
-    let [eax, ebx, ecx, edx] = sys::cpuid(leaf, subleaf);
-    match (leaf, subleaf) {
-        (1, _) => [eax, ebx & 0x00ff_ffff, ecx & !RDRAND, edx],
-        (7, 0) => [eax, ebx & !HLE_RTM_RDSEED, ecx & !WAITPKG_RDPID, edx],
-        (0xb | 0x1f | 0x8000_0026, _) => [eax, ebx, ecx, 0],
-        (0x8000_001e, _) => [0, ebx & !0xff, ecx & !0xff, edx],
-        _ => [eax, ebx, ecx, edx],
-    }
+    sys::set_registers(tid, registers).map(|()| Some(trapped))
 }

@@ -3,6 +3,7 @@
 //! Programs see the machine's files read-only, and write to file systems in memory that start empty. Process IDs, paths and the order of
 //! directory entries are thus the same in every run. The tracer is PID 1, so the kernel kills everything inside when it ends.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -13,19 +14,19 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{CWD, Mode, SeekFrom, seek};
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, mount, mount_bind_recursive};
+use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, move_mount, open_tree};
 use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use walkdir::WalkDir;
 
 use super::sys;
 use crate::error::Doing;
-use crate::{Config, DIRECTORY, Error, Summary};
+use crate::{Config, DIRECTORY, Error, Summary, places};
 
 /// The directories that are replaced with empty ones. `/sys` describes the real machine.
-const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"];
+pub const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"];
 
 /// What init sends to ask for a visit, and gets back after it. No result begins with it.
 const VISIT: [u8; 1] = [0];
@@ -68,7 +69,7 @@ pub fn run_as_init(
     }
     reader.read_to_end(&mut report).doing("reading the tracer's result")?;
     // When init has been reaped, no process of the run is left.
-    let ended = rustix::io::retry_on_intr(|| sys::wait(true)).doing("waiting for the tracer")?;
+    let ended = rustix::io::retry_on_intr(|| sys::wait(None, true)).doing("waiting for the tracer")?;
     serde_json::from_slice(&report).map_err(|_| format!("it died: {ended:?}")).doing("running the tracer")?
 }
 
@@ -110,17 +111,68 @@ fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}/.", file.as_raw_fd()).into()
 }
 
+fn is_replaced(path: &Path) -> bool {
+    REPLACED.iter().any(|top| path.starts_with(top))
+}
+
+/// The machine's files that appear in the replaced directories. Each has its real path, by its path inside.
+#[derive(Default)]
+struct Views {
+    mounts: BTreeMap<PathBuf, PathBuf>,
+    links: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl Views {
+    fn of(config: &Config) -> Views {
+        let mut hidden: Vec<&PathBuf> = config.visible.iter().chain([&config.program]).collect();
+        hidden.retain(|path| path.parent().is_some_and(is_replaced) && path.exists());
+        // A directory then comes before its content.
+        hidden.sort();
+        hidden.dedup_by(|path, earlier| path.starts_with(earlier));
+        let mut views = Views { mounts: config.moved.clone(), ..Views::default() };
+        views.mounts.extend(hidden.into_iter().map(|path| (path.clone(), path.clone())));
+        if let Some(here) = &config.here {
+            views.mounts.insert(places::HERE.into(), here.clone());
+            views.links.insert(places::ORIGIN.into(), here.clone());
+            views.add_ancestors(here, &config.visible);
+        }
+        views.mounts.retain(|_, real| real.exists());
+        views
+    }
+
+    /// Adds the content of the ancestors of the user's directory. What the run is not known to need is only linked to, because it may be
+    /// on a file server.
+    fn add_ancestors(&mut self, here: &Path, visible: &[PathBuf]) {
+        let checkout = places::checkout(here);
+        for (ancestor, fixed) in places::levels(here).skip(1) {
+            for entry in std::fs::read_dir(ancestor).into_iter().flatten().flatten() {
+                let (real, inside) = (entry.path(), fixed.join(entry.file_name()));
+                if Path::new(places::HERE).starts_with(&inside) {
+                    continue;
+                }
+                let is_needed = visible.iter().any(|path| {
+                    path.starts_with(&real)
+                        || real.starts_with(path) && path.parent().is_some_and(is_replaced)
+                });
+                if real.starts_with(checkout) || is_needed && !here.starts_with(&real) {
+                    self.mounts.insert(inside, real);
+                } else if is_needed || !is_replaced(ancestor) {
+                    self.links.insert(inside, real);
+                }
+            }
+        }
+    }
+}
+
 fn mount_file_systems(config: &Config) -> io::Result<()> {
     sys::make_mounts_read_only()?;
-    let mut hidden: Vec<&PathBuf> = config.visible.iter().chain([&config.program]).collect();
-    hidden.retain(|path| {
-        REPLACED.iter().any(|top| path.starts_with(top) && *path != Path::new(top)) && path.exists()
-    });
-    // A directory then comes before its content.
-    hidden.sort();
-    hidden.dedup_by(|path, earlier| path.starts_with(earlier));
-    let open = |path: &&PathBuf| rustix::fs::open(*path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
-    let handles = hidden.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+    let views = Views::of(config);
+    let whole_copy =
+        OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_RECURSIVE;
+    // A file may have been removed just now.
+    let trees =
+        views.mounts.iter().map(|(inside, real)| open_tree(CWD, real, whole_copy).map(|tree| (inside, tree)));
+    let trees = trees.filter(|tree| !matches!(tree, Err(Errno::NOENT))).collect::<Result<Vec<_>, _>>()?;
 
     let flags = MountFlags::NOSUID | MountFlags::NODEV;
     mount("proc", "/proc", "proc", flags | MountFlags::NOEXEC, None)?;
@@ -128,16 +180,16 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         mount("tmpfs", directory, "tmpfs", flags | MountFlags::NOATIME, c"mode=1777")?;
     }
     rustix::process::umask(Mode::from_raw_mode(0o022));
-    for (path, handle) in hidden.into_iter().zip(handles) {
-        let source = format!("/proc/self/fd/{}", handle.as_raw_fd());
-        if Path::new(&source).is_dir() {
+    for (path, tree) in trees {
+        if path_of(&tree).is_dir() {
             std::fs::create_dir_all(path)?;
         } else {
             path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
             File::create(path)?;
         }
-        mount_bind_recursive(source, path)?;
+        move_mount(tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
     }
+    views.links.iter().try_for_each(|(inside, real)| std::os::unix::fs::symlink(real, inside))?;
     let count = processors(config);
     (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
     let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
@@ -160,7 +212,10 @@ fn set_limits() -> rustix::io::Result<()> {
     };
     set(Resource::Stack, 8 << 20)?;
     set(Resource::Core, 0)?;
-    set(Resource::Nofile, 1 << 16)
+    set(Resource::Nofile, 1 << 16)?;
+    // Many programs raise this limit as far as they can, and log the result.
+    let current = getrlimit(Resource::Nofile).current;
+    setrlimit(Resource::Nofile, Rlimit { current, maximum: current })
 }
 
 /// Confines this process and its descendants to one CPU, where switching threads is cheapest. Prefers a CPU that no other run has
@@ -196,10 +251,25 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             // A container must not leave a setuid program on the machine.
             let mode = entry.metadata()?.mode() & 0o777;
             let mut copy = File::options().write(true).create_new(true).mode(mode).open(&target)?;
-            io::copy(&mut File::open(entry.path())?, &mut copy)?;
+            copy_sparsely(&File::open(entry.path())?, &mut copy)?;
         } else if entry.file_type().is_symlink() {
             std::os::unix::fs::symlink(std::fs::read_link(entry.path())?, &target)?;
         }
     }
     Ok(())
+}
+
+/// Copies a file without filling its holes. Databases allocate much more than they write.
+fn copy_sparsely(from: &File, to: &mut File) -> io::Result<()> {
+    let mut end = 0;
+    loop {
+        let start = match seek(from, SeekFrom::Data(end)) {
+            Err(Errno::NXIO) => return to.set_len(from.metadata()?.len()),
+            start => start?,
+        };
+        end = seek(from, SeekFrom::Hole(start))?;
+        seek(from, SeekFrom::Start(start))?;
+        seek(&*to, SeekFrom::Start(start))?;
+        io::copy(&mut from.take(end - start), to)?;
+    }
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use rand::Rng as _;
 use rustix::event::{PollFd, Timespec, poll};
@@ -12,18 +12,24 @@ use rustix::io::retry_on_intr;
 
 use super::calls::{self, Files};
 use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
-use super::exec;
+use super::exec::{self, Trapped};
 use super::slow_points::{SlowPoints, Visit};
-use super::sys::{self, Breakpoints, ClockPage, Event, Tid, Until};
+use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
-use super::world::{Pending, SinceCall, State, Wait, World};
+use super::world::{Pending, Role, SinceCall, State, Wait, World};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, DIRECTORY, Error, OUTPUT, Summary, trace};
 
-/// The virtual time that a thread takes from one stop to the next, apart from reading clocks.
+/// The virtual time that a thread takes from one [step](Role::Step) to the next, unless it reads clocks very often. Time moves in whole
+/// multiples of this, so that one more reading, as for a line of a log, changes nothing.
 const STOP_NS: i64 = MICROSECOND;
+
+/// A thread that does not wait gets so many stops that take no time, and a line of a log counts as several. It may be in a loop that only
+/// another thread can end.
+const MOST_FREE_STOPS: u32 = 50_000;
+const STOPS_PER_LOG_LINE: u32 = 50;
 
 /// While some thread is always busy, a stop takes [`STOP_NS`] longer after each so many. A loop that never ends then lets time pass, and
 /// the others time out.
@@ -62,6 +68,10 @@ struct Scheduler {
     stalled_until_ns: i64,
     /// The true time of the last turn.
     last_turn_ns: i64,
+    /// How far the running thread has advanced its clock by reading it since time last passed, and the true time that this amounts to.
+    read_ns: i64,
+    reached_ns: i64,
+    calls: u64,
 }
 
 /// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox, whose set-up began at `started`.
@@ -82,22 +92,33 @@ pub fn supervise(
     exec::prepare(&mut world, first)?;
     let mut scheduler = Scheduler {
         world,
-        files: Files::new(started),
-        slow_points: SlowPoints::new(config.seed.fork("slow points")),
+        files: Files::new(started, &config.visible),
+        slow_points: SlowPoints::new(config.seed.fork("slow points"), config.slow_points.clone()),
         watchdog: Watchdog::default(),
         busy_stops: 0,
         stalled_until_ns: 0,
         last_turn_ns: 0,
+        read_ns: 0,
+        reached_ns: 0,
+        calls: 0,
     };
     let exit_code = scheduler.run(await_visit);
     scheduler.world.devices.stop();
-    let (calls, digest) = scheduler.world.trace.finish().doing("writing the trace")?;
+    let digest = scheduler.world.trace.finish().doing("writing the trace")?;
     let elapsed = Duration::from_nanos(scheduler.world.now_ns.cast_unsigned());
+    let kernel = rustix::system::uname().release().to_string_lossy().into_owned();
     Ok(Summary {
         exit_code: exit_code?,
         elapsed,
-        calls,
+        calls: scheduler.calls,
         digest,
+        slow_points: scheduler.slow_points.names.used,
+        machine: [
+            ("the kernel".to_owned(), kernel),
+            ("the processor".to_owned(), scheduler.world.processor.identity()),
+        ]
+        .into(),
+        costs: scheduler.world.costs.into_iter().collect(),
         programs: scheduler.world.programs,
         missing: scheduler.world.missing,
         effects: scheduler.world.effects,
@@ -116,6 +137,10 @@ fn start(config: &Config) -> std::io::Result<Tid> {
 
 fn is_at_breakpoint(tid: Tid) -> Result<bool, Error> {
     Ok(sys::signal_information(tid).doing(TRACING)?[2] == libc::TRAP_HWBKPT)
+}
+
+fn rounded_up(time_ns: i64) -> i64 {
+    time_ns + (-time_ns).rem_euclid(STOP_NS)
 }
 
 impl Scheduler {
@@ -143,7 +168,7 @@ impl Scheduler {
                     if self.world.now_ns >= self.stalled_until_ns {
                         self.busy_stops = 0;
                     }
-                    self.world.now_ns = next_ns.ok_or(Error::Deadlock)?.max(self.world.now_ns);
+                    self.world.now_ns = rounded_up(next_ns.ok_or(Error::Deadlock)?).max(self.world.now_ns);
                     continue;
                 }
             }
@@ -152,7 +177,14 @@ impl Scheduler {
             thread.rank = thread.random.schedule.random();
             must_examine = thread.random.schedule.random_ratio(1, EXAMINE_ONE_IN);
             self.last_turn_ns = self.world.now_ns;
+            let account = self.world.process_of(tid).account;
+            let began = Instant::now();
             self.turn(tid)?;
+            self.files.forget_descriptor();
+            if self.read_ns > 0 {
+                self.pass_time(tid);
+            }
+            self.world.costs[account].1.time += began.elapsed();
         }
     }
 
@@ -213,7 +245,7 @@ impl Scheduler {
     }
 
     /// Runs a thread until it blocks, ends, or is preempted at a call.
-    fn turn(&mut self, mut tid: Tid) -> Result<(), Error> {
+    fn turn(&mut self, tid: Tid) -> Result<(), Error> {
         let mut signal = 0;
         loop {
             if self.world.thread(tid).call.is_some()
@@ -224,6 +256,7 @@ impl Scheduler {
             let held_until_ns = self.world.page.take_hold_ns();
             if held_until_ns > self.world.now_ns {
                 self.world.thread(tid).state = State::Held(held_until_ns);
+                self.world.end_naps(tid);
                 return Ok(());
             }
             if self.world.process_of(tid).is_stopped {
@@ -248,6 +281,7 @@ impl Scheduler {
                     }
                 }
                 Event::Spawned { is_vfork } => {
+                    self.pass_time(tid);
                     let child = sys::event_message(tid).doing(TRACING)?;
                     self.world.adopt(tid, child)?;
                     if is_vfork {
@@ -255,9 +289,17 @@ impl Scheduler {
                         return Ok(());
                     }
                 }
-                Event::Executed => tid = self.after_exec(tid)?,
+                Event::Executed => {
+                    // The rest of the turn belongs to another account.
+                    self.pass_time(tid);
+                    let process = self.after_exec(tid)?;
+                    self.world.urgent.push_front(process);
+                    self.world.make_runnable(process);
+                    return Ok(());
+                }
                 Event::Signal(number) => signal = self.filter_signal(tid, number).doing(TRACING)?,
                 Event::Ended(_) => {
+                    self.pass_time(tid);
                     self.world.page.take_hold_ns();
                     let process = self.world.thread(tid).process;
                     return self.world.bury(process);
@@ -270,9 +312,33 @@ impl Scheduler {
     /// Notes the call that a thread is about to make. Returns whether the thread keeps its turn.
     fn at_call(&mut self, tid: Tid) -> Result<bool, Error> {
         let registers = sys::registers(tid).doing(TRACING)?;
-        let visit = self.slow_points.at_call(&mut self.world, tid, &registers);
+        self.calls += 1;
+        let role = calls::role_of(&mut self.world, &mut self.files, tid, registers);
+        self.world.thread(tid).call = Some(Pending::new(registers, role));
+        let stall_ns = match role {
+            Role::Aside if self.is_free(tid, 1) => None,
+            Role::LogLine(words) if self.is_free(tid, STOPS_PER_LOG_LINE) => {
+                self.slow_points.at_log_line(&mut self.world, tid, words)
+            }
+            Role::Step | Role::Aside | Role::LogLine(_) => return Ok(self.at_step(tid, &registers)),
+        };
+        let survey = self.world.thread(tid).since_call.survey.take();
+        Ok(self.apply(tid, Visit { stall_ns, survey }))
+    }
+
+    /// Returns whether a stop of this weight may still take no time.
+    fn is_free(&mut self, tid: Tid, weight: u32) -> bool {
         let thread = self.world.thread(tid);
-        thread.call = Some(Pending::new(registers));
+        thread.free_stops = thread.free_stops.saturating_add(weight);
+        thread.free_stops <= MOST_FREE_STOPS
+    }
+
+    /// Returns whether a thread keeps its turn at a [step](Role::Step).
+    fn at_step(&mut self, tid: Tid, registers: &Registers) -> bool {
+        self.pass_time(tid);
+        self.world.thread(tid).random.begin_call(registers.orig_rax);
+        let visit = self.slow_points.at_call(&mut self.world, tid, registers);
+        let thread = self.world.thread(tid);
         thread.since_call = SinceCall::default();
         let random = &mut thread.random.schedule;
         let is_preempted = random.random_ratio(1, PREEMPT_ONE_IN);
@@ -282,7 +348,7 @@ impl Scheduler {
         } else if is_preempted && stall_ns.is_none() {
             self.world.ready.push(tid);
         }
-        Ok(self.apply(tid, Visit { stall_ns, ..visit }) && !is_preempted)
+        self.apply(tid, Visit { stall_ns, ..visit }) && !is_preempted
     }
 
     /// Returns whether a thread that has hit a breakpoint keeps its turn.
@@ -307,6 +373,8 @@ impl Scheduler {
 
     /// Makes a thread wait. A signal ends that early.
     fn stall(&mut self, tid: Tid, stall_ns: i64) {
+        self.pass_time(tid);
+        self.world.end_naps(tid);
         let until_ns = self.world.now_ns + stall_ns;
         self.stalled_until_ns = self.stalled_until_ns.max(until_ns);
         let at_ns = self.world.machine_of(tid).clock.read(Scale::Monotonic, until_ns);
@@ -328,30 +396,43 @@ impl Scheduler {
         }
     }
 
-    /// Lets a thread run to its next stop, and advances time.
+    /// Lets a thread run to its next stop, with its machine's clocks.
     fn resume(&mut self, tid: Tid, signal: i32) -> Result<Stop, Error> {
         self.set_breakpoints(tid);
         let (before_ns, clock) = (self.world.now_ns, self.world.machine_of(tid).clock);
         let monotonic_ns = clock.read(Scale::Monotonic, before_ns);
         self.world.page.set_now(before_ns);
-        self.world.page.set(monotonic_ns, clock.lead_ns(), monotonic_ns + SLICE_NS);
+        self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), monotonic_ns + SLICE_NS);
         let stop = self.next_stop(tid, signal)?;
         self.files.stamps.settle(clock.read(Scale::Wall, before_ns));
         // Programs can write to the page.
         let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, monotonic_ns + SLICE_NS);
-        self.busy_stops += 1;
-        let stop_ns = STOP_NS * (1 + self.busy_stops / STOPS_PER_SLOWDOWN);
-        self.world.now_ns =
-            clock.reaches(Deadline { scale: Scale::Monotonic, at_ns }).max(before_ns) + stop_ns;
-        self.world.process_of(tid).cpu_ns += self.world.now_ns - before_ns;
+        self.read_ns = at_ns - monotonic_ns;
+        self.reached_ns = clock.reaches(Deadline { scale: Scale::Monotonic, at_ns });
+        let account = self.world.process_of(tid).account;
+        self.world.costs[account].1.stops += 1;
         Ok(stop)
     }
 
-    /// Lets a thread run to its next stop. On the way it notes the result of a watched call, which takes no virtual time.
+    /// Advances time by what a thread has taken to reach its stop.
+    fn pass_time(&mut self, tid: Tid) {
+        self.read_ns = 0;
+        self.busy_stops += 1;
+        let stop_ns = STOP_NS * (1 + self.busy_stops / STOPS_PER_SLOWDOWN);
+        let passed_ns = stop_ns.max(rounded_up(self.reached_ns) - self.world.now_ns);
+        self.world.now_ns += passed_ns;
+        if self.world.threads.contains_key(&tid) {
+            self.world.process_of(tid).cpu_ns += passed_ns;
+        }
+    }
+
+    /// Lets a thread run to its next stop. On the way it notes the result of its call, which takes no virtual time.
     fn next_stop(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
-        let survey = self.world.thread(tid).survey.take();
-        if let Some((effect, None)) = self.world.thread(tid).effect {
-            self.world.thread(tid).effect = None;
+        let thread = self.world.thread(tid);
+        let survey = thread.survey.take();
+        let record = thread.passed.take();
+        let effect = thread.effect.take_if(|(_, result)| result.is_none());
+        if record.is_some() || effect.is_some() {
             sys::resume(tid, Until::Boundary, std::mem::take(&mut signal)).doing(TRACING)?;
             let event = self.world.next_event(tid)?;
             if event != Event::Boundary {
@@ -361,7 +442,11 @@ impl Scheduler {
             let Ok(registers) = sys::registers(tid) else {
                 return self.world.next_event(tid).map(Stop::Event);
             };
-            self.world.thread(tid).effect = Some((effect, Some(registers.rax.cast_signed())));
+            let result = Some(registers.rax.cast_signed());
+            self.world.thread(tid).effect = effect.map(|(effect, _)| (effect, result));
+            if let Some(record) = record {
+                self.world.trace.append(trace::Record { result, ..record }).doing("writing the trace")?;
+            }
         }
         let surveyed = survey.map(|patience| self.slow_points.survey(&mut self.world, tid, patience));
         let stop = if let Some(event) = surveyed.transpose()?.flatten() {
@@ -398,14 +483,14 @@ impl Scheduler {
             return Ok(0);
         }
         let mut information = sys::signal_information(tid)?;
-        if signal == libc::SIGSEGV && information[2] == libc::SI_KERNEL {
-            let now_ns = self.world.now_ns;
-            if exec::emulate_instruction(
-                tid,
-                self.world.machine_of(tid).clock.read(Scale::Monotonic, now_ns),
-            )? {
-                return Ok(0);
-            }
+        let is_fault = signal == libc::SIGSEGV && information[2] == libc::SI_KERNEL;
+        let trapped = if is_fault { exec::emulate_instruction(&mut self.world, tid)? } else { None };
+        // How often a program executes `cpuid` depends on the real processor.
+        if trapped != Some(Trapped::Cpuid) || !self.is_free(tid, 1) {
+            self.pass_time(tid);
+        }
+        if trapped.is_some() {
+            return Ok(0);
         }
         if signal == libc::SIGCHLD {
             // The child's CPU times.

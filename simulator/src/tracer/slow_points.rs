@@ -8,18 +8,22 @@
 //! each branch into code that no survey has seen, and the address at which it gives up, which is often in a long loop. Surveys begin at
 //! calls and at breakpoints, and so reach ever deeper.
 //!
+//! No choice depends on an address, so a program that is built again with a small change keeps most of its slow points.
+//!
 //! Everything here follows from the seed and the execution. Stalls are too short to miss a heartbeat: longer ones are pauses, which the
 //! harness injects and records. A kill or a pause may arrive during a stall.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use labrys_seed::{Rng, Seed};
+use labrys_seed::Seed;
 use rand::Rng as _;
 
 use super::clock::MILLISECOND;
 use super::instruction::{Instruction, Stepped, step};
+use super::memory::Memory;
+use super::random::Lots;
 use super::sys::{Event, Registers, Tid};
 use super::world::{FileId, World};
 use crate::Error;
@@ -44,7 +48,8 @@ const MOST_HITS: u32 = 600;
 /// A breakpoint with at most so many hits in its life is on a rare path, and usually stays.
 const FEW_HITS: u32 = 24;
 
-/// The steps of all surveys of a program. Each costs up to 50 µs on a virtual machine.
+/// The steps of all surveys of a program: with most seeds, and with one in eight. Each costs up to 50 µs on a virtual machine.
+const USUAL_STEPS: u32 = 15_000;
 const MOST_STEPS: u32 = 120_000;
 
 /// A survey gives up after so many known instructions in a row: the first one from a place, and a later one.
@@ -59,22 +64,17 @@ const LEAST_AGE_NS: i64 = 200 * MILLISECOND;
 
 /// Where a thread is. Many callers share a function of libc, so the depth of the stack is a part of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
-    address: u64,
-    stack_offset: u64,
-    /// The number of the call, or that of the hit since the last call.
-    number: u64,
+enum Place {
+    Call { number: u64, address: u64, stack_offset: u64 },
+    Breakpoint { hits_since_call: u32, address: u64, stack_offset: u64 },
+    LogLine { words: u64 },
 }
 
-impl Place {
-    fn new(registers: &Registers, number: u64) -> Place {
-        // The smallest stacks, those of Go, are aligned to 2 KiB.
-        Place { address: registers.rip, stack_offset: registers.rsp % 2048, number }
-    }
-}
+/// The smallest stacks, those of Go, are aligned to this.
+const STACK_BYTES: u64 = 2048;
 
-#[derive(Default)]
 struct Visits {
+    is_slow: bool,
     count: u32,
     last_ns: i64,
 }
@@ -84,43 +84,120 @@ struct Point {
     address: u64,
     hits: u32,
     until_ns: i64,
+    /// The number of earlier points in its slot.
+    generation: u64,
+}
+
+/// An instruction that can get a breakpoint.
+struct Candidate {
+    address: u64,
+    /// A hash of its code.
+    name: u64,
+    /// Its weight in the choice. What was discovered late is on a rarer path.
+    tickets: u32,
 }
 
 /// What is known about one executable, on all machines. Without randomized addresses, its code is at the same place in each process.
 struct Program {
-    random: Rng,
+    seed: Seed,
     places: BTreeMap<Place, Visits>,
+    /// The number of known sites of each system call.
+    sites: BTreeMap<u64, u64>,
     known: BTreeMap<u64, Instruction>,
-    /// The addresses for breakpoints, in order of discovery.
-    candidates: Vec<u64>,
+    candidates: Vec<Candidate>,
     points: [Point; 4],
-    steps: u32,
+    surveys: u32,
+    steps_left: u32,
 }
 
 impl Program {
-    fn add_candidate(&mut self, address: u64) {
-        if !self.candidates.contains(&address) {
-            self.candidates.push(address);
+    fn add_candidate(&mut self, tid: Tid, address: u64) {
+        if self.candidates.iter().all(|known| known.address != address) {
+            let mut name = self.seed.fork_index(Memory(tid).word(address).unwrap_or(0));
+            while self.candidates.iter().any(|known| known.name == name.0) {
+                name = name.fork("same code");
+            }
+            self.candidates.push(Candidate { address, name: name.0, tickets: self.surveys.isqrt() });
         }
     }
 
-    fn move_points(&mut self, now_ns: i64) {
+    /// Each candidate has lots of its own (rendezvous hashing), so the choice among some does not depend on the others.
+    fn move_points(&mut self, now_ns: i64, names: &mut Names) {
         for slot in 0..self.points.len() {
-            let Point { mut address, hits, until_ns } = self.points[slot];
+            let Point { mut address, hits, until_ns, generation } = self.points[slot];
             if now_ns < until_ns || self.candidates.is_empty() {
                 continue;
             }
-            if !((1..=FEW_HITS).contains(&hits) && self.random.random_ratio(3, 4)) {
-                // What was discovered late is on a rarer path.
-                let mut draw = || self.random.random_range(0..self.candidates.len());
-                address = self.candidates[draw().max(draw())];
+            let seed = self.seed.fork("point").fork_index(slot as u64).fork_index(generation);
+            let mut random = Lots(seed);
+            let life_ns = random.random_range(POINT_LIFE_NS / 2..POINT_LIFE_NS);
+            if !((1..=FEW_HITS).contains(&hits) && random.random_ratio(3, 4)) {
+                let best_lot = |it: &&Candidate| {
+                    (0..it.tickets).map(|ticket| seed.fork_index(it.name).fork_index(ticket.into())).max()
+                };
+                let chosen = self.candidates.iter().filter(|it| names.allows(it.name)).max_by_key(best_lot);
+                names.used.extend(chosen.map(|it| it.name));
+                address = chosen.map_or(0, |it| it.address);
                 if self.points.iter().any(|other| other.address == address) {
                     address = 0;
                 }
             }
-            let life_ns = self.random.random_range(POINT_LIFE_NS / 2..POINT_LIFE_NS);
-            self.points[slot] = Point { address, hits: 0, until_ns: now_ns + life_ns };
+            self.points[slot] =
+                Point { address, hits: 0, until_ns: now_ns + life_ns, generation: generation + 1 };
         }
+    }
+
+    fn visits_of(&mut self, place: Place) -> &mut Visits {
+        self.places.entry(place).or_insert_with(|| {
+            let is_chosen = |lot: Seed| lot.0.is_multiple_of(SITE_ONE_IN);
+            let is_slow = match place {
+                Place::Call { number, .. } => {
+                    let sites = self.sites.entry(number).or_default();
+                    *sites += 1;
+                    is_chosen(self.seed.fork_index(number).fork_index(*sites))
+                }
+                Place::LogLine { words } => is_chosen(self.seed.fork_index(words)),
+                Place::Breakpoint { .. } => true,
+            };
+            Visits { is_slow, count: 0, last_ns: 0 }
+        })
+    }
+}
+
+/// The names of log lines and candidates.
+pub struct Names {
+    /// See [`Config::slow_points`](crate::Config::slow_points).
+    allowed: Option<BTreeSet<u64>>,
+    /// See [`Summary::slow_points`](crate::Summary::slow_points).
+    pub used: BTreeSet<u64>,
+}
+
+impl Names {
+    fn allows(&self, name: u64) -> bool {
+        self.allowed.as_ref().is_none_or(|allowed| allowed.contains(&name))
+    }
+}
+
+/// The programs of the nodes.
+struct Programs {
+    seed: Seed,
+    steps: u32,
+    by_file: BTreeMap<FileId, Program>,
+}
+
+impl Programs {
+    fn of(&mut self, world: &World, tid: Tid) -> &mut Program {
+        let process = &world.processes[&world.threads[&tid].process];
+        self.by_file.entry(process.program).or_insert_with(|| Program {
+            seed: self.seed.fork(&world.costs[process.account].0),
+            places: BTreeMap::new(),
+            sites: BTreeMap::new(),
+            known: BTreeMap::new(),
+            candidates: Vec::new(),
+            points: Default::default(),
+            surveys: 0,
+            steps_left: self.steps,
+        })
     }
 }
 
@@ -133,39 +210,26 @@ pub struct Visit {
 }
 
 pub struct SlowPoints {
-    seed: Seed,
+    pub names: Names,
     has_slow_calls: bool,
     has_breakpoints: bool,
-    programs: BTreeMap<FileId, Program>,
+    programs: Programs,
     /// For each machine, the true time by which it will have earned the stalls that it has had.
     earned_at_ns: BTreeMap<Ipv4Addr, i64>,
 }
 
 impl SlowPoints {
-    pub fn new(seed: Seed) -> SlowPoints {
+    pub fn new(seed: Seed, allowed: Option<BTreeSet<u64>>) -> SlowPoints {
         // Some bugs need a node that is fast, and each kind of place leaves less time for the other.
         let kinds = seed.fork("kinds").rng().random_range(0..8);
+        let steps = if kinds == 7 { MOST_STEPS } else { USUAL_STEPS };
         SlowPoints {
-            seed,
+            names: Names { allowed, used: BTreeSet::new() },
             has_slow_calls: (1..5).contains(&kinds),
             has_breakpoints: kinds >= 3,
-            programs: BTreeMap::new(),
+            programs: Programs { seed, steps, by_file: BTreeMap::new() },
             earned_at_ns: BTreeMap::new(),
         }
-    }
-
-    fn program_of(&mut self, world: &World, tid: Tid) -> &mut Program {
-        let seed = self.seed.fork_index(self.programs.len() as u64);
-        self.programs.entry(world.processes[&world.threads[&tid].process].program).or_insert_with(|| {
-            Program {
-                random: seed.rng(),
-                places: BTreeMap::new(),
-                known: BTreeMap::new(),
-                candidates: Vec::new(),
-                points: Default::default(),
-                steps: 0,
-            }
-        })
     }
 
     /// Returns whether a thread gets breakpoints: it belongs to a node, and another thread may share its memory.
@@ -188,8 +252,8 @@ impl SlowPoints {
         if !self.may_break(world, tid) {
             return [0; 4];
         }
-        let program = self.program_of(world, tid);
-        program.move_points(world.now_ns);
+        let program = self.programs.of(world, tid);
+        program.move_points(world.now_ns, &mut self.names);
         program.points.map(|point| if point.hits < MOST_HITS { point.address } else { 0 })
     }
 
@@ -198,36 +262,63 @@ impl SlowPoints {
         if !world.is_on_node(tid) {
             return Visit::default();
         }
-        let place = Place::new(registers, registers.orig_rax);
-        let lot = self.seed.fork_index(place.address).fork_index(place.stack_offset).fork_index(place.number);
-        let mut visit =
-            self.visit(world, tid, place, self.has_slow_calls && lot.0.is_multiple_of(SITE_ONE_IN));
+        let place = Place::Call {
+            number: registers.orig_rax,
+            address: registers.rip,
+            stack_offset: registers.rsp % STACK_BYTES,
+        };
+        let mut visit = self.visit(world, tid, place);
         if !self.may_break(world, tid) || registers.orig_rax == libc::SYS_clone as u64 {
             visit.survey = None;
         }
         visit
     }
 
-    /// Decides what happens to a thread that has hit one of the [`breakpoints`](SlowPoints::breakpoints).
-    pub fn at_breakpoint(&mut self, world: &mut World, tid: Tid, registers: &Registers) -> Visit {
-        let points = &mut self.program_of(world, tid).points;
-        points.iter_mut().filter(|point| point.address == registers.rip).for_each(|point| point.hits += 1);
-        let place = Place::new(registers, world.thread(tid).since_call.hits.into());
-        self.visit(world, tid, place, true)
+    /// Returns how long a thread stalls before it writes a line of a log, if it does.
+    pub fn at_log_line(&mut self, world: &mut World, tid: Tid, words: u64) -> Option<i64> {
+        if !world.is_on_node(tid) || world.origin_ns.is_none() || !self.names.allows(words) {
+            return None;
+        }
+        let stall_ns = self.visit(world, tid, Place::LogLine { words }).stall_ns?;
+        self.names.used.insert(words);
+        Some(stall_ns)
     }
 
-    fn visit(&mut self, world: &mut World, tid: Tid, place: Place, is_slow: bool) -> Visit {
-        let (now_ns, may_break) = (world.now_ns, self.may_break(world, tid));
-        let program = self.program_of(world, tid);
-        let visits = program.places.entry(place).or_default();
+    /// Decides what happens to a thread that has hit one of the [`breakpoints`](SlowPoints::breakpoints).
+    pub fn at_breakpoint(&mut self, world: &mut World, tid: Tid, registers: &Registers) -> Visit {
+        let points = &mut self.programs.of(world, tid).points;
+        points.iter_mut().filter(|point| point.address == registers.rip).for_each(|point| point.hits += 1);
+        let hits_since_call = world.thread(tid).since_call.hits;
+        self.visit(
+            world,
+            tid,
+            Place::Breakpoint {
+                hits_since_call,
+                address: registers.rip,
+                stack_offset: registers.rsp % STACK_BYTES,
+            },
+        )
+    }
+
+    fn visit(&mut self, world: &mut World, tid: Tid, place: Place) -> Visit {
+        let now_ns = world.now_ns;
+        let may_break = self.may_break(world, tid);
+        let program = self.programs.of(world, tid);
+        let has_steps = program.steps_left > 0;
+        let visits = program.visits_of(place);
         let absence_ns = now_ns - std::mem::replace(&mut visits.last_ns, now_ns);
         visits.count += u32::from(may_break);
-        let is_surveyed =
-            program.steps < MOST_STEPS && (visits.count <= SURVEYED_VISITS || visits.count.is_power_of_two());
+        let is_surveyed = has_steps && (visits.count <= SURVEYED_VISITS || visits.count.is_power_of_two());
         let survey = is_surveyed.then_some(if visits.count == 1 { FIRST_PATIENCE } else { LATER_PATIENCE });
 
         let thread = world.thread(tid);
-        let random = &mut thread.random.schedule;
+        let (is_slow, occasion) = match place {
+            Place::Call { .. } => (visits.is_slow && self.has_slow_calls, 0),
+            Place::LogLine { words } => (visits.is_slow && self.has_slow_calls, words),
+            Place::Breakpoint { hits_since_call, .. } => (true, hits_since_call.into()),
+        };
+        program.surveys += u32::from(may_break && is_surveyed && matches!(place, Place::Call { .. }));
+        let mut random = thread.random.beside(occasion);
         let earned_at_ns = self.earned_at_ns.entry(thread.machine).or_default();
         let stalls = is_slow
             && random.random_range(0..PLACE_INTERVAL_NS) < absence_ns.min(PLACE_INTERVAL_NS / 2)
@@ -241,13 +332,14 @@ impl SlowPoints {
 
     /// Steps a thread, and notes addresses for breakpoints. Returns its next event, if that comes before the survey ends.
     pub fn survey(&mut self, world: &mut World, tid: Tid, patience: u32) -> Result<Option<Event>, Error> {
-        let program = self.program_of(world, tid);
+        let program = self.programs.of(world, tid);
         let Ok(Registers { rip: mut address, .. }) = super::sys::registers(tid) else { return Ok(None) };
         let (mut known_in_a_row, mut follows_atomic) = (0, false);
-        while program.steps < MOST_STEPS {
+        while program.steps_left > 0 {
             let is_new = !program.known.contains_key(&address);
             let instruction = *program.known.entry(address).or_insert_with(|| Instruction::at(tid, address));
             if !instruction.can_be_stepped() {
+                world.thread(tid).since_call.survey = Some(patience);
                 break;
             }
             let is_new_path = is_new && known_in_a_row >= 50;
@@ -255,14 +347,14 @@ impl SlowPoints {
                 || is_new_path
                 || known_in_a_row == patience
             {
-                program.add_candidate(address);
+                program.add_candidate(tid, address);
             }
             if known_in_a_row == patience {
                 break;
             }
             known_in_a_row = if is_new { 0 } else { known_in_a_row + 1 };
             follows_atomic = instruction == Instruction::Atomic;
-            program.steps += 1;
+            program.steps_left -= 1;
             match step(world, tid, address)? {
                 Stepped::To(registers) => address = registers.rip,
                 Stepped::Stopped(event) => return Ok(Some(event)),

@@ -135,12 +135,12 @@ pub fn resume(tid: Tid, until: Until, signal: c_int) -> Result<()> {
     request(how as c_uint, tid, 0, signal as u64)
 }
 
-/// Returns the next event of any thread. Without `blocks`, returns `None` if there is none. A [tick](start_ticks) gives `EINTR`.
-pub fn wait(blocks: bool) -> Result<Option<(Tid, Event)>> {
+/// Returns the next event of the thread `only`, or of any. Without `blocks`, returns `None` if there is none. A [tick](start_ticks) gives `EINTR`.
+pub fn wait(only: Option<Tid>, blocks: bool) -> Result<Option<(Tid, Event)>> {
     let mut status = 0;
     let flags = if blocks { libc::__WALL } else { libc::__WALL | libc::WNOHANG };
     // SAFETY: `status` outlives the call.
-    let tid = checked(unsafe { libc::waitpid(-1, &raw mut status, flags) }.into())? as Tid;
+    let tid = checked(unsafe { libc::waitpid(only.unwrap_or(-1), &raw mut status, flags) }.into())? as Tid;
     let event = if libc::WIFEXITED(status) {
         Event::Ended(libc::WEXITSTATUS(status) as u8)
     } else if libc::WIFSIGNALED(status) {
@@ -512,4 +512,23 @@ pub fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
     // SAFETY: every x86-64 processor has the instruction.
     let result = unsafe { std::arch::x86_64::__cpuid_count(leaf, subleaf) };
     [result.eax, result.ebx, result.ecx, result.edx]
+}
+
+/// The operation of arch_prctl(2) that allows `cpuid`, or makes it fault.
+pub const ARCH_SET_CPUID: u64 = 0x1012;
+
+/// Makes `cpuid` fault in this process. Fails if the processor cannot.
+pub fn trap_cpuid() -> Result<()> {
+    // SAFETY: the call touches no memory.
+    checked(unsafe { libc::syscall(libc::SYS_arch_prctl, ARCH_SET_CPUID, 0) }).map(drop)
+}
+
+/// Returns the real CPU time of a process, to the nanosecond.
+pub fn cpu_time(process: Tid) -> Result<Duration> {
+    // As clock_getcpuclockid(3) computes it.
+    let clock = !process << 3 | 2;
+    let mut time = libc::timespec::zeroed();
+    // SAFETY: `time` outlives the call.
+    checked(unsafe { libc::clock_gettime(clock, &raw mut time) }.into())?;
+    Ok(Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32))
 }

@@ -5,7 +5,8 @@
 //! never end. The thread is stepped to a fixed point of the cycle, and waits there. A tight loop also gets a breakpoint, so that the next
 //! spin in it costs no real time. If there is no spin, the thread goes on as if nothing had happened.
 //!
-//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is suspended wherever it is. That may not replay, and is
+//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is *metered* from then on: it is interrupted
+//! wherever it is, and rests in proportion to the CPU time that it has used. That may not replay, and is
 //! reported as [missing](crate::Summary::missing).
 
 use std::collections::BTreeMap;
@@ -26,6 +27,13 @@ const WATCHING: &str = "watching a thread";
 /// The interval of the ticks. They interrupt the supervisor's own calls, so they are fast only while a thread computes.
 pub const TICK: Duration = Duration::from_secs(1);
 const FAST_TICK: Duration = Duration::from_millis(10);
+
+/// A metered thread computes for this long at a time, as on a machine that is so many times slower.
+const METERED_TICK: Duration = Duration::from_millis(1);
+const METERED_SLOWNESS: u32 = 4;
+
+/// Once a thread is metered, the run does not replay anyway, so the limit is divided by this for the other threads of nodes.
+const LATER_LIMIT_DIVISOR: u32 = 10;
 
 /// How long a thread computes before it is first examined, unless it has spun before.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -59,6 +67,7 @@ pub struct Watchdog {
     spin_points: BTreeMap<FileId, Vec<u64>>,
     /// The supervisor's CPU time and the real time when SIGTERM or SIGINT came.
     interrupted_at: Option<(Duration, Duration)>,
+    has_metered: bool,
 }
 
 impl Watchdog {
@@ -102,6 +111,9 @@ impl Watchdog {
 
     /// Waits until a thread that has been resumed stops, or has to rest.
     pub fn await_stop(&mut self, world: &mut World, tid: Tid) -> Result<Stop, Error> {
+        if world.thread(tid).watch.is_metered {
+            return await_metered(world, tid);
+        }
         let mut is_ticking_fast = world.thread(tid).watch.is_suspect;
         let mut patience = if is_ticking_fast { FAST_TICK } else { PATIENCE };
         if is_ticking_fast {
@@ -141,7 +153,8 @@ impl Watchdog {
         if computed > GRACE && (self.interrupted_at.is_some() || sys::take_interrupt()) {
             return Err(Error::Interrupted);
         }
-        let has_overrun = has_overrun(world, tid, cpu_time);
+        let divisor = if self.has_metered && world.is_on_node(tid) { LATER_LIMIT_DIVISOR } else { 1 };
+        let has_overrun = has_overrun(world, tid, cpu_time, world.spin_limit / divisor);
         if computed < *patience && !has_overrun {
             return Ok(None);
         }
@@ -153,7 +166,12 @@ impl Watchdog {
             return Ok(Some(stop));
         }
         if has_overrun {
-            return Ok(Some(suspend(world, tid)));
+            self.has_metered = true;
+            world.thread(tid).watch.is_metered = true;
+            world
+                .missing
+                .insert("an exact measure of long computations, so the run may not replay".to_owned());
+            return Ok(Some(Stop::Rest(MILLISECOND)));
         }
         resume(tid).map(|()| None)
     }
@@ -186,24 +204,34 @@ fn take_stray_stop(world: &mut World, tid: Tid) -> bool {
     std::mem::take(&mut world.thread(tid).watch.has_stray_stop) && !world.page.has_hold()
 }
 
-fn has_overrun(world: &mut World, tid: Tid, cpu_time: Duration) -> bool {
-    let (now_ns, limit) = (world.now_ns, world.spin_limit);
+fn has_overrun(world: &mut World, tid: Tid, cpu_time: Duration, limit: Duration) -> bool {
+    let now_ns = world.now_ns;
     let start = &mut world.thread(tid).watch.start;
     start.take_if(|(since_ns, _)| Duration::from_nanos(now_ns.abs_diff(*since_ns)) > limit / OVERRUN_RATIO);
     let (_, at_start) = *start.get_or_insert((now_ns, cpu_time));
     cpu_time.saturating_sub(at_start) >= limit
 }
 
-/// Each suspension is much longer than the last, because each costs the whole limit in real time.
-fn suspend(world: &mut World, tid: Tid) -> Stop {
-    let seconds = world.spin_limit.as_secs();
-    world.missing.insert(format!(
-        "a measure of computing time (a thread computed for {seconds} s, and was suspended)"
-    ));
-    let watch = &mut world.thread(tid).watch;
-    watch.start = None;
-    watch.suspensions += 1;
-    Stop::Rest((100 * MILLISECOND) << (5 * (watch.suspensions - 1)).min(15))
+/// Like [`Watchdog::await_stop`], for a metered thread.
+fn await_metered(world: &mut World, tid: Tid) -> Result<Stop, Error> {
+    // No other thread of the process runs. The time is unknown only if the process has ended.
+    let process = world.thread(tid).process;
+    let cpu_time = || sys::cpu_time(process).unwrap_or_default();
+    let began = cpu_time();
+    let mut asleep_since = None;
+    sys::start_ticks(METERED_TICK).doing(WATCHING)?;
+    let stop = loop {
+        match world.next_event_or_tick(tid, &mut asleep_since)? {
+            Some(Event::Signal(libc::SIGSTOP)) if take_stray_stop(world, tid) => resume(tid)?,
+            Some(event) => break Stop::Event(event),
+            None if cpu_time() < began + METERED_TICK / 2 => {}
+            None => {
+                let rest = cpu_time().saturating_sub(began) * METERED_SLOWNESS;
+                break interrupt(world, tid)?.map_or(Stop::Rest(rest.as_nanos() as i64), Stop::Event);
+            }
+        }
+    };
+    sys::start_ticks(TICK).doing(WATCHING).map(|()| stop)
 }
 
 /// Stops a running thread. Returns its next event, if it has reached that first.

@@ -19,12 +19,14 @@ use super::clock::{Clock, Deadline, Scale};
 use super::devices::Devices;
 use super::memory::Memory;
 use super::network::Network;
+use super::processor::Processor;
+use super::random::Streams;
 use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::probe::{Branch, Effect, Probes};
-use crate::{Config, Error, trace};
+use crate::{Config, Cost, Error, trace};
 
 /// The unit of times in `/proc`.
 pub const TICKS_PER_SECOND: u64 = 100;
@@ -33,24 +35,6 @@ pub struct Machine {
     pub clock: Clock,
     /// Decides how long its syncs take.
     pub disk: Rng,
-}
-
-/// The random numbers of a thread. What other threads draw does not change them.
-pub struct Streams {
-    /// Derived from the thread's creator, and from how many threads that had created before.
-    lineage: Seed,
-    children: u64,
-    /// Decides when the thread runs, and when it stalls.
-    pub schedule: Rng,
-    /// What it gets from `getrandom` and `/dev/urandom`.
-    pub bytes: Rng,
-}
-
-impl Streams {
-    fn new(seed: Seed, lineage: Seed, children: u64) -> Streams {
-        let own = seed.fork("thread").fork_index(lineage.0);
-        Streams { lineage, children, schedule: own.fork("schedule").rng(), bytes: own.fork("bytes").rng() }
-    }
 }
 
 /// The real device and inode numbers of a file.
@@ -76,6 +60,11 @@ pub struct Process {
     pub cpu_ns: i64,
     /// Its executable.
     pub program: FileId,
+    /// Its position in [`World::costs`].
+    pub account: usize,
+    pub has_had_threads: bool,
+    /// For a program in Go: how many of the next [naps](Wait::is_nap) are not stretched.
+    pub exact_naps: Option<u32>,
     /// Whether it runs the program of its parent, and so may share memory with that.
     pub is_fork: bool,
     /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when the supervisor last looked.
@@ -131,6 +120,10 @@ pub struct Thread {
     pub may_have_signal: bool,
     /// How many times in a row it has polled in vain or yielded.
     pub idle_calls: u32,
+    /// The weight of the stops that have taken no time since it last waited in a call.
+    pub free_stops: u32,
+    /// The record of the call that the kernel is about to carry out, which still lacks the result.
+    pub passed: Option<trace::Record>,
     pub random: Streams,
     /// Of the threads that are ready, the one with the least rank runs. It draws a new rank for each turn.
     pub rank: u32,
@@ -154,6 +147,8 @@ pub struct SinceCall {
     pub spins: u32,
     /// Its states at the breakpoints in spin loops.
     pub states: Vec<u64>,
+    /// The patience of a survey that has stopped at a call. It goes on if that is no [`Role::Step`].
+    pub survey: Option<u32>,
 }
 
 /// What the [watchdog](super::watchdog) knows about a thread.
@@ -161,8 +156,8 @@ pub struct SinceCall {
 pub struct Watch {
     /// The true time and the thread's CPU time at the tick from which the watchdog measures.
     pub start: Option<(i64, Duration)>,
-    /// The number of times that it was suspended since it last waited in a call.
-    pub suspensions: u32,
+    /// Whether it has exceeded the limit, so that its computing takes virtual time.
+    pub is_metered: bool,
     /// Whether it has spun in a loop that cannot have a breakpoint.
     pub is_suspect: bool,
     /// Whether a SIGSTOP of the watchdog is pending.
@@ -180,9 +175,21 @@ pub enum State {
     Exited,
 }
 
+/// What a call means for the schedule.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// It takes time, and another thread may run first.
+    Step,
+    /// It writes a line of a log, whose first words have this hash. It takes no time and draws nothing, but may be a slow point.
+    LogLine(u64),
+    /// No node can notice it, such as a lookup in a search path. It takes no time, draws nothing and is not traced.
+    Aside,
+}
+
 /// A call that has not been carried out yet. Its emulation is tried again whenever the thread is woken.
 pub struct Pending {
     pub registers: Registers,
+    pub role: Role,
     pub is_first_attempt: bool,
     /// When it times out. Computed in the first attempt.
     pub deadline: Option<Deadline>,
@@ -198,9 +205,10 @@ pub struct Pending {
 }
 
 impl Pending {
-    pub fn new(registers: Registers) -> Pending {
+    pub fn new(registers: Registers, role: Role) -> Pending {
         Pending {
             registers,
+            role,
             is_first_attempt: true,
             deadline: None,
             futex: Queued::No,
@@ -241,6 +249,8 @@ pub struct Wait {
     pub descriptors: Vec<(OwnedFd, PollFlags)>,
     /// Whether the end of any process wakes it.
     pub for_child: bool,
+    /// Whether it is a stretched sleep of Go's monitor thread, which [`World::end_naps`] ends.
+    pub is_nap: bool,
 }
 
 pub struct World {
@@ -249,6 +259,9 @@ pub struct World {
     /// The wall time at the start.
     pub epoch_ns: i64,
     pub processors: u32,
+    pub processor: Processor,
+    /// See [`Summary::costs`](crate::Summary::costs).
+    pub costs: Vec<(String, Cost)>,
     pub timers: BTreeMap<TimerId, Timer>,
     pub threads: BTreeMap<Tid, Thread>,
     pub processes: BTreeMap<Tid, Process>,
@@ -289,6 +302,8 @@ pub struct World {
     ended: BTreeMap<Tid, u8>,
     /// New threads whose first stop was reported before their creation.
     newborn: BTreeSet<Tid>,
+    /// Whether the last wait for a thread has ended without an event.
+    has_waited_in_vain: bool,
     /// See [`Config::spin_limit`].
     pub spin_limit: Duration,
 }
@@ -304,6 +319,8 @@ impl World {
             now_ns: 0,
             epoch_ns: date.as_nanos().try_into().doing("reading the date")?,
             processors: processors(config),
+            processor: Processor::take_over(),
+            costs: Vec::new(),
             timers: BTreeMap::new(),
             threads: BTreeMap::new(),
             processes: BTreeMap::new(),
@@ -330,6 +347,7 @@ impl World {
             seed: config.seed,
             ended: BTreeMap::new(),
             newborn: BTreeSet::new(),
+            has_waited_in_vain: false,
             spin_limit: config.spin_limit,
         };
         world.network.machines.extend(config.addresses.iter().map(|&address| (address, machine)));
@@ -340,6 +358,9 @@ impl World {
             is_stopped: false,
             cpu_ns: 0,
             program,
+            account: 0,
+            has_had_threads: false,
+            exact_naps: None,
             is_fork: false,
             had_io_signal: None,
             signal_files: BTreeMap::new(),
@@ -371,7 +392,7 @@ impl World {
             machine.disk = disk_stream(address, branch.seed);
         }
         for thread in self.threads.values_mut() {
-            thread.random = Streams::new(branch.seed, thread.random.lineage, thread.random.children);
+            thread.random.reseed(branch.seed);
             thread.rank = thread.random.schedule.random();
         }
     }
@@ -425,6 +446,29 @@ impl World {
         }
     }
 
+    /// Books the further costs of a process to the program that it has just executed.
+    pub fn open_account(&mut self, tid: Tid, program: &Path) {
+        let side = if self.is_on_node(tid) { " on nodes" } else { "" };
+        let name = format!("{}{side}", program.file_name().unwrap_or_default().display());
+        let account = self.costs.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
+            self.costs.push((name, Cost::default()));
+            self.costs.len() - 1
+        });
+        self.process_of(tid).account = account;
+        self.costs[account].1.starts += 1;
+    }
+
+    /// Wakes Go's monitor thread, because another thread of its process is stuck. It takes two looks to hand on that thread's work.
+    pub fn end_naps(&mut self, stuck: Tid) {
+        let Some(exact_naps) = &mut self.process_of(stuck).exact_naps else { return };
+        *exact_naps = 2;
+        for tid in self.threads_of(self.threads[&stuck].process) {
+            if matches!(self.threads[&tid].state, State::Blocked(Wait { is_nap: true, .. })) {
+                self.wake(tid);
+            }
+        }
+    }
+
     /// Returns a thread's name for messages.
     pub fn describe(&self, tid: Tid) -> String {
         let Some(thread) = self.threads.get(&tid) else { return format!("thread {tid}") };
@@ -435,15 +479,16 @@ impl World {
     /// Takes on the thread or process that `parent` has just created.
     pub fn adopt(&mut self, parent: Tid, child: Tid) -> Result<(), Error> {
         let Thread { mut process, machine, ref mut random, .. } = *self.thread(parent);
-        random.children += 1;
-        let lineage = random.lineage.fork_index(random.children);
+        let lineage = random.next_child();
         let is_thread = sys::kill(process, Some(child), 0).is_ok();
+        self.process_of(parent).has_had_threads |= is_thread;
         if !is_thread {
             let inherited = &self.processes[&process];
             let new = Process {
                 pidfd: pidfd_of(child)?,
                 is_stopped: false,
                 cpu_ns: 0,
+                has_had_threads: false,
                 is_fork: true,
                 had_io_signal: None,
                 signal_files: inherited.signal_files.clone(),
@@ -459,7 +504,7 @@ impl World {
     fn add_thread(&mut self, tid: Tid, process: Tid, machine: Ipv4Addr, lineage: Seed) -> Result<(), Error> {
         let may_have_signal =
             tid != process && self.threads.get(&process).is_some_and(|first| first.may_have_signal);
-        let mut random = Streams::new(self.seed, lineage, 0);
+        let mut random = Streams::new(self.seed, lineage);
         let thread = Thread {
             process,
             machine,
@@ -467,6 +512,8 @@ impl World {
             call: None,
             may_have_signal,
             idle_calls: 0,
+            free_stops: 0,
+            passed: None,
             rank: random.schedule.random(),
             random,
             breakpoints: Breakpoints::default(),
@@ -565,7 +612,16 @@ impl World {
             if let Some(&code) = self.ended.get(&tid) {
                 return Ok(Some(Event::Ended(code)));
             }
-            match sys::wait(true) {
+            // Waiting for one thread is much faster. But the end of a first thread is reported only once the others have been reaped.
+            let is_first_of_many = self.processes.get(&tid).is_some_and(|process| process.has_had_threads);
+            let only = (!is_first_of_many && !self.has_waited_in_vain).then_some(tid);
+            let waited = sys::wait(only, true);
+            self.has_waited_in_vain = match waited {
+                Ok(Some((from, _))) => only.is_none() && from != tid,
+                Ok(None) | Err(_) => true,
+            };
+            match waited {
+                Err(Errno::CHILD) if only.is_some() => {}
                 Ok(Some((from, Event::Ended(code)))) => self.note_end(from, code),
                 // A thread that executes a program takes the ID of its process.
                 Ok(Some((from, event))) if from == tid || event == Event::Executed => return Ok(Some(event)),
@@ -643,7 +699,7 @@ impl World {
             dying = self.live_threads().into_iter().find(is_killed).map(|(process, _)| process);
         }
         // Reap the orphans now, so that no program sees one at a time that depends on the kernel.
-        while let Ok(Some((tid, Event::Ended(code)))) = sys::wait(false) {
+        while let Ok(Some((tid, Event::Ended(code)))) = sys::wait(None, false) {
             self.note_end(tid, code);
         }
         self.timers.retain(|id, _| match id {

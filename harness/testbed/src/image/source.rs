@@ -33,7 +33,9 @@ impl Source {
         let file = ARCHIVES.iter().find_map(|format| reference.strip_prefix(format)?.strip_prefix(':'));
         let is_archive = [".tar", ".tar.gz", ".tgz"].iter().any(|ending| reference.ends_with(ending));
         if let Some(file) = file.or(is_archive.then_some(reference)) {
-            return Ok(Source::Archive(std::path::absolute(directory.join(file))?));
+            return Ok(Source::Archive(labrys_simulator::places::real_path(&std::path::absolute(
+                directory.join(file),
+            )?)));
         }
         let in_registry = reference.strip_prefix("docker://");
         let name = in_registry.unwrap_or(reference);

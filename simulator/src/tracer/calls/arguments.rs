@@ -41,6 +41,7 @@ macro_rules! emulations {
         {
             fn run(self, call: &mut Call<'_>) -> Outcome {
                 let _registers = call.registers();
+                call.hash_arguments(&[$($position),*]);
                 self(call, $($argument::from_register(_registers[$position])),*)
             }
         }

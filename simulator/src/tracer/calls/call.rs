@@ -8,13 +8,15 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{AtFlags, FileType, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, makedev, statx};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
+use syscalls::Sysno;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::files::Files;
 use crate::Error;
 use crate::error::Doing;
 use crate::tracer::clock::{Deadline, MILLISECOND, Scale};
 use crate::tracer::memory::{Address, Memory, Pointer};
-use crate::tracer::sys::{self, Event, Registers, Tid, Until};
+use crate::tracer::sys::{self, Event, Plain, Registers, Tid, Until};
 use crate::tracer::world::{Pending, Process, State, Wait, World};
 
 const EMULATING: &str = "emulating a system call";
@@ -161,7 +163,7 @@ pub struct Call<'c> {
     pub machine: Ipv4Addr,
     pub memory: Memory,
     pub pending: Pending,
-    /// For the trace: a hash of the bytes that the call writes.
+    /// For the trace: see [`Record::data`](crate::trace::Record::data).
     pub data_hash: u64,
     /// Whether the thread has moved from the call's entry to its exit.
     has_executed: bool,
@@ -187,6 +189,33 @@ impl<'c> Call<'c> {
     pub fn registers(&self) -> [u64; 6] {
         let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = self.pending.registers;
         [rdi, rsi, rdx, r10, r8, r9]
+    }
+
+    pub fn known(&self) -> Option<Sysno> {
+        usize::try_from(self.pending.registers.orig_rax).ok().and_then(Sysno::new)
+    }
+
+    /// Adds bytes to the call's record in the trace.
+    pub fn hash(&mut self, bytes: &[u8]) {
+        self.data_hash = xxh3_64_with_seed(bytes, self.data_hash);
+    }
+
+    /// Adds the arguments at the `declared` positions to the record. Addresses are left out, since they depend on the kernel.
+    pub fn hash_arguments(&mut self, declared: &[usize]) {
+        const LOWEST_ADDRESS: u64 = 1 << 21;
+        let positions = match self.known() {
+            // Most operations leave the later registers unset.
+            Some(Sysno::fcntl | Sysno::ioctl | Sysno::open) => &[0, 1][..],
+            Some(Sysno::futex | Sysno::openat | Sysno::semctl) => &[0, 1, 2],
+            // Their emulations need no offset or length.
+            Some(Sysno::pwrite64 | Sysno::pwritev | Sysno::fallocate) => &[0, 1, 2, 3],
+            Some(Sysno::ftruncate | Sysno::truncate) => &[0, 1],
+            _ => declared,
+        };
+        let registers = self.registers();
+        positions
+            .iter()
+            .for_each(|&position| self.hash(&registers[position].min(LOWEST_ADDRESS).to_le_bytes()));
     }
 
     /// Returns the address of a few hundred free bytes: below the red zone, the stack is not in use.
@@ -230,7 +259,10 @@ impl<'c> Call<'c> {
     }
 
     pub fn descriptor(&mut self, descriptor: i32) -> Result<Descriptor, Failure> {
-        Ok(Descriptor::new(self.copy_of(descriptor)?)?)
+        match self.files.take_descriptor(descriptor) {
+            Some(kept) => Ok(kept),
+            None => Ok(Descriptor::new(self.copy_of(descriptor)?)?),
+        }
     }
 
     /// Lets the kernel carry out the call, and returns its result. This can be done once in an attempt.
@@ -259,7 +291,9 @@ impl<'c> Call<'c> {
             r9,
             ..self.pending.registers
         };
-        sys::set_registers(self.tid, registers).doing(EMULATING)?;
+        if registers.as_bytes() != self.pending.registers.as_bytes() {
+            sys::set_registers(self.tid, registers).doing(EMULATING)?;
+        }
         sys::resume(self.tid, Until::Boundary, 0).doing(EMULATING)?;
         let event = self.world.next_event(self.tid)?;
         if event != Event::Boundary {
@@ -303,7 +337,7 @@ impl<'c> Call<'c> {
 
     /// Waits for the call's timeout or for one of the descriptors.
     pub fn block(&self, descriptors: Vec<(OwnedFd, PollFlags)>) -> Outcome {
-        Ok(Step::Block(Wait { deadline: self.pending.deadline, descriptors, for_child: false }))
+        Ok(Step::Block(Wait { deadline: self.pending.deadline, descriptors, ..Wait::default() }))
     }
 
     /// Tries the call again soon, unless a signal interrupts it.
@@ -373,7 +407,7 @@ impl<'c> Call<'c> {
                 }
                 self.pending.is_first_attempt = false;
                 let thread = self.world.thread(self.tid);
-                thread.watch.suspensions = 0;
+                thread.free_stops = 0;
                 (thread.state, thread.call) = (State::Blocked(wait), Some(self.pending));
                 Ok(false)
             }

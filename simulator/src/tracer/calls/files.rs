@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::mem::offset_of;
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
 use rustix::fs::{FileType, Mode, OFlags, Timespec, fstatfs, makedev};
@@ -16,35 +16,92 @@ use super::stamps::{Stamps, timespec};
 use super::{interfaces, requests};
 use crate::control::PREFIX;
 use crate::device::Notice;
+use crate::places;
 use crate::tracer::clock::{MICROSECOND, SECOND, Scale};
 use crate::tracer::memory::{Address, Buffer, Pointer};
+use crate::tracer::sandbox::REPLACED;
 use crate::tracer::sys::{self, Readable};
 use crate::tracer::world::Wait;
 
-/// The virtual numbers of the files that programs have seen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum FileSystem {
+    /// One of the real machine, which is read-only.
+    Machine,
+    /// One of the replaced directories.
+    Memory,
+    Proc,
+    Other,
+}
+
+/// What is known about the files that programs have seen.
 pub struct Files {
     pub stamps: Stamps,
     devices: BTreeMap<u64, u64>,
-    inodes: BTreeMap<(u64, u64), u64>,
+    /// The virtual inode numbers of the run's files, and of the real machine's.
+    inodes: [BTreeMap<(u64, u64), u64>; 2],
     cookies: BTreeMap<u32, u32>,
-    is_proc: BTreeMap<u64, bool>,
+    file_systems: BTreeMap<u64, FileSystem>,
+    /// The paths in the replaced directories that lead to files of the real machine.
+    views: Vec<PathBuf>,
+    /// A descriptor of the running thread, between the decision on the role of its call and the emulation.
+    kept: Option<(Fd, Descriptor)>,
 }
 
 impl Files {
-    pub fn new(started: std::time::SystemTime) -> Files {
+    pub fn new(started: std::time::SystemTime, visible: &[PathBuf]) -> Files {
+        let device_of = |path: &Path| Some(rustix::fs::stat(path).ok()?.st_dev);
+        let views =
+            visible.iter().filter(|path| !REPLACED.iter().any(|top| Path::new(top).starts_with(path)));
+        let views = Vec::from_iter(views.cloned().chain([places::MOVED.into(), places::HERE.into()]));
+        let of_machine = views.iter().map(PathBuf::as_path).chain(["/", "/usr", "/etc"].map(Path::new));
+        let mut file_systems =
+            BTreeMap::from_iter(of_machine.filter_map(device_of).map(|device| (device, FileSystem::Machine)));
+        file_systems.extend(
+            REPLACED
+                .map(Path::new)
+                .into_iter()
+                .filter_map(device_of)
+                .map(|device| (device, FileSystem::Memory)),
+        );
         Files {
             stamps: Stamps::new(started),
             devices: BTreeMap::new(),
-            inodes: BTreeMap::new(),
+            inodes: Default::default(),
             cookies: BTreeMap::new(),
-            is_proc: BTreeMap::new(),
+            file_systems,
+            views,
+            kept: None,
         }
+    }
+
+    pub fn keep_descriptor(&mut self, fd: Fd, descriptor: Descriptor) {
+        self.kept = Some((fd, descriptor));
+    }
+
+    pub fn take_descriptor(&mut self, fd: Fd) -> Option<Descriptor> {
+        self.kept.take_if(|(kept, _)| *kept == fd).map(|(_, descriptor)| descriptor)
+    }
+
+    /// Must be called before any thread runs, because that may close the descriptor.
+    pub fn forget_descriptor(&mut self) {
+        self.kept = None;
+    }
+
+    /// Returns whether an absolute path leads to the files of the real machine.
+    pub fn is_of_machine(&self, path: &Path) -> bool {
+        let is_own = REPLACED.iter().chain(&["/proc", "/dev"]).any(|top| path.starts_with(top));
+        !is_own || self.views.iter().any(|view| path.starts_with(view))
+    }
+
+    fn is_machine(&self, device: u64) -> bool {
+        self.file_systems.get(&device) == Some(&FileSystem::Machine)
     }
 
     /// Numbers inodes in the order in which they are seen. The kernel's numbers of pipes, sockets and the like count all processes' files.
     pub fn inode(&mut self, device: u64, inode: u64) -> u64 {
-        let next = self.inodes.len() as u64 + 1000;
-        *self.inodes.entry((device, inode)).or_insert(next)
+        let inodes = &mut self.inodes[usize::from(self.is_machine(device))];
+        let next = inodes.len() as u64 + 1000;
+        *inodes.entry((device, inode)).or_insert(next)
     }
 
     /// Numbers the cookies of inotify(7) in the same way.
@@ -54,17 +111,25 @@ impl Files {
     }
 
     fn device(&mut self, device: u64) -> u32 {
-        let next = self.devices.len() as u64 + 1;
+        if self.is_machine(device) {
+            return 1;
+        }
+        let next = self.devices.len() as u64 + 2;
         *self.devices.entry(device).or_insert(next) as u32
     }
 
     pub fn is_in_proc(&mut self, descriptor: &Descriptor) -> Result<bool, Errno> {
-        if let Some(&known) = self.is_proc.get(&descriptor.file_system) {
+        Ok(self.file_system(descriptor)? == FileSystem::Proc)
+    }
+
+    pub fn file_system(&mut self, descriptor: &Descriptor) -> Result<FileSystem, Errno> {
+        if let Some(&known) = self.file_systems.get(&descriptor.file_system) {
             return Ok(known);
         }
         let is_proc = fstatfs(&descriptor.file)?.f_type == rustix::fs::PROC_SUPER_MAGIC;
-        self.is_proc.insert(descriptor.file_system, is_proc);
-        Ok(is_proc)
+        let kind = if is_proc { FileSystem::Proc } else { FileSystem::Other };
+        self.file_systems.insert(descriptor.file_system, kind);
+        Ok(kind)
     }
 }
 
@@ -114,7 +179,7 @@ pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno
 
 /// Returns the virtual modification time of a file.
 fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Timespec {
-    if call.files.stamps.is_virtual(real.modified) {
+    if call.files.is_machine(real.device) || call.files.stamps.is_virtual(real.modified) {
         return real.modified;
     }
     let (now_ns, path) = (call.now_ns(Scale::Wall), path_from_outside(call, named));
@@ -203,13 +268,21 @@ pub fn getdents(call: &mut Call<'_>, fd: Fd, entries: Address) -> Outcome {
     let device = call.descriptor(fd)?.file_system;
     call.execute_then(|call, length| {
         let mut bytes = call.memory.read(entries, length.cast_unsigned())?;
-        let mut at = 0;
-        while let Some(inode) = u64::from_bytes(&bytes[at..]) {
-            bytes[at..][..8].copy_from_slice(&call.files.inode(device, inode).to_le_bytes());
-            let length = u16::from_bytes(&bytes[at + offset_of!(libc::dirent64, d_reclen)..]);
-            at += usize::from(length.ok_or(Errno::IO)?);
+        let mut rest = &mut bytes[..];
+        let mut records = Vec::new();
+        while let Some(length) = rest.get(offset_of!(libc::dirent64, d_reclen)..).and_then(u16::from_bytes) {
+            records.push(rest.split_off_mut(..length.into()).ok_or(Errno::IO)?);
         }
-        call.memory.write(entries, &bytes)?;
+        if call.files.is_machine(device) {
+            // The order differs between two checkouts.
+            let name = offset_of!(libc::dirent64, d_name);
+            records.sort_by(|one, other| one[name..].cmp(&other[name..]));
+        }
+        for record in &mut records {
+            let inode = u64::from_bytes(record).ok_or(Errno::IO)?;
+            record[..8].copy_from_slice(&call.files.inode(device, inode).to_le_bytes());
+        }
+        call.memory.write(entries, &records.concat())?;
         Ok(length)
     })
 }

@@ -1,18 +1,19 @@
 //! Reading and writing.
 //!
-//! A blocking read waits until the descriptor is readable, and is then left to the kernel. A blocking write must not return before it is
+//! A blocking read waits until the descriptor is readable. A blocking write must not return before it is
 //! complete, so the supervisor carries it out itself, piece by piece.
 
+use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 
 use libc::{inotify_event, iovec, mmsghdr, msghdr};
 use rand::RngCore;
+use rustix::buffer::spare_capacity;
 use rustix::event::PollFlags;
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, socket_timeout};
 use rustix::net::{SendFlags, send};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::arguments::Fd;
 use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
@@ -22,6 +23,7 @@ use super::{interfaces, proc, receive, signal_files};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::network::{Protocol, Socket};
 use crate::tracer::sys::{self, Plain, Readable};
+use crate::tracer::world::Role;
 
 /// Returns the simulated socket of a descriptor. Another kind of file may have the same inode number.
 pub fn simulated<'a>(call: &'a Call<'_>, descriptor: &Descriptor) -> Option<&'a Socket> {
@@ -94,14 +96,26 @@ fn read_into(call: &mut Call<'_>, fd: Fd, buffers: &[Buffer], offset: Option<u64
                 && buffers[0].length >= size_of::<inotify_event>() as u64
                 && descriptor.path().is_some_and(|path| path.as_os_str() == "anon_inode:inotify");
             match wait_for_input(call, descriptor, 0)? {
-                Some(step) => Ok(step),
-                None if is_inotify => {
+                ControlFlow::Break(step) => Ok(step),
+                ControlFlow::Continue(_) if is_inotify => {
                     call.execute_then(|call, length| renumber_cookies(call, buffers[0], length))
                 }
-                None => Ok(Step::Pass),
+                ControlFlow::Continue(descriptor) => read_ready(call, &descriptor, buffers),
             }
         }
     }
+}
+
+/// Reads from a pipe or a socket that will not block. Leaving that to the thread would take another stop, to learn the result.
+pub fn read_ready(call: &mut Call<'_>, descriptor: &Descriptor, buffers: &[Buffer]) -> Outcome {
+    const MOST_BYTES: u64 = 1 << 20;
+    let length = total_length(buffers);
+    if !(1..=MOST_BYTES).contains(&length) {
+        return Ok(Step::Pass);
+    }
+    let mut bytes = Vec::with_capacity(length as usize);
+    rustix::io::read(&descriptor.file, spare_capacity(&mut bytes))?;
+    Ok(Step::Return(call.memory.scatter(buffers, &bytes)? as i64))
 }
 
 /// Replaces the cookies that pair the events of a rename (inotify(7)). The kernel counts those of all processes.
@@ -127,12 +141,12 @@ pub fn fill_randomly(call: &mut Call<'_>, buffers: &[Buffer]) -> Outcome {
     Ok(Step::Return(call.memory.scatter(buffers, &bytes)? as i64))
 }
 
-/// Returns `None` if the kernel can carry out the read, or accept a connection, without blocking.
+/// Returns the descriptor if it can be read, or can accept a connection, without blocking.
 pub fn wait_for_input(
     call: &mut Call<'_>,
     descriptor: Descriptor,
     flags: i32,
-) -> Result<Option<Step>, Failure> {
+) -> Result<ControlFlow<Step, Descriptor>, Failure> {
     if descriptor.kind == FileType::Socket
         && call.world.network.end(descriptor.inode).is_some_and(|(end, _)| end.error.is_some())
         && rustix::io::ioctl_fionread(&descriptor.file)? == 0
@@ -142,9 +156,9 @@ pub fn wait_for_input(
     }
     if flags & libc::MSG_DONTWAIT != 0 || !descriptor.is_blocking()? || descriptor.is_ready(PollFlags::IN)? {
         call.world.thread(call.tid).idle_calls = 0;
-        return Ok(None);
+        return Ok(ControlFlow::Continue(descriptor));
     }
-    wait_until_ready(call, descriptor, PollFlags::IN).map(Some)
+    wait_until_ready(call, descriptor, PollFlags::IN).map(ControlFlow::Break)
 }
 
 /// Blocks on a descriptor that is not ready, with the timeout of a socket (`SO_RCVTIMEO`, `SO_SNDTIMEO`).
@@ -239,9 +253,12 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
     output.name.map_or(Ok(()), |name| sockets::check_name(call, name))?;
     let descriptor = call.descriptor(fd)?;
     if call.pending.is_first_attempt {
-        call.pending.bytes = call.memory.gather(&output.buffers)?;
-        call.data_hash = xxh3_64(&call.pending.bytes);
-        call.world.thread(call.tid).idle_calls = 0;
+        let bytes = call.memory.gather(&output.buffers)?;
+        call.hash(&bytes);
+        call.pending.bytes = bytes;
+        if call.pending.role == Role::Step {
+            call.world.thread(call.tid).idle_calls = 0;
+        }
     }
     if descriptor.kind == FileType::RegularFile && call.files.is_in_proc(&descriptor)? {
         return proc::write(&descriptor);
@@ -267,14 +284,15 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
             if call.pending.written == 0 {
                 take_error(call, &descriptor).map_or(Ok(()), Err)?;
             }
-            // TCP ignores both, and the Unix socket would not.
-            if output.name.is_some() || output.has_control {
-                return write_all(call, descriptor, output.flags, is_blocking);
-            }
+            // TCP ignores a name and control messages, and the Unix socket would not.
+            return write_all(call, descriptor, output.flags, is_blocking);
         }
         None => {}
     }
     match (is_blocking, output.name.is_none() && !output.has_control) {
+        (false, true) if descriptor.kind == FileType::Fifo => {
+            write_all(call, descriptor, output.flags, false)
+        }
         (false, _) => Ok(Step::Pass),
         (true, true) => write_all(call, descriptor, output.flags, true),
         (true, false) => write_some(call, descriptor),
@@ -309,8 +327,10 @@ fn write_all(call: &mut Call<'_>, descriptor: Descriptor, flags: i32, is_blockin
         let flags =
             SendFlags::from_bits_retain(flags.cast_unsigned()) | SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         send(&descriptor.file, rest, flags)
-    } else {
+    } else if is_blocking {
         descriptor.without_blocking(|| Ok(rustix::io::write(&descriptor.file, rest)))?
+    } else {
+        rustix::io::write(&descriptor.file, rest)
     };
     let is_complete = result == Ok(rest.len());
     call.pending.written += result.unwrap_or(0);

@@ -18,6 +18,7 @@ mod proc;
 mod processes;
 mod receive;
 mod requests;
+mod role;
 mod signal_files;
 mod signals;
 mod sockets;
@@ -32,12 +33,13 @@ use syscalls::Sysno;
 
 use self::call::{Call, Failure, Step};
 pub use self::files::Files;
+pub use self::role::role_of;
 pub use self::signal_files::announce_signals;
 pub use self::table::filter;
 use self::table::{Treatment, treatment};
 pub use self::timers::fire_timers;
 use super::sys::Tid;
-use super::world::World;
+use super::world::{Role, World};
 use crate::Error;
 use crate::error::Doing;
 use crate::trace::{Record, name_of};
@@ -50,22 +52,42 @@ pub fn attempt(world: &mut World, files: &mut Files, tid: Tid) -> Result<bool, E
     let (number, is_first_attempt, time_ns) =
         (pending.registers.orig_rax, pending.is_first_attempt, world.now_ns);
     let mut call = Call::new(world, files, tid, pending);
-    let known = usize::try_from(number).ok().and_then(Sysno::new);
+    let known = call.known();
     let step = match known.map_or(Treatment::Fails(Errno::NOSYS), treatment) {
         Treatment::Deterministic => Ok(Step::Pass),
         Treatment::Emulated(emulation) => emulation(&mut call),
         Treatment::Fails(errno) => Err(call.deny(&name_of(number), errno)),
     };
-    if is_first_attempt {
-        let record =
-            Record { time_ns: time_ns as u64, machine, thread: tid as u32, number, data: call.data_hash };
-        call.world.trace.append(record).doing("writing the trace")?;
-    }
+    call.files.forget_descriptor();
     let step = match step {
         Ok(step) => step,
         Err(Failure::Errno(errno)) => Step::Return((-errno.raw_os_error()).into()),
         Err(Failure::Fatal(error)) => return Err(error),
     };
+    let record = Record {
+        time_ns: time_ns as u64,
+        machine,
+        thread: tid as u32,
+        number,
+        data: call.data_hash,
+        result: None,
+    };
+    let complete = match step {
+        _ if call.pending.role == Role::Aside => None,
+        Step::Return(result) => Some(Record { result: Some(result), ..record }),
+        Step::Pass if call.pending.role == Role::Step && known != Some(Sysno::clone) => {
+            call.world.thread(tid).passed = Some(record);
+            None
+        }
+        Step::Pass | Step::Block(_) | Step::Gone => is_first_attempt.then_some(record),
+    };
+    complete.map_or(Ok(()), |record| call.world.trace.append(record)).doing("writing the trace")?;
+    // Go makes these calls only when the thread has no work.
+    let is_idle =
+        matches!(known, Some(Sysno::futex | Sysno::epoll_pwait | Sysno::nanosleep | Sysno::sched_yield));
+    if is_first_attempt && matches!(step, Step::Block(_)) && !is_idle {
+        call.world.end_naps(tid);
+    }
     if let Some(effect) = call.pending.effect {
         call.world.thread(tid).effect = match step {
             Step::Return(result) => Some((effect, Some(result))),

@@ -45,7 +45,7 @@ fn handling(level: i32, name: i32) -> Handling {
         (IPPROTO_TCP, TCP_USER_TIMEOUT) | (IPPROTO_IP, IP_PKTINFO) | (IPPROTO_IPV6, IPV6_V6ONLY)
         | (IPPROTO_UDP, self::UDP_SEGMENT) => Emulated(0),
         // These decide when bytes travel and in which packets, and the seed varies that anyway.
-        (IPPROTO_TCP, TCP_NODELAY | TCP_CORK | TCP_QUICKACK | TCP_MAXSEG | TCP_DEFER_ACCEPT | TCP_FASTOPEN | TCP_CONGESTION
+        (IPPROTO_TCP, TCP_NODELAY | TCP_QUICKACK | TCP_MAXSEG | TCP_FASTOPEN | TCP_CONGESTION
             | TCP_NOTSENT_LOWAT | TCP_WINDOW_CLAMP | TCP_THIN_LINEAR_TIMEOUTS)
         | (SOL_SOCKET, SO_BUSY_POLL | SO_INCOMING_CPU | SO_MAX_PACING_RATE) => Harmless(0),
         // There is one network, without routers or queues of different priority.
@@ -61,6 +61,7 @@ fn handling(level: i32, name: i32) -> Handling {
         (SOL_NETLINK, NETLINK_EXT_ACK | NETLINK_GET_STRICT_CHK) => Harmless(0),
         // `setsockopt` reports any other value.
         (SOL_SOCKET, SO_RCVLOWAT) => Harmless(1),
+        (IPPROTO_TCP, TCP_CORK | TCP_DEFER_ACCEPT) => Harmless(0),
         _ => Missing,
     }
 }
@@ -119,16 +120,11 @@ pub fn setsockopt(
     let (descriptor, id) = socket_of(call, fd)?;
     let id = match (handling(level, name), id) {
         (Handling::Native, _) => {
-            if call
-                .world
-                .network
-                .sockets
-                .get(&descriptor.inode)
-                .is_some_and(|it| it.protocol == Protocol::Tcp)
+            if id.is_some()
                 && matches!(name, libc::SO_SNDBUF | libc::SO_RCVBUF)
                 && call.memory.get(Pointer::<i32>::new(value))? < SMALL_BUFFER_BYTES
             {
-                call.note_missing("TCP buffers of less than 64 KiB");
+                call.note_missing("socket buffers of less than 64 KiB");
             }
             return call.execute_then(|call, result| Ok(apply(call, &descriptor).map(|()| result)?));
         }
@@ -145,6 +141,10 @@ pub fn setsockopt(
     match (level, name) {
         (SOL_SOCKET, libc::SO_RCVLOWAT) if value > 1 => {
             return Err(call.deny("SO_RCVLOWAT", Errno::NOPROTOOPT));
+        }
+        (IPPROTO_TCP, libc::TCP_CORK) if value != 0 => call.note_missing("the delay of TCP_CORK"),
+        (IPPROTO_TCP, libc::TCP_DEFER_ACCEPT) if value != 0 => {
+            call.note_missing("the delay of TCP_DEFER_ACCEPT")
         }
         (IPPROTO_TCP, libc::TCP_KEEPIDLE | libc::TCP_KEEPINTVL) if !(1..=32_767).contains(&value) => {
             return Err(Errno::INVAL.into());

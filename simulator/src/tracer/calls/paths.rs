@@ -55,7 +55,10 @@ pub fn renameat(
 fn change_names(call: &mut Call<'_>, names: &[Named]) -> Outcome {
     let paths = names.iter().map(|named| path_from_outside(call, *named));
     let paths = paths.collect::<Result<Vec<_>, _>>()?;
-    paths.iter().for_each(|path| expect_change(call, path));
+    for path in &paths {
+        call.hash(path.as_os_str().as_encoded_bytes());
+        expect_change(call, path);
+    }
     call.record_on_names(&paths);
     Ok(Step::Pass)
 }
@@ -123,6 +126,7 @@ pub fn creat(call: &mut Call<'_>, path: Address, mode: u64) -> Outcome {
 pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mode: u64) -> Outcome {
     let named = Named { directory, path };
     let path = path_from_outside(call, named)?;
+    call.hash(path.as_os_str().as_encoded_bytes());
     let Ok(file) = handle(call, &path) else {
         if flags & libc::O_CREAT != 0 {
             expect_change(call, &path);

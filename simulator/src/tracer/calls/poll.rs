@@ -3,7 +3,8 @@
 use std::os::fd::OwnedFd;
 
 use libc::{pollfd, timespec, timeval};
-use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::buffer::spare_capacity;
+use rustix::event::{PollFd, PollFlags, Timespec, epoll};
 use rustix::io::{Errno, retry_on_intr};
 
 use super::arguments::Fd;
@@ -47,18 +48,29 @@ fn readiness(
     }
     let mut polled: Vec<PollFd<'_>> =
         descriptors.iter().map(|(file, events)| PollFd::new(file, *events)).collect();
-    let is_ready = retry_on_intr(|| rustix::event::poll(&mut polled, Some(&Timespec::default())))? > 0;
+    if retry_on_intr(|| rustix::event::poll(&mut polled, Some(&Timespec::default())))? == 0 {
+        return without_events(call, descriptors, timeout_ns, mask);
+    }
+    call.world.thread(call.tid).idle_calls = 0;
+    call.time_out_after(timeout_ns);
+    Ok(Readiness::Ready)
+}
+
+fn without_events(
+    call: &mut Call<'_>,
+    descriptors: Vec<(OwnedFd, PollFlags)>,
+    timeout_ns: Option<i64>,
+    mask: Mask,
+) -> Result<Readiness, Failure> {
     let thread = call.world.thread(call.tid);
-    if is_ready || timeout_ns != Some(0) {
+    if timeout_ns != Some(0) {
         thread.idle_calls = 0;
     } else if call.pending.is_first_attempt {
         thread.idle_calls += 1;
     }
     let least_ns = backoff_ns(thread.idle_calls);
     call.time_out_after(timeout_ns.map(|timeout_ns| timeout_ns.max(least_ns)));
-    Ok(if is_ready {
-        Readiness::Ready
-    } else if call.has_timed_out() {
+    Ok(if call.has_timed_out() {
         Readiness::TimedOut
     } else if call.is_interrupted_with(mask)? {
         Readiness::Interrupted
@@ -79,27 +91,55 @@ fn milliseconds(timeout_ms: i32) -> Option<i64> {
     (timeout_ms >= 0).then(|| i64::from(timeout_ms) * MILLISECOND)
 }
 
-pub fn epoll_wait(call: &mut Call<'_>, fd: Fd, _: Address, _: i32, timeout_ms: i32) -> Outcome {
-    epoll(call, fd, milliseconds(timeout_ms), Mask::new(0))
+pub fn epoll_wait(call: &mut Call<'_>, fd: Fd, events: Address, most: i32, timeout_ms: i32) -> Outcome {
+    epoll(call, fd, events, most, milliseconds(timeout_ms), Mask::new(0))
 }
 
-pub fn epoll_pwait(call: &mut Call<'_>, fd: Fd, _: Address, _: i32, timeout_ms: i32, mask: Mask) -> Outcome {
-    epoll(call, fd, milliseconds(timeout_ms), mask)
+pub fn epoll_pwait(
+    call: &mut Call<'_>,
+    fd: Fd,
+    events: Address,
+    most: i32,
+    timeout_ms: i32,
+    mask: Mask,
+) -> Outcome {
+    epoll(call, fd, events, most, milliseconds(timeout_ms), mask)
 }
 
 pub fn epoll_pwait2(
     call: &mut Call<'_>,
     fd: Fd,
-    _: Address,
-    _: i32,
+    events: Address,
+    most: i32,
     timeout: Pointer<timespec>,
     mask: Mask,
 ) -> Outcome {
-    epoll(call, fd, call.memory.timeout_ns(timeout)?, mask)
+    epoll(call, fd, events, most, call.memory.timeout_ns(timeout)?, mask)
 }
 
-fn epoll(call: &mut Call<'_>, fd: Fd, timeout_ns: Option<i64>, mask: Mask) -> Outcome {
-    match readiness(call, &[(fd, PollFlags::IN)], timeout_ns, mask)? {
+fn epoll(
+    call: &mut Call<'_>,
+    fd: Fd,
+    events: Address,
+    most: i32,
+    timeout_ns: Option<i64>,
+    mask: Mask,
+) -> Outcome {
+    const MOST_EVENTS: i32 = 1024;
+    let file = call.copy_of(fd)?;
+    let mut ready = Vec::with_capacity(most.clamp(0, MOST_EVENTS) as usize);
+    if most <= 0 {
+        return Err(Errno::INVAL.into());
+    }
+    if epoll::wait(&file, spare_capacity(&mut ready), Some(&Timespec::default()))? > 0 {
+        let packed = |&epoll::Event { flags, data, .. }| {
+            flags.bits().to_le_bytes().into_iter().chain(data.u64().to_le_bytes())
+        };
+        call.memory.write(events, &Vec::from_iter(ready.iter().flat_map(packed)))?;
+        call.world.thread(call.tid).idle_calls = 0;
+        return Ok(Step::Return(ready.len() as i64));
+    }
+    match without_events(call, vec![(file, PollFlags::IN)], timeout_ns, mask)? {
         Readiness::Ready | Readiness::Interrupted => Ok(Step::Pass),
         Readiness::TimedOut => Ok(Step::Return(0)),
         Readiness::Waiting(descriptors) => call.block(descriptors),

@@ -7,7 +7,7 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use super::call::{Call, Descriptor, Outcome, Step};
-use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RESIDENT_BYTES, ticks};
+use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RELEASE, RESIDENT_BYTES, ticks};
 use crate::tracer::clock::{SECOND, Scale, UPTIME_NS};
 use crate::tracer::memory::Buffer;
 use crate::tracer::sys::Tid;
@@ -97,8 +97,9 @@ fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<O
         ["sys", "kernel", "random", "uuid"] => {
             Ok(Some(uuid(call.world.thread(call.tid).random.bytes.random())))
         }
+        ["sys", "kernel", "osrelease"] => Ok(Some(format!("{RELEASE}\n").into())),
         ["sys", ..] if !COUNTERS.iter().any(|counter| path.contains(counter)) => Ok(None),
-        ["version" | "filesystems"] => Ok(None),
+        ["filesystems"] => Ok(None),
         [name] => of_machine(call, name).map(|text| Some(text.into_bytes())),
         _ => Err(Errno::ACCESS),
     }
@@ -126,6 +127,7 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
             "MemTotal: {total_kb} kB\nMemFree: {free_kb} kB\nMemAvailable: {free_kb} kB\nBuffers: 0 kB\nCached: 0 kB\n\
              SwapTotal: 0 kB\nSwapFree: 0 kB\n"
         ),
+        "version" => format!("Linux version {RELEASE}\n"),
         "loadavg" => "0.00 0.00 0.00 1/1 1\n".to_owned(),
         "uptime" => format!("{0}.{1:02} {0}.{1:02}\n", uptime_ns / SECOND, ticks(uptime_ns) % 100),
         "stat" => {
@@ -133,25 +135,21 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
             let cpus = String::from_iter((0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")));
             format!("cpu  {times}\n{cpus}ctxt 0\nbtime {}\n", (call.world.epoch_ns - UPTIME_NS) / SECOND)
         }
-        "cpuinfo" => processors(call.world.processors)?,
+        "cpuinfo" => processors(call.world.processors, &call.world.processor.flags()),
         "cgroups" => "#subsys_name\thierarchy\tnum_cgroups\tenabled\n".to_owned(),
         _ => return Err(Errno::ACCESS),
     })
 }
 
-/// Returns `/proc/cpuinfo`, with the real flags apart from those that `cpuid` hides.
-fn processors(count: u32) -> Result<String, Errno> {
-    const HIDDEN: [&str; 6] = ["rdrand", "hle", "rtm", "rdseed", "waitpkg", "rdpid"];
-    let real = real_text("/proc/cpuinfo")?;
-    let flags = real.lines().find(|line| line.starts_with("flags")).unwrap_or_default();
-    let flags = Vec::from_iter(flags.split(' ').filter(|flag| !HIDDEN.contains(flag))).join(" ");
+/// Returns `/proc/cpuinfo`.
+fn processors(count: u32, flags: &str) -> String {
     let processor = |cpu| {
         format!(
             "processor\t: {cpu}\nmodel name\t: Labrys\ncpu MHz\t\t: 1000.000\nphysical id\t: 0\ncore id\t\t: {cpu}\n\
-             cpu cores\t: {count}\n{flags}\n\n"
+             cpu cores\t: {count}\nflags\t\t: {flags}\n\n"
         )
     };
-    Ok((0..count).map(processor).collect())
+    (0..count).map(processor).collect()
 }
 
 /// Returns a file of `/proc/net`.

@@ -1,18 +1,21 @@
 //! recvfrom(2) and recvmsg(2). The kernel receives from the Unix socket, and the supervisor corrects the sender and the control messages.
 
 use std::mem::offset_of;
+use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 
 use libc::{cmsghdr, msghdr};
 use rustix::event::PollFlags;
+use rustix::fs::FileType;
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::net::sockopt::socket_type;
 use rustix::net::{RecvFlags, SocketType, recv};
+use syscalls::Sysno;
 
 use super::arguments::Fd;
 use super::call::{Call, Descriptor, Failure, Outcome, Step};
 use super::interfaces;
-use super::io::{simulated, total_length, wait_for_input};
+use super::io::{read_ready, simulated, total_length, wait_for_input};
 use crate::tracer::clock::Scale;
 use crate::tracer::memory::{Address, Buffer, Pointer, Time, internet_address};
 use crate::tracer::network::{Arrival, Protocol, next_arrival};
@@ -150,8 +153,16 @@ fn receive(
         }
         return Ok(step);
     }
-    if let Some(step) = wait_for_input(call, descriptor, flags)? {
-        return Ok(step);
+    let descriptor = match wait_for_input(call, descriptor, flags)? {
+        ControlFlow::Break(step) => return Ok(step),
+        ControlFlow::Continue(descriptor) => descriptor,
+    };
+    if flags == 0
+        && name.is_none()
+        && descriptor.kind == FileType::Socket
+        && call.known() == Some(Sysno::recvfrom)
+    {
+        return read_ready(call, &descriptor, buffers);
     }
     let Some(((address, length), sender)) = name.zip(sender) else { return Ok(Step::Pass) };
     // Leave the kernel no room for the address of the Unix socket.

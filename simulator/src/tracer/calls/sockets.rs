@@ -1,6 +1,7 @@
 //! The calls that set up sockets. TCP and UDP are simulated, and Unix sockets are the kernel's.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 
 use rustix::event::PollFlags;
@@ -183,7 +184,7 @@ pub fn accept(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32
 pub fn accept4(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32>, flags: i32) -> Outcome {
     let (descriptor, listener) = socket_of(call, fd)?;
     let linger = socket_linger(&descriptor.file)?;
-    if let Some(step) = wait_for_input(call, descriptor, 0)? {
+    if let ControlFlow::Break(step) = wait_for_input(call, descriptor, 0)? {
         return Ok(step);
     }
     let Some(listener) = listener else { return Ok(Step::Pass) };

@@ -22,12 +22,24 @@ pub const RESIDENT_BYTES: u64 = 32 << 20;
 /// The result of getpriority(2) for a nice value of 0.
 pub const NORMAL_PRIORITY: i64 = 20;
 
+/// The kernel that programs are told of: the oldest on which the supervisor runs.
+pub const RELEASE: &str = "5.12.0-labrys";
+
 pub fn ticks(time_ns: i64) -> u64 {
     time_ns.cast_unsigned() / (SECOND.cast_unsigned() / TICKS_PER_SECOND)
 }
 
 pub fn getrandom(call: &mut Call<'_>, address: Address, length: u64) -> Outcome {
     fill_randomly(call, &[Buffer { address, length }])
+}
+
+pub fn uname(call: &mut Call<'_>, names: Pointer<libc::utsname>) -> Outcome {
+    call.execute_then(|call, result| {
+        // The release and the version are adjacent, with 65 bytes each.
+        let fields = format!("{RELEASE:\0<65}{:\0<65}", "#1 SMP");
+        call.memory.write(names.0 + offset_of!(libc::utsname, release) as u64, fields.as_bytes())?;
+        Ok(result)
+    })
 }
 
 pub fn getrusage(call: &mut Call<'_>, who: i32, result: Pointer<rusage>) -> Outcome {

@@ -162,7 +162,7 @@ pub fn treatment(call: Sysno) -> Treatment {
         fork | vfork | execve | execveat | exit_group | set_tid_address | set_robust_list | get_robust_list | arch_prctl
         | getpid | getppid | gettid | getpgid | getpgrp | setpgid | pidfd_open | getuid | geteuid
         | getgid | getegid | getresuid | getresgid | getgroups | setuid | setgid | setreuid | setregid | setresuid
-        | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | setrlimit | prlimit64 | uname
+        | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | setrlimit | prlimit64
         | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
         clone | unshare => emulated!(processes::clone),
         setsid => emulated!(processes::setsid),
@@ -174,6 +174,7 @@ pub fn treatment(call: Sysno) -> Treatment {
 
         // The machine has nothing else to do.
         getrandom => emulated!(system::getrandom),
+        uname => emulated!(system::uname),
         getrusage => emulated!(system::getrusage),
         times => emulated!(system::times),
         sysinfo => emulated!(system::sysinfo),

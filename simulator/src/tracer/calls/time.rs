@@ -8,9 +8,15 @@ use rustix::io::Errno;
 use super::call::{Call, Outcome, Step};
 use crate::tracer::clock::{Deadline, MICROSECOND, SECOND, Scale, TICK_NS};
 use crate::tracer::memory::{Pointer, Time};
+use crate::tracer::world::Wait;
 
 /// How much longer than asked Linux lets a thread sleep (`PR_SET_TIMERSLACK` in prctl(2)).
 const SLACK_NS: i64 = 50 * MICROSECOND;
+
+/// Go's monitor thread naps for this long, or for a few doublings of it. It has work only when another thread is stuck, so its naps are
+/// stretched until then. Stretching them regardless would keep a node from working during a sync, and hide bugs.
+const NAP_NS: i64 = 20 * MICROSECOND;
+const STRETCHED_NAP_NS: i64 = 10_000 * MICROSECOND;
 
 fn is_coarse(clock: i32) -> bool {
     matches!(clock, libc::CLOCK_REALTIME_COARSE | libc::CLOCK_MONOTONIC_COARSE)
@@ -71,6 +77,22 @@ pub fn clock_adjtime(call: &mut Call<'_>, _clock: i32, state: Pointer<timex>) ->
 }
 
 pub fn nanosleep(call: &mut Call<'_>, time: Pointer<timespec>, remaining: Pointer<timespec>) -> Outcome {
+    if call.pending.is_first_attempt && call.world.process_of(call.tid).exact_naps.is_some() {
+        let time_ns = call.memory.get(time)?.to_ns()?;
+        let is_nap = (0..=8).any(|doublings| time_ns == NAP_NS << doublings);
+        match &mut call.world.process_of(call.tid).exact_naps {
+            Some(0) if is_nap => {
+                call.time_out_after(Some(time_ns + SLACK_NS));
+                return Ok(Step::Block(Wait {
+                    deadline: Some(call.after(STRETCHED_NAP_NS)),
+                    is_nap: true,
+                    ..Wait::default()
+                }));
+            }
+            Some(left) if is_nap => *left -= 1,
+            Some(_) | None => {}
+        }
+    }
     clock_nanosleep(call, libc::CLOCK_MONOTONIC, 0, time, remaining)
 }
 

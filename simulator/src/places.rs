@@ -1,0 +1,43 @@
+//! The fixed paths at which programs see the user's files, so that a run does not depend on where those are.
+
+use std::path::{Path, PathBuf};
+
+/// The directory below which files can be [moved](crate::Config::moved).
+pub const MOVED: &str = "/run/labrys-files";
+
+/// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content of its ancestors, so `..` works.
+pub const HERE: &str = "/run/labrys-files/_/_/_/_/here";
+
+/// A link to the real path of [`HERE`].
+pub(crate) const ORIGIN: &str = "/run/labrys-files/origin";
+
+/// Returns the real and the fixed path of the user's directory `here`, and then of its ancestors.
+pub(crate) fn levels(here: &Path) -> impl Iterator<Item = (&Path, &'static Path)> {
+    here.ancestors().zip(Path::new(HERE).ancestors().take_while(|fixed| *fixed != Path::new(MOVED)))
+}
+
+/// Returns the top of the checkout that contains `here`, or else `here` itself.
+pub(crate) fn checkout(here: &Path) -> &Path {
+    here.ancestors().find(|directory| directory.join(".git").exists()).unwrap_or(here)
+}
+
+/// Returns the path at which programs see a file of the checkout that contains `here`. Other paths stay as they are.
+pub fn inside(path: &Path, here: &Path) -> PathBuf {
+    let top = checkout(here);
+    let mut levels = levels(here).filter(|(real, _)| real.starts_with(top) && real.parent().is_some());
+    levels.find_map(|(real, fixed)| rebased(path, real, fixed)).unwrap_or_else(|| path.to_owned())
+}
+
+/// The inverse of [`inside`].
+pub fn outside(path: &Path, here: &Path) -> PathBuf {
+    levels(here).find_map(|(real, fixed)| rebased(path, fixed, real)).unwrap_or_else(|| path.to_owned())
+}
+
+/// Returns the path that a file has outside the simulator, whether or not this process is inside.
+pub fn real_path(path: &Path) -> PathBuf {
+    std::fs::read_link(ORIGIN).map_or_else(|_| path.to_owned(), |here| outside(path, &here))
+}
+
+pub(crate) fn rebased(path: &Path, from: &Path, to: &Path) -> Option<PathBuf> {
+    Some(to.components().chain(path.strip_prefix(from).ok()?.components()).collect())
+}

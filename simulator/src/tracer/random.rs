@@ -1,0 +1,77 @@
+//! The random numbers of a thread.
+//!
+//! A decision follows from the seed, the thread, and the occasion, such as the thread's 17th `write`. It does not depend on what other
+//! threads do, or on how many calls of other kinds came before. A small change to a program thus changes few decisions.
+
+use std::collections::BTreeMap;
+
+use labrys_seed::{Rng, Seed};
+use rand::RngCore;
+
+/// The few numbers for one occasion. Unlike an [`Rng`], it costs nothing to create.
+pub struct Lots(pub Seed);
+
+impl RngCore for Lots {
+    fn next_u32(&mut self) -> u32 {
+        self.next_u64() as u32
+    }
+
+    fn next_u64(&mut self) -> u64 {
+        self.0 = self.0.fork("next");
+        self.0.0
+    }
+
+    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+        bytes.fill_with(|| self.next_u64() as u8);
+    }
+}
+
+pub struct Streams {
+    /// Derived from the thread's creator, and from how many threads that had created before.
+    lineage: Seed,
+    children: u64,
+    own: Seed,
+    /// How often it has made each call, by the call's number.
+    calls: BTreeMap<u64, u64>,
+    /// Decides when the thread runs and when it stalls, until its next call.
+    pub schedule: Lots,
+    /// What it gets from `getrandom` and `/dev/urandom`.
+    pub bytes: Rng,
+}
+
+impl Streams {
+    pub fn new(seed: Seed, lineage: Seed) -> Streams {
+        let own = seed.fork("thread").fork_index(lineage.0);
+        Streams {
+            lineage,
+            children: 0,
+            own,
+            calls: BTreeMap::new(),
+            schedule: Lots(own),
+            bytes: own.fork("bytes").rng(),
+        }
+    }
+
+    /// Takes all further numbers from `seed`.
+    pub fn reseed(&mut self, seed: Seed) {
+        *self = Streams { children: self.children, ..Streams::new(seed, self.lineage) };
+    }
+
+    /// Returns the lineage of a new child.
+    pub fn next_child(&mut self) -> Seed {
+        self.children += 1;
+        self.lineage.fork_index(self.children)
+    }
+
+    /// Starts the schedule's numbers for a call.
+    pub fn begin_call(&mut self, number: u64) {
+        let count = self.calls.entry(number).or_default();
+        *count += 1;
+        self.schedule = Lots(self.own.fork_index(number).fork_index(*count));
+    }
+
+    /// Returns numbers for something that happens between two calls. Drawing them changes no other decision.
+    pub fn beside(&self, occasion: u64) -> Lots {
+        Lots(self.schedule.0.fork_index(occasion))
+    }
+}
