@@ -41,7 +41,10 @@ impl Record {
     }
 
     /// Reads the next record, or returns `None` at the end of the trace.
-    fn read(trace: &mut impl Read) -> io::Result<Option<Record>> {
+    ///
+    /// # Errors
+    /// Fails if the trace cannot be read.
+    pub fn read(trace: &mut impl Read) -> io::Result<Option<Record>> {
         let mut bytes = [0; RECORD_BYTES];
         match trace.read_exact(&mut bytes) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),

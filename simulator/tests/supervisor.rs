@@ -1,13 +1,13 @@
 //! Runs the programs in `programs/` under the supervisor.
 #![cfg(target_arch = "x86_64")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use labrys_prerequisites::requires;
-use labrys_simulator::trace::first_difference;
+use labrys_simulator::trace::{Record, first_difference};
 use labrys_simulator::{Error, OUTPUT, Summary};
 use tempfile::TempDir;
 
@@ -100,6 +100,7 @@ fn requests_have_their_effects() {
         "an_acknowledgement_is_lost_with_its_reply",
         "a_machine_that_forgets_a_connection_resets_it_when_asked",
         "a_loop_without_end_does_not_stop_the_others",
+        "a_thread_that_always_computes_lets_its_process_work",
         "machines_have_their_own_ports",
         "machines_have_their_own_clocks",
         "the_machine_is_read_only",
@@ -164,6 +165,40 @@ fn a_cluster_of_etcd_replays_under_faults() {
     let last_day = |log: &str| first.read(log).rsplit_once("\"ts\":\"").unwrap().1[..10].to_owned();
     assert!(last_day("10.0.0.1.log") == last_day("10.0.0.2.log"));
     assert!(last_day("10.0.0.1.log") < last_day("10.0.0.3.log"));
+
+    let overlaps = writes_during_syncs(&first.trace());
+    let busy = overlaps.iter().filter(|writes| **writes > 0).count();
+    assert!(
+        10 * busy > overlaps.len(),
+        "a member has written during only {busy} of {} syncs",
+        overlaps.len()
+    );
+}
+
+/// Returns, for each `fdatasync`, how often other threads of its machine have written meanwhile.
+fn writes_during_syncs(trace: &Path) -> Vec<u32> {
+    let mut trace = std::io::BufReader::new(std::fs::File::open(trace).unwrap());
+    let mut syncing = BTreeMap::new();
+    let mut finished = Vec::new();
+    while let Some(Record { machine, number, result, .. }) = Record::read(&mut trace).unwrap() {
+        match (number.cast_signed(), result) {
+            (libc::SYS_fdatasync, None) => drop(syncing.insert(machine, 0)),
+            (libc::SYS_fdatasync, Some(_)) => finished.extend(syncing.remove(&machine)),
+            (libc::SYS_write, _) => drop(syncing.entry(machine).and_modify(|writes| *writes += 1)),
+            _ => {}
+        }
+    }
+    finished
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
+fn the_digest_covers_arguments_and_results() {
+    let digest = |numbers| Run::new(1, &["effects.py", "read_part_of_a_file", numbers]).digest();
+    let original = digest("0 5");
+    assert_eq!(original, digest("0 05"));
+    assert_ne!(original, digest("0 6"), "only an argument differs");
+    assert_ne!(original, digest("1 5"), "only a result differs");
 }
 
 /// Returns the tests of a module of CPython that have passed, from the file that `cpython.py` writes.

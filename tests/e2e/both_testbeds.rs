@@ -8,7 +8,7 @@ use labrys_prerequisites::requires;
 
 use crate::common::{INVALID, UNKNOWN, finish, lock_machine, root, run};
 
-const DESCRIPTION: &str = r#"
+pub const DESCRIPTION: &str = r#"
 summary = "see small_systems.c"
 port = 8080
 start = ["{system}/node", "{number}", "{data}", "{other}", "{variant}"]

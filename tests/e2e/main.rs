@@ -33,5 +33,6 @@ mod ssh;
 mod supervised;
 mod systems;
 mod textbook;
+mod travel;
 mod verdicts;
 mod virtual_machines;

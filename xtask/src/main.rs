@@ -27,7 +27,7 @@ Usage: cargo xtask TASK [ARGS]
   setup      Install the system packages that Labrys and its tests need (uses sudo apt-get)
   store      Test the reference store in its own simulator: random runs, scenarios, model checking
   defects    Check that Labrys finds the known defects of the reference store
-  bench      Measure the checker, the reference store or its simulator
+  bench      Measure the checker, the simulator or the reference store
   docs       Regenerate tables and pictures in docs/
 
 The last four accept --help.

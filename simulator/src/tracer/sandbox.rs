@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{CWD, Mode, SeekFrom, seek};
+use rustix::fs::{CWD, FileType, Mode, SeekFrom, fstat, seek};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, move_mount, open_tree};
 use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
@@ -181,7 +181,7 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     }
     rustix::process::umask(Mode::from_raw_mode(0o022));
     for (path, tree) in trees {
-        if path_of(&tree).is_dir() {
+        if FileType::from_raw_mode(fstat(&tree)?.st_mode).is_dir() {
             std::fs::create_dir_all(path)?;
         } else {
             path.parent().map_or(Ok(()), std::fs::create_dir_all)?;

@@ -8,6 +8,9 @@
 //! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is *metered* from then on: it is interrupted
 //! wherever it is, and rests in proportion to the CPU time that it has used. That may not replay, and is
 //! reported as [missing](crate::Summary::missing).
+//!
+//! Many programs have a thread that loops while they shut down, which nobody notices because another thread soon exits. Such a process is
+//! stopped as a whole until it is killed, so that it does not matter where the thread was.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +35,7 @@ const FAST_TICK: Duration = Duration::from_millis(10);
 const METERED_TICK: Duration = Duration::from_millis(1);
 const METERED_SLOWNESS: u32 = 4;
 
-/// Once a thread is metered, the run does not replay anyway, so the limit is divided by this for the other threads of nodes.
+/// Once a thread is metered, the run does not replay anyway, so the limit is divided by this for the other threads of nodes. So it is after SIGTERM.
 const LATER_LIMIT_DIVISOR: u32 = 10;
 
 /// How long a thread computes before it is first examined, unless it has spun before.
@@ -155,7 +158,10 @@ impl Watchdog {
         }
         let divisor = if self.has_metered && world.is_on_node(tid) { LATER_LIMIT_DIVISOR } else { 1 };
         let has_overrun = has_overrun(world, tid, cpu_time, world.spin_limit / divisor);
-        if computed < *patience && !has_overrun {
+        let loops_at_its_end = world.is_on_node(tid)
+            && world.process_of(tid).is_asked_to_end
+            && computed > world.spin_limit / LATER_LIMIT_DIVISOR;
+        if computed < *patience && !has_overrun && !loops_at_its_end {
             return Ok(None);
         }
         *patience = (*patience * 4).max(computed * 2);
@@ -164,6 +170,12 @@ impl Watchdog {
         }
         if let Some(stop) = self.examine(world, tid)? {
             return Ok(Some(stop));
+        }
+        if loops_at_its_end {
+            let process = world.thread(tid).process;
+            world.set_stopped(process, true, tid);
+            world.missing.insert("long computations after SIGTERM: the process was stopped".to_owned());
+            return Ok(Some(Stop::Rest(MILLISECOND)));
         }
         if has_overrun {
             self.has_metered = true;

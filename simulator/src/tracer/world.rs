@@ -63,6 +63,8 @@ pub struct Process {
     /// Its position in [`World::costs`].
     pub account: usize,
     pub has_had_threads: bool,
+    /// Whether it has been sent SIGTERM.
+    pub is_asked_to_end: bool,
     /// For a program in Go: how many of the next [naps](Wait::is_nap) are not stretched.
     pub exact_naps: Option<u32>,
     /// Whether it runs the program of its parent, and so may share memory with that.
@@ -360,6 +362,7 @@ impl World {
             program,
             account: 0,
             has_had_threads: false,
+            is_asked_to_end: false,
             exact_naps: None,
             is_fork: false,
             had_io_signal: None,
@@ -489,6 +492,7 @@ impl World {
                 is_stopped: false,
                 cpu_ns: 0,
                 has_had_threads: false,
+                is_asked_to_end: false,
                 is_fork: true,
                 had_io_signal: None,
                 signal_files: inherited.signal_files.clone(),

@@ -188,6 +188,29 @@ def a_loop_without_end_does_not_stop_the_others():
         assert looping.wait() == -9
 
 
+def a_thread_that_always_computes_lets_its_process_work():
+    def compute(number=1):
+        while True:
+            number = number * 31 % 1_000_003
+
+    threading.Thread(target=compute, daemon=True).start()
+    began = time.monotonic()
+    for _ in range(50):
+        time.sleep(0.01)
+    assert time.monotonic() - began < 20
+
+
+def read_part_of_a_file():
+    if len(sys.argv) == 3:
+        # Only the files of nodes are traced.
+        return on(A, subprocess.check_call, [sys.executable, "-SB", *sys.argv, "on a node"])
+    offset, length = map(int, sys.argv[2].split())
+    file = os.open("file", os.O_RDWR | os.O_CREAT)
+    os.write(file, b"abc")
+    os.lseek(file, offset, os.SEEK_SET)
+    os.read(file, length)
+
+
 def block_in_the_kernel():
     os.mkfifo("fifo")
     ctypes.CDLL(None).syscall(437, -100, b"fifo", bytes(24), 24)

@@ -1,10 +1,12 @@
 """Three members of etcd under a partition, a pause, a kill and a clock jump. Prints each put and its outcome."""
 
-import base64, http.client, json, signal, subprocess, time
+import base64, http.client, json, os, signal, subprocess, time
 
 from inside import impair, on, request
 
 NODES = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+# A member can then work during a sync only if Go's monitor thread is awake.
+os.environ["GOMAXPROCS"] = "1"
 
 
 def start(address):

@@ -1,4 +1,4 @@
-//! `cargo xtask bench sim`: how fast the store's simulator is, and how much memory a run uses.
+//! `cargo xtask bench store-sim`: how fast the store's simulator is, and how much memory a run uses.
 //!
 //! Each row runs in its own process on one core: one long run for memory, then several seeds for speed. A run includes the oracles and the
 //! checkers.
@@ -25,13 +25,13 @@ faults (--nemesis all). Times are single-core seconds for whole runs, from node 
 the peak of a ten-minute run, including the history and the checkers, scaled to one hour.
 
 Examples:
-  cargo xtask bench sim
-  cargo xtask bench sim --seeds 50 --json
-  cargo xtask bench sim --markdown docs/performance.md
+  cargo xtask bench store-sim
+  cargo xtask bench store-sim --seeds 50 --json
+  cargo xtask bench store-sim --markdown docs/performance.md
 
 Exit codes: 0, even if a row is slow; 1 if a run was not valid; 255 if a process cannot be started, or at Ctrl-C.";
 
-/// Options of `cargo xtask bench sim`.
+/// Options of `cargo xtask bench store-sim`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SimulationOptions {
     /// Number of runs per row, starting at seed 1

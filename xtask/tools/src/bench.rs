@@ -8,7 +8,7 @@ use labrys_bench::store::StoreOptions;
 use labrys_bench::store::sharded::{self, ShardedOptions};
 use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 
-use crate::{docs, print_result};
+use crate::{cost, docs, print_result};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -32,7 +32,9 @@ enum Bench {
     Sharded(ShardedOptions),
     /// Measure the store's own simulator
     #[command(after_help = labrys_bench::simulation::AFTER_HELP)]
-    Sim(SimulationOptions),
+    StoreSim(SimulationOptions),
+    /// Measure what `labrys sim` costs, by program, and compare it with `labrys test`
+    Sim(cost::Options),
 }
 
 /// Runs the chosen benchmark and returns the exit code: 0, or 1 if a verdict was wrong. For `store`, the exit code of the process
@@ -68,9 +70,14 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
             write("sharded", &report.markdown())
         }),
         Bench::Sim(options) => {
+            let table = cost::measure(options)?;
+            println!("{table}");
+            write("sim", &table).map(|()| 0)
+        }
+        Bench::StoreSim(options) => {
             let report = labrys_bench::simulation::run(options)?;
             print_result(&report.markdown(), options.json.then_some(&report))?;
-            write("sim", &report.markdown())?;
+            write("store-sim", &report.markdown())?;
             Ok(u8::from(report.is_wrong()))
         }
     }

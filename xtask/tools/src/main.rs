@@ -1,6 +1,7 @@
 //! The tasks of `cargo xtask` that need the Labrys libraries. They start the `labrys` binary next to this one.
 
 mod bench;
+mod cost;
 mod defects;
 mod docs;
 

@@ -64,6 +64,9 @@ fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal: i32
     if processes.is_empty() || signal == 0 {
         return Ok(Step::Pass);
     }
+    if signal == libc::SIGTERM {
+        processes.iter().for_each(|&pid| call.world.process_of(pid).is_asked_to_end = true);
+    }
     match signal {
         libc::SIGKILL => kill_in_turn(call, processes),
         libc::SIGSTOP => {

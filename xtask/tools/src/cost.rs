@@ -1,0 +1,69 @@
+//! `cargo xtask bench sim`: what a simulated run costs, by program, and compared with the same run on real nodes.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use labrys_simulator::Cost;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike as _;
+
+const SHOWN_PROGRAMS: usize = 4;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// The systems, by name or path
+    #[arg(default_values = ["etcd", "redis", "example"])]
+    systems: Vec<String>,
+    /// The options of each run
+    #[arg(
+        long,
+        allow_hyphen_values = true,
+        default_value = "--seed 1 --swarm false --time-limit 10s --rate 100 --nemesis-interval 2s"
+    )]
+    options: String,
+}
+
+/// Returns a table in Markdown, with a row for each system.
+pub fn measure(options: &Options) -> Result<String> {
+    let mut table = "| system | real nodes, CPU s | simulated, CPU s | ratio | stops, thousands | seconds by program (starts) |\n".to_owned();
+    table += "| --- | --- | --- | --- | --- | --- |\n";
+    for system in &options.systems {
+        eprintln!("measuring {system}");
+        let out = tempfile::tempdir()?;
+        let real_s = cpu_s(&["test", "--system", system], options, out.path())?;
+        // An experiment is not repeated if it fails.
+        let simulated_s = cpu_s(&["sim", "--system", system, "--experiment", "{}"], options, out.path())?;
+        let costs: BTreeMap<String, Cost> =
+            serde_json::from_slice(&std::fs::read(out.path().join("latest/costs.json"))?)?;
+        let stops = costs.values().map(|cost| cost.stops).sum::<u64>() / 1000;
+        let mut costs = Vec::from_iter(costs);
+        costs.sort_by_key(|(_, cost)| std::cmp::Reverse(cost.time));
+        let shown = |(name, cost): &(String, Cost)| {
+            format!("{name} {:.1} ({})", cost.time.as_secs_f64(), cost.starts)
+        };
+        let account = Vec::from_iter(costs.iter().take(SHOWN_PROGRAMS).map(shown)).join(", ");
+        let ratio = simulated_s / real_s;
+        writeln!(
+            table,
+            "| {system} | {real_s:.1} | {simulated_s:.1} | {ratio:.1} × | {stops} | {account} |"
+        )?;
+    }
+    Ok(table)
+}
+
+/// Performs a run, and returns the CPU time of all its processes.
+fn cpu_s(arguments: &[&str], options: &Options, out: &Path) -> Result<f64> {
+    let used_ms = || {
+        getrusage(UsageWho::RUSAGE_CHILDREN)
+            .map(|used| (used.user_time() + used.system_time()).num_milliseconds())
+    };
+    let before_ms = used_ms()?;
+    let mut command = Command::new(crate::runner().program);
+    let output =
+        command.args(arguments).args(options.options.split_whitespace()).arg("--out").arg(out).output()?;
+    ensure!(matches!(output.status.code(), Some(0..=2)), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok((used_ms()? - before_ms) as f64 / 1e3)
+}
