@@ -139,12 +139,13 @@ pub enum Outcome {
 
 impl Outcome {
     /// The standard codes of each outcome, starting with its own name. Codes match exactly, except for case, `_` and `-`. Numbers are HTTP
-    /// statuses. Words such as `failed` and `error` are missing on purpose: programs use them for timeouts too.
+    /// statuses. Words such as `failed` and `error` are missing on purpose: programs use them for timeouts too. So are 400 and 409,
+    /// which many services use for a false condition.
     pub const CODES: [(Outcome, &'static [&'static str]); 7] = [
         (Outcome::Invoke, &["invoke", "call"]),
         (Outcome::Return, &["return"]),
         (Outcome::Ok, &["ok", "success", "committed", "200", "201", "204"]),
-        (Outcome::Fail, &["fail", "aborted", "400", "401", "403", "409", "429"]),
+        (Outcome::Fail, &["fail", "aborted", "401", "403", "429"]),
         (
             Outcome::Info,
             &[

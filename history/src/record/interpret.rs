@@ -1,7 +1,7 @@
 //! Turns the standard fields of a record into an event or an operation.
 
 use super::field::UNITS;
-use super::{Content, Field, Interpreter, Interval, Record, Role, meanings};
+use super::{Content, Field, Interpreter, Interval, Others, Record, Role, meanings};
 use crate::diagnostic::visible;
 use crate::event::unsigned;
 use crate::foreign::ForeignEvent;
@@ -23,6 +23,7 @@ impl Interpreter {
         &mut self,
         mut record: Record,
         kept: &[(Text, Value)],
+        others: Others,
         options: &ReadOptions,
     ) -> Result<Option<Content>, String> {
         let is_operation = record.get(Role::Start).is_some() || record.get(Role::Type).is_none();
@@ -51,6 +52,11 @@ impl Interpreter {
                 Some(named.or_else(|| unsigned(&name).map(Process::Client)).ok_or_else(expected)?);
         }
         let f = event.f.clone().unwrap_or_default();
+        // Jepsen defines what its own records mean, and a model of the user's own sees all of a record.
+        let is_free_form = others == Others::Refused && !options.literal;
+        if is_free_form && outcome == Outcome::Fail {
+            self.settle_failure(&record, &mut event, &f, options);
+        }
         let has_value = record.get(Role::Value).is_some();
         event.places = Places {
             argument: has_value,
@@ -117,6 +123,48 @@ impl Interpreter {
             self.note_unused(&name, field.role, &value, &f, options);
         }
         Ok(Some(content))
+    }
+
+    /// Notes a need if the reason of a failure contradicts it, as a timeout does, or is unknown and may be an observation. The reason is
+    /// the error, or else a result in words.
+    fn settle_failure(&mut self, record: &Record, event: &mut ForeignEvent, f: &str, options: &ReadOptions) {
+        if let Some(result) = record.get(Role::Result)
+            && (result.as_text().is_some_and(|text| !text.is_empty())
+                || f == "cas" && *result == Value::Bool(false))
+        {
+            event.error.get_or_insert_with(|| result.clone());
+        }
+        let Some(reason) = &event.error else { return };
+        let text = code(reason);
+        // The built-in models read these errors.
+        let is_known = matches!(
+            (f, text.as_str()),
+            ("dequeue" | "pop" | "remove" | "remove-min", "empty")
+                | ("remove", "absent")
+                | ("acquire", "unavailable")
+                | (_, "lease-unknown")
+        );
+        let may_observe = only_returns(f)
+            || matches!(f, "" | "cas" | "contains" | "delete" | "remove")
+            || matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
+        match options.outcome(reason) {
+            _ if is_known || options.outcomes.contains_key(&text) => {}
+            Some(Outcome::Info) if !is_read(f) => {
+                let problem = format!(
+                    "this operation is marked as failed, but {} says that it may have taken effect",
+                    visible(reason)
+                );
+                let meanings =
+                    [Outcome::Info, Outcome::Fail].map(|outcome| Proposal::Outcome(text.clone(), outcome));
+                self.need(Need::new(problem, meanings));
+            }
+            None if may_observe => match options.outcomes.get("*") {
+                Some(outcome) if outcome.is_observation() => event.error = Some(outcome.name().into()),
+                Some(_) => {}
+                None => self.need(meanings::outcome(reason, f, false)),
+            },
+            _ => {}
+        }
     }
 
     /// Removes the index of a whole operation, which says nothing about real time. One that repeats is no row number, and may be a key.

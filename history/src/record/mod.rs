@@ -166,7 +166,7 @@ impl Interpreter {
         let content = if is_skipped && unknown.is_empty() {
             Ok(None)
         } else {
-            self.content(record, if options.keep_fields { &unknown } else { &[] }, options)
+            self.content(record, if options.keep_fields { &unknown } else { &[] }, others, options)
         };
         let content = match sighting {
             Some(mut sighting) if !options.keep_fields || sighting.is_bare || content.is_err() => {
