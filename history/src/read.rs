@@ -643,6 +643,12 @@ impl<'a> Reader<'a> {
         if self.is_verbatim {
             return Ok(());
         }
+        if matches!(format, Format::Json | Format::Csv | Format::Porcupine)
+            && !self.options.keep_fields
+            && let Some((need, position)) = results::find_false_echo(&self.raw.events, self.options)
+        {
+            self.needs.push((need, self.raw.offsets[position]));
+        }
         if !self.options.literal {
             results::separate(&mut self.raw)?;
         }

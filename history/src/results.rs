@@ -8,7 +8,7 @@
 //!
 //! A file that has no [place](Places) for arguments or results has not recorded them, so they are not taken for nil.
 
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::diagnostic::{Diagnostic, visible};
 use crate::drain::operations;
@@ -146,6 +146,36 @@ pub(crate) fn remove_fields(event: &mut Event, is_removed: impl Fn(&str) -> bool
         let rest = event.extra().iter().filter(|(name, _)| !is_removed(name)).cloned().collect();
         event.details = Details::new(event.error().cloned(), rest);
     }
+}
+
+/// Returns a need, and the position of the completion, if an update returned its argument although another returned nothing. Such a
+/// result is no echo: it may be the previous value. Must run before [`separate`].
+pub(crate) fn find_false_echo(events: &[Event], options: &ReadOptions) -> Option<(Need, usize)> {
+    let mut first = FxHashMap::default();
+    for (invoked, completed) in operations(events, |event| event.process.is_client()) {
+        let Some(completed) = completed.filter(|&at| events[at].kind == EventKind::Ok) else { continue };
+        let (Event { f, value: argument, .. }, completion) = (&events[invoked], &events[completed]);
+        let is_echo = completion.value == *argument;
+        if !stores_argument(f) || is_empty(argument) || !(is_echo || is_empty(&completion.value)) {
+            continue;
+        }
+        // An echo in `result` is the greatest shape.
+        let shape = (is_echo, is_echo && completion.field(ARGUMENT).is_some());
+        let earlier = *first.entry(f).or_insert((shape, completed));
+        let (_, position) = earlier.max((shape, completed));
+        let result = &events[position].value;
+        if shape != earlier.0
+            && !options.ignore_fields.contains(&format!("{f}:result"))
+            && options.outcomes.get(&code(result)) != Some(&Outcome::Ok)
+        {
+            let problem = format!(
+                "this {f} returned its argument {}, but another returned nothing, so it may be the previous value",
+                visible(result)
+            );
+            return Some((Need::new(problem, [Proposal::Ignore(format!("{f}:result"))]), position));
+        }
+    }
+    None
 }
 
 /// Puts each argument into its invocation, and takes it out of a completion in which it would pass for a result.

@@ -75,6 +75,20 @@ impl Interpreter {
             self.need(meanings::result(&f, count, options));
             return Ok(None);
         }
+        if let Some((name, ..)) = &record.standard[Role::Node as usize]
+            && is_free_form
+            && (is_operation || outcome == Outcome::Invoke)
+            && event.process.as_ref().is_none_or(Process::is_client)
+            && event.key.is_none()
+            && !matches!(&*f, "txn" | "transfer")
+            && !options.fields.contains_key(&**name)
+        {
+            let problem = format!("this operation has no key, so `{name}` may name its object or its server");
+            self.need(Need::new(
+                problem,
+                [NODE, "key"].map(|role| Proposal::Field(name.to_string(), role.to_owned())),
+            ));
+        }
         event.extra.extend(record.take(Role::Node).map(|node| (NODE.into(), node)));
         event.extra.extend(std::mem::take(&mut record.extra).into_iter().chain(kept.iter().cloned()));
         let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
