@@ -53,6 +53,7 @@ pub use clock::{Clock, ManualClock, MonotonicClock};
 pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
+pub use formats::csv::read_cell;
 pub use functions::{FUNCTIONS, Step, is_read, only_returns};
 pub use history::{Completion, History, Operation};
 pub use items::Items;

@@ -1,7 +1,7 @@
 //! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
 
-use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read, only_returns};
-use rustc_hash::FxHashSet;
+use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read, only_returns, read_cell};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::question::{Question, keys_in_argument};
 use crate::builtin::models::elements;
@@ -73,14 +73,21 @@ fn canonical(value: &Value) -> Option<Value> {
     match value {
         _ if text.is_empty() => Some(Value::Nil),
         Value::String(_) => number,
+        // A cell that its table spells in several ways.
+        Value::Symbol(_) => Some(read_cell(text)),
         _ => number.or_else(|| Some(Value::from(text))),
     }
 }
 
 /// Returns whether two of `values` differ, but are equal under loose comparison.
 fn have_collision<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> bool {
-    let others: FxHashSet<Value> = values.clone().filter_map(canonical).collect();
-    !others.is_empty() && values.clone().any(|value| others.contains(value))
+    let mut spellings = FxHashMap::default();
+    for value in values.clone() {
+        if canonical(value).is_some_and(|form| *spellings.entry(form).or_insert(value) != value) {
+            return true;
+        }
+    }
+    !spellings.is_empty() && values.clone().any(|value| spellings.contains_key(value))
 }
 
 /// Returns whether the history spells one key in two ways, such as `1` and `"1"`.

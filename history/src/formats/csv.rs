@@ -1,15 +1,18 @@
 //! Tables with a header, whose rows are [`crate::record`]s. Commas, semicolons or tabs separate the cells.
 
 use csv::{ReaderBuilder, StringRecord, Trim};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::edn::Parser;
+use crate::functions::{mapped, needs_argument, only_returns};
 use crate::json::parse_value;
 use crate::read::Reader;
-use crate::record::Interpreter;
+use crate::record::{Interpreter, Role};
+use crate::results::Places;
 use crate::value::without_colon;
-use crate::{MAX_DEPTH, Text, Value, is_field_name};
+use crate::{MAX_DEPTH, Outcome, ReadOptions, Text, Value, is_field_name};
 
 pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "csv",
@@ -48,24 +51,97 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let start = reader.range.start;
     let text = &reader.utf8()?.as_bytes()[start..];
     let separator = separator(text);
-    let mut table = ReaderBuilder::new().delimiter(separator).trim(Trim::Headers).from_reader(text);
+    let open = || ReaderBuilder::new().delimiter(separator).trim(Trim::Headers).from_reader(text);
+    let mut table = open();
     let header = table.headers().map_err(|error| diagnostic(&error, start))?.clone();
     check_quotes(&header, separator, start)?;
     let columns: Vec<Text> = header.iter().map(|name| without_colon(name).into()).collect();
-    let (mut interpreter, mut row) = (Interpreter::default(), StringRecord::new());
-    reader.places.extend(interpreter.places(&columns, reader.options));
+    let (mut interpreter, mut row, options) = (Interpreter::default(), StringRecord::new(), reader.options);
+    let roles: Vec<Option<Role>> = columns.iter().map(|name| interpreter.role(name, options)).collect();
+    // A read may have its result in `value`.
+    let argument = roles.contains(&Some(Role::Value));
+    reader.places.extend(Places { argument, result: argument || roles.contains(&Some(Role::Result)) });
+    let ambiguous = ambiguous_cells(open(), &roles, options);
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);
         check_quotes(&row, separator, offset)?;
-        let cells = trimmed(&row, &text[offset - start..]);
-        let cells = columns.iter().zip(cells).filter(|(_, cell)| !cell.is_empty());
-        let fields = cells.map(|(name, cell)| (name.clone(), value(cell))).collect();
-        let record = interpreter
-            .interpret(fields, reader.options)
-            .map_err(|message| Diagnostic { offset, message })?;
+        let mut fields = Vec::with_capacity(columns.len());
+        for (column, cell) in trimmed(&row, &text[offset - start..]).enumerate() {
+            if ambiguous.contains(cell) && uses(&row, &roles, options)[column] != Use::Other {
+                fields.push((columns[column].clone(), Value::Symbol(cell.into())));
+            } else if !cell.is_empty() {
+                fields.push((columns[column].clone(), read_cell(cell)));
+            }
+        }
+        let record =
+            interpreter.interpret(fields, options).map_err(|message| Diagnostic { offset, message })?;
         reader.push_record(record, offset)?;
     }
     Ok(())
+}
+
+/// Whether a cell holds data that the system stores, and which way that data went.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    Sent,
+    Seen,
+    Other,
+}
+
+/// Returns the use of each cell of `row`.
+fn uses(row: &StringRecord, roles: &[Option<Role>], options: &ReadOptions) -> Vec<Use> {
+    let cell = |role| Some(without_colon(row[roles.iter().position(|other| *other == Some(role))?].trim()));
+    let f = mapped(cell(Role::F).unwrap_or_default(), options);
+    let is_invocation = cell(Role::Type).map(|kind| options.outcome(&kind.into()) == Some(Outcome::Invoke));
+    let argument = if is_invocation == Some(false) { Use::Seen } else { Use::Sent };
+    let has_parts =
+        f == "transfer" || f == "cas" && (cell(Role::Expected).is_none() || cell(Role::New).is_some());
+    let of_role = |role: &Option<Role>| match role {
+        _ if options.literal => Use::Other,
+        Some(Role::Key) if cell(Role::Key).is_some_and(|key| !read_cell(key).is_nil()) => argument,
+        Some(Role::Value) if needs_argument(f) && !has_parts => argument,
+        Some(Role::New | Role::To) if f == "cas" => argument,
+        Some(Role::Expected | Role::From) if f == "cas" => Use::Seen,
+        Some(Role::Result) if only_returns(f) && is_invocation != Some(true) => Use::Seen,
+        Some(Role::Value)
+            if only_returns(f) && is_invocation != Some(true) && cell(Role::Result).is_none() =>
+        {
+            Use::Seen
+        }
+        _ => Use::Other,
+    };
+    roles.iter().map(of_role).collect()
+}
+
+/// Returns the spellings of each value that is sent, and that the table spells in several ways, such as `[a,b]` and `[a b]`, or `nil` and
+/// an empty cell. These may be different texts, so they are read as symbols, which only the loose comparison parses.
+fn ambiguous_cells(
+    mut table: csv::Reader<&[u8]>,
+    roles: &[Option<Role>],
+    options: &ReadOptions,
+) -> FxHashSet<String> {
+    let mut cells: FxHashMap<String, bool> = FxHashMap::default();
+    for row in table.records().map_while(Result::ok) {
+        for (cell, used) in row.iter().map(str::trim).zip(uses(&row, roles, options)) {
+            if used != Use::Other && !cell.is_empty() {
+                *cells.entry(cell.to_owned()).or_default() |= used == Use::Sent;
+            }
+        }
+    }
+    let sent: FxHashMap<Value, &String> =
+        cells.iter().filter(|(_, is_sent)| **is_sent).map(|(cell, _)| (read_cell(cell), cell)).collect();
+    let mut ambiguous = FxHashSet::default();
+    for (cell, is_sent) in &cells {
+        let value = read_cell(cell);
+        let Some(&other) = sent.get(&value) else { continue };
+        // A system may return JSON in another layout, and 1 as 1.0.
+        let is_reformatted = || !is_sent && parse_value(cell).is_some() && parse_value(other).is_some();
+        let is_ambiguous = if value.is_nil() { *is_sent } else { cell != other && !is_reformatted() };
+        if is_ambiguous {
+            ambiguous.extend([cell.clone(), other.clone()]);
+        }
+    }
+    ambiguous
 }
 
 /// Returns the cells of `row`, without the blanks around those that are not quoted. `text` begins with the row, or the line breaks before it.
@@ -104,8 +180,9 @@ fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
     Diagnostic::new(start + error.position().map_or(0, |position| position.byte() as usize), message)
 }
 
-/// Parses a cell as JSON or EDN. Anything else is a string.
-fn value(cell: &str) -> Value {
+/// Parses a cell of a table as JSON or EDN. Anything else is a string.
+#[must_use]
+pub fn read_cell(cell: &str) -> Value {
     let value = match cell {
         // The spellings of null in SQL, Clojure, Python, Go and PostgreSQL's COPY.
         "null" | "NULL" | "nil" | "None" | "<nil>" | r"\N" => Some(Value::Nil),

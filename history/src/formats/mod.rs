@@ -1,7 +1,7 @@
 //! [`Format`]: the formats of history files, one module each. `docs/formats.md` has examples, and CONTRIBUTING.md
 //! explains how to add one.
 
-mod csv;
+pub(crate) mod csv;
 mod edn;
 mod jepsen_log;
 mod json;

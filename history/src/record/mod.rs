@@ -14,7 +14,8 @@ mod survey;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 pub(crate) use extras::Extras;
-use field::{Field, NAMES, Role};
+pub(crate) use field::Role;
+use field::{Field, NAMES};
 pub use field::{field_names, is_field_name};
 pub(crate) use intervals::{Interval, Overlap, to_events};
 use survey::Sighting;
@@ -24,7 +25,6 @@ use crate::foreign::ForeignEvent;
 use crate::functions::mapped;
 use crate::names::Names;
 use crate::proposal::Need;
-use crate::results::Places;
 use crate::{EventKind, Process, ReadOptions, Text, Value, code};
 
 /// The content of a record.
@@ -124,15 +124,10 @@ impl Interpreter {
         self.interpret_as(fields, if is_jepsen { Others::Metadata } else { Others::Refused }, options)
     }
 
-    /// Returns what a table has columns for. A read may have its result in `value`.
-    pub(crate) fn places(&mut self, columns: &[Text], options: &ReadOptions) -> Places {
-        let mut has = |role: Role| {
-            columns.iter().any(
-                |name| matches!(self.binding(name, options), Binding::Standard(field) if field.role == role),
-            )
-        };
-        let argument = has(Role::Value);
-        Places { argument, result: has(Role::Result) || argument }
+    /// Returns the role of the field `name`, if it has one.
+    pub(crate) fn role(&mut self, name: &Text, options: &ReadOptions) -> Option<Role> {
+        let Binding::Standard(field) = self.binding(name, options) else { return None };
+        Some(field.role)
     }
 
     fn interpret_as(
