@@ -85,15 +85,21 @@ pub(crate) fn settle_unrecorded(events: &mut [Event], options: &ReadOptions) -> 
     None
 }
 
-/// Applies `--outcome F:RESULT=…`. If only `--outcome RESULT=…` is given, and no operation has that argument, the result may be either an
-/// outcome or a value: returns that need and the position of the completion.
+/// Applies `--outcome F:RESULT=…`. Without it, a result that is the code of a failure, and that no operation has as an argument, may be
+/// either an outcome or a value: returns that need and the position of the completion.
 pub(crate) fn settle_codes(events: &mut [Event], options: &ReadOptions) -> Option<(Need, usize)> {
-    if options.outcomes.is_empty() {
+    let standard = |result: &Value| match result {
+        Value::String(text) if text.starts_with(char::is_alphabetic) => Outcome::of_code(text),
+        _ => None,
+    };
+    if options.outcomes.is_empty() && events.iter().all(|event| standard(&event.value).is_none()) {
         return None;
     }
     let operations = operations(events, |event| event.process.is_client());
-    let arguments: FxHashSet<Value> =
-        operations.iter().map(|&(invoked, _)| events[invoked].value.clone()).collect();
+    let mut arguments = FxHashSet::default();
+    for argument in operations.iter().map(|&(invoked, _)| &events[invoked].value) {
+        arguments.extend(argument.as_sequence().unwrap_or(std::slice::from_ref(argument)).iter().cloned());
+    }
     for (invoked, completed) in operations {
         let Some(completed) = completed.filter(|&at| events[at].kind == EventKind::Ok) else { continue };
         let (f, result) = (&events[invoked].f, &events[completed].value);
@@ -108,7 +114,8 @@ pub(crate) fn settle_codes(events: &mut [Event], options: &ReadOptions) -> Optio
                 events[completed].value = events[invoked].value.clone();
                 set_outcome(&mut events[completed], *outcome);
             }
-        } else if let Some(outcome) = options.outcomes.get(&code(result)).filter(is_failure)
+        } else if let Some(outcome) =
+            options.outcomes.get(&code(result)).or(standard(result).as_ref()).filter(is_failure)
             && !is_update(f)
             && !arguments.contains(result)
         {

@@ -1,7 +1,9 @@
 //! Refuses histories with parts that the chosen model would silently ignore, according to its declaration. The file readers do the
 //! same for fields that no model reads. O(n).
 
-use labrys_history::{Completion, EventKind, History, Operation, Outcome, Process, Value, argument, is_read};
+use labrys_history::{
+    Completion, EventKind, Format, History, Operation, Outcome, Process, Value, argument, is_read,
+};
 
 use super::detection::Sample;
 use super::{CheckSpec, is_run, usage};
@@ -39,6 +41,15 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
         );
     }
     let operations = history.operations();
+    if spec.model.is_none()
+        && !history.source().format.is_some_and(Format::is_jepsen)
+        && has_flags_as_tokens(&operations)
+    {
+        return usage(format!(
+            "acquire returns only 0 or 1. If these are fencing tokens, add --model {name}. If they say whether it got the lock, add \
+             --outcome acquire:0=fail --ignore-field acquire:result, with 1 in place of 0 if that means failure"
+        ));
+    }
     let keyed = operations.iter().find(|operation| operation.key().is_some());
     let reads_other_fields = |other: &&Declaration| {
         matches!(other.property, Property::Linearizable { .. }) && !other.fields.is_empty() && *other != model
@@ -58,6 +69,16 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
         }
     }
     Ok(())
+}
+
+/// Returns whether several acquisitions returned a number, and each of those could be a flag.
+fn has_flags_as_tokens(operations: &[Operation<'_>]) -> bool {
+    let mut tokens =
+        operations.iter().filter_map(|operation| match (operation.f(), operation.completion()) {
+            ("acquire", Completion::Ok { value, .. }) if value != operation.value() => value.as_int(),
+            _ => None,
+        });
+    tokens.clone().count() > 1 && tokens.all(|token| matches!(token, 0 | 1))
 }
 
 /// Returns an error message if `operation` has no key although the operation `keyed` has one. Without this error, `operation`

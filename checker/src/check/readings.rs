@@ -7,6 +7,7 @@
 //! | keys | values are `[key value]`, or just pairs | every argument is a pair, and the model can interpret both readings |
 //! | comparison | exact, loose | a key or a value is spelled in two ways, in a format other than Jepsen's |
 //! | the initial state | empty, unknown | a result shows something that no operation had written by then |
+//! | a text that nothing wrote | a value, absence | the file is JSON or a table, no initial state is given, and absence explains every result |
 //! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
 //!
 //! A different event order, splitting off keys, or treating two spellings of a key as one key, can create a violation, so those readings
@@ -15,7 +16,7 @@
 
 use std::borrow::Cow;
 
-use labrys_history::{Format, History, Notation, OrderBy, Value};
+use labrys_history::{Format, History, Notation, OrderBy, Outcome, Value};
 
 use super::CheckConfig;
 use super::question::Question;
@@ -107,8 +108,12 @@ impl Readings<'_> {
                 spec = loose;
             }
         }
-        if self.is_invalid() && is_initial_open && self.relax_initial(&spec)? {
-            (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
+        if self.is_invalid() && is_initial_open {
+            let as_absent = self.with_text_as_absence(&spec, &initial);
+            if self.relax_initial(&spec)? {
+                (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
+            }
+            self.verdicts.extend(as_absent);
         }
         // Knossos has no lists, and for Elle nil is the empty list.
         let may_lack_results = source.format.is_some_and(Format::is_jepsen)
@@ -131,6 +136,21 @@ impl Readings<'_> {
         self.verdicts.iter_mut().for_each(|verdict| pin(&mut verdict.spec));
         self.verdicts.push(verdict);
         true
+    }
+
+    /// Returns the verdict under the reading that a text such as `(nil)` stands for an absent value, if that verdict is valid.
+    fn with_text_as_absence(&self, spec: &CheckSpec, initial: &Initial) -> Option<Verdict> {
+        if !matches!(self.history.source().format, Some(Format::Json | Format::Csv)) || spec.read.keep_fields
+        {
+            return None;
+        }
+        let (result, history) = rewrite::with_text_as_nil(self.history)?;
+        let mut spec = spec.clone();
+        if spec.read.outcomes.insert(result, Outcome::NotFound).is_some() {
+            return None;
+        }
+        let readings = Readings { history: &history, verdicts: Vec::new(), ..*self };
+        readings.check(&spec, initial).ok().filter(|verdict| verdict.validity == Validity::Valid)
     }
 
     fn is_invalid(&self) -> bool {
@@ -276,6 +296,10 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
             "whether two spellings, such as \"1\" and 1, are one value (--compare)",
         ),
         (differ(|a, b| a.initial == b.initial), "the initial value (--initial)"),
+        (
+            differ(|a, b| a.read.outcomes == b.read.outcomes),
+            "whether a result means that nothing was found (--outcome)",
+        ),
         (differ(|a, b| a.nil_read == b.nil_read), "what a read without a value means (--nil-read)"),
     ];
     let open: Vec<&str> = open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();

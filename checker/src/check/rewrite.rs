@@ -1,6 +1,6 @@
 //! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
 
-use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read, only_returns, read_cell};
+use labrys_history::{Event, EventKind, FOUND, History, Step, Value, code, is_read, only_returns, read_cell};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::question::{Question, keys_in_argument};
@@ -102,16 +102,35 @@ pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
     have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
 }
 
+/// Adds `value` to `scalars`, or else its elements at any depth.
+fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
+    match elements(value) {
+        Some(elements) => elements.iter().for_each(|element| collect(element, scalars)),
+        None => drop(scalars.insert(value)),
+    }
+}
+
+/// Finds the first result that is a text which no operation wrote, such as `(nil)`. Returns it as `F:TEXT`, and the history in which it
+/// stands for nil.
+pub(super) fn with_text_as_nil(history: &History) -> Option<(String, History)> {
+    let mut written = FxHashSet::default();
+    for event in client_events(history).filter(|event| event.kind == EventKind::Invoke) {
+        collect(&event.value, &mut written);
+    }
+    let is_result = |event: &Event| event.kind == EventKind::Ok && only_returns(&event.f);
+    let first = client_events(history).find(|event| {
+        is_result(event) && event.value.as_text().is_some() && !written.contains(&event.value)
+    })?;
+    let rewritten = rewritten(history, |event| {
+        if is_result(event) && event.f == first.f && event.value == first.value {
+            event.value = Value::Nil;
+        }
+    });
+    Some((format!("{}:{}", first.f, code(&first.value)), rewritten))
+}
+
 /// Returns whether the history spells one value in two ways.
 pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
-    fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
-        match value {
-            Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => {
-                elements.iter().for_each(|element| collect(element, scalars))
-            }
-            _ => drop(scalars.insert(value)),
-        }
-    }
     let mut scalars = FxHashSet::from_iter([&Value::Nil]);
     client_events(history).for_each(|event| collect(&event.value, &mut scalars));
     initial.values().into_iter().for_each(|value| collect(value, &mut scalars));
