@@ -7,7 +7,7 @@
 //! | keys | values are `[key value]`, or just pairs | every argument is a pair, and the model can interpret both readings |
 //! | comparison | exact, loose | a key or a value is spelled in two ways, in a format other than Jepsen's |
 //! | the initial state | empty, unknown | a result shows something that no operation had written by then |
-//! | a text that nothing wrote | a value, absence | the file is JSON or a table, no initial state is given, and absence explains every result |
+//! | a placeholder that nothing wrote | a value, absence | the file is JSON or a table, no initial state is given, and absence explains every result |
 //! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
 //!
 //! A different event order, splitting off keys, or treating two spellings of a key as one key, can create a violation, so those readings
@@ -109,7 +109,7 @@ impl Readings<'_> {
             }
         }
         if self.is_invalid() && is_initial_open {
-            let as_absent = self.with_text_as_absence(&spec, &initial);
+            let as_absent = self.with_placeholder_as_absence(&spec, &initial);
             if self.relax_initial(&spec)? {
                 (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
             }
@@ -139,12 +139,12 @@ impl Readings<'_> {
     }
 
     /// Returns the verdict under the reading that a text such as `(nil)` stands for an absent value, if that verdict is valid.
-    fn with_text_as_absence(&self, spec: &CheckSpec, initial: &Initial) -> Option<Verdict> {
+    fn with_placeholder_as_absence(&self, spec: &CheckSpec, initial: &Initial) -> Option<Verdict> {
         if !matches!(self.history.source().format, Some(Format::Json | Format::Csv)) || spec.read.keep_fields
         {
             return None;
         }
-        let (result, history) = rewrite::with_text_as_nil(self.history)?;
+        let (result, history) = rewrite::with_placeholder_as_nil(self.history)?;
         let mut spec = spec.clone();
         if spec.read.outcomes.insert(result, Outcome::NotFound).is_some() {
             return None;

@@ -110,17 +110,19 @@ fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
     }
 }
 
-/// Finds the first result that is a text which no operation wrote, such as `(nil)`. Returns it as `F:TEXT`, and the history in which it
-/// stands for nil.
-pub(super) fn with_text_as_nil(history: &History) -> Option<(String, History)> {
+/// Finds the first result that no operation wrote, and that may be a placeholder: a text such as `(nil)` or, if keys are deleted, a number
+/// below 1. Returns it as `F:RESULT`, and the history in which it stands for nil.
+pub(super) fn with_placeholder_as_nil(history: &History) -> Option<(String, History)> {
     let mut written = FxHashSet::default();
     for event in client_events(history).filter(|event| event.kind == EventKind::Invoke) {
         collect(&event.value, &mut written);
     }
+    let has_deletes = client_events(history).any(|event| &*event.f == "delete");
+    let is_placeholder =
+        |value: &Value| value.as_text().is_some() || has_deletes && matches!(value, Value::Int(..=0));
     let is_result = |event: &Event| event.kind == EventKind::Ok && only_returns(&event.f);
-    let first = client_events(history).find(|event| {
-        is_result(event) && event.value.as_text().is_some() && !written.contains(&event.value)
-    })?;
+    let first = client_events(history)
+        .find(|event| is_result(event) && is_placeholder(&event.value) && !written.contains(&event.value))?;
     let rewritten = rewritten(history, |event| {
         if is_result(event) && event.f == first.f && event.value == first.value {
             event.value = Value::Nil;
@@ -175,6 +177,7 @@ pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
 pub(super) fn has_numbers(history: &History) -> bool {
     fn has_number(value: &Value) -> bool {
         matches!(value, Value::Int(_) | Value::BigInt(_))
+            || matches!(value, Value::Symbol(cell) if read_cell(cell).as_int().is_some())
             || elements(value).is_some_and(|elements| elements.iter().any(has_number))
     }
     client_events(history).any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))

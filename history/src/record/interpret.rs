@@ -65,14 +65,26 @@ impl Interpreter {
         };
         let argument = record.take_argument(&f);
         let result = record.take_result(&f, argument.as_ref(), &mut event)?;
-        // A returned count that happens to equal the argument would be mistaken for an echo of the argument.
-        if let Some(count) = &result
-            && count.as_int().is_some()
-            && event.kind == Some(EventKind::Ok)
-            && returns_count(&f, argument.as_ref())
+        // A returned count that happens to equal the argument would be mistaken for an echo of the argument. A refused `cas` may return
+        // the value that it found.
+        let is_unread = |result: &Value| match event.kind {
+            Some(EventKind::Ok) => result.as_int().is_some() && returns_count(&f, argument.as_ref()),
+            _ => {
+                is_free_form
+                    && &*f == "cas"
+                    && outcome == Outcome::PreconditionFailed
+                    && !matches!(result, Value::Nil | Value::Bool(false) | Value::Int(0))
+                    && result.as_text() != Some("")
+                    && options.outcome(result).is_none()
+            }
+        };
+        if let Some(result) = result.as_ref().filter(|result| is_unread(result))
             && !(options.keep_fields || options.ignore_fields.contains(&format!("{f}:result")))
         {
-            self.need(meanings::result(&f, count, options));
+            let mut need = meanings::result(&f, result, options);
+            // The record has its outcome already.
+            need.meanings.retain(|meaning| !matches!(meaning, Proposal::Outcome(..)));
+            self.need(need);
             return Ok(None);
         }
         if let Some((name, ..)) = &record.standard[Role::Node as usize]

@@ -29,6 +29,8 @@ fn is_exempt(sample: &Sample, sheet: &Sheet, column: &str) -> bool {
         }
         // Without outcomes, every operation that ended has succeeded.
         "status" | "ok" | "unknown" => values != BTreeSet::from(["ok"]),
+        // Without the timeout that the user lets overrule it, a failure is certain.
+        "error" => sample.option("--outcome").is_some_and(|outcome| outcome.ends_with("=info")),
         // Without these, a request is for one key, or for a whole range.
         "prefix" | "range_end" | "limit" => true,
         _ => false,
