@@ -41,15 +41,6 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
         );
     }
     let operations = history.operations();
-    if spec.model.is_none()
-        && !history.source().format.is_some_and(Format::is_jepsen)
-        && has_flags_as_tokens(&operations)
-    {
-        return usage(format!(
-            "acquire returns only 0 or 1. If these are fencing tokens, add --model {name}. If they say whether it got the lock, add \
-             --outcome acquire:0=fail --ignore-field acquire:result, with 1 in place of 0 if that means failure"
-        ));
-    }
     let keyed = operations.iter().find(|operation| operation.key().is_some());
     let reads_other_fields = |other: &&Declaration| {
         matches!(other.property, Property::Linearizable { .. }) && !other.fields.is_empty() && *other != model
@@ -71,14 +62,24 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     Ok(())
 }
 
-/// Returns whether several acquisitions returned a number, and each of those could be a flag.
-fn has_flags_as_tokens(operations: &[Operation<'_>]) -> bool {
-    let mut tokens =
-        operations.iter().filter_map(|operation| match (operation.f(), operation.completion()) {
-            ("acquire", Completion::Ok { value, .. }) if value != operation.value() => value.as_int(),
-            _ => None,
-        });
-    tokens.clone().count() > 1 && tokens.all(|token| matches!(token, 0 | 1))
+/// Fails if the model would be detected from fencing tokens that could all be flags.
+pub(super) fn refuse_flags_as_tokens(history: &History, spec: &CheckSpec) -> Result<(), CheckError> {
+    if spec.model.is_some() || history.source().format.is_none_or(Format::is_jepsen) {
+        return Ok(());
+    }
+    let acquisitions = history.events().iter().filter(|event| &*event.f == "acquire");
+    let mut numbers = acquisitions.filter(|event| event.value.as_int().is_some());
+    // A number in an invocation counts permits.
+    if numbers.clone().count() > 1
+        && numbers.all(|event| event.kind != EventKind::Invoke && matches!(event.value, Value::Int(0 | 1)))
+        && !is_run(history, spec)
+    {
+        return usage(
+            "acquire returns only 0 or 1. If these are fencing tokens, add --model fenced-lock. If they say whether it got the lock, add \
+             --outcome acquire:0=fail --ignore-field acquire:result, with 1 in place of 0 if that means failure",
+        );
+    }
+    Ok(())
 }
 
 /// Returns an error message if `operation` has no key although the operation `keyed` has one. Without this error, `operation`
