@@ -66,13 +66,12 @@ impl Interpreter {
         let argument = record.take_argument(&f);
         let result = record.take_result(&f, argument.as_ref(), &mut event)?;
         // A returned count that happens to equal the argument would be mistaken for an echo of the argument. A refused `cas` may return
-        // the value that it found.
+        // the value that it found, and a value contradicts a status that says there is none.
         let is_unread = |result: &Value| match event.kind {
             Some(EventKind::Ok) => result.as_int().is_some() && returns_count(&f, argument.as_ref()),
             _ => {
                 is_free_form
-                    && &*f == "cas"
-                    && outcome == Outcome::PreconditionFailed
+                    && (&*f == "cas" && outcome == Outcome::PreconditionFailed || is_read(&f) && outcome == Outcome::NotFound && states_outcome)
                     && !matches!(result, Value::Nil | Value::Bool(false) | Value::Int(0))
                     && result.as_text() != Some("")
                     && options.outcome(result).is_none()
@@ -171,9 +170,11 @@ impl Interpreter {
                 | (_, "lease-unknown")
         );
         let may_observe = only_returns(f)
-            || matches!(f, "" | "cas" | "contains" | "delete" | "remove")
+            || matches!(f, "" | "add" | "cas" | "contains" | "delete" | "remove")
             || matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
-        match options.outcome(reason) {
+        // A code may stand in a sentence, as in `i/o timeout`.
+        let mut codes = text.split(|c: char| !c.is_alphabetic()).filter_map(Outcome::of_code);
+        match options.outcome(reason).or_else(|| codes.find(|code| *code == Outcome::Info && !is_read(f))) {
             _ if is_known || options.outcomes.contains_key(&text) => {}
             Some(Outcome::Info) if !is_read(f) => {
                 let problem = format!(
@@ -325,6 +326,14 @@ impl Interpreter {
                 "expected no error in a record that reports success, found {}. If the error is right, add {option}",
                 visible(error)
             ));
+        }
+        // A server that answers every exception with 500 also does so for a missing key.
+        if let (Some(Value::Int(500)), Some(error), true) = (&status, &error, is_read(f) && !options.literal) {
+            match options.outcomes.get(&code(error)).or(options.outcomes.get("*")).copied().or(error_outcome.filter(|it| !it.is_observation())) {
+                Some(Outcome::NotFound) => return Ok(Some((Outcome::NotFound, Some(Outcome::NotFound.name().into())))),
+                Some(_) => {}
+                None => self.need(meanings::outcome(error, f, false)),
+            }
         }
         let is_failure = |outcome: &Outcome| !matches!(outcome, Outcome::Ok | Outcome::Return);
         let failed_status =
