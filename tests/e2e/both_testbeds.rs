@@ -37,7 +37,7 @@ struct Row {
 const ROWS: [Row; 4] = [
     Row { buggy: "unlocked-computes", code: INVALID, correct: "computes", faults: CALM, seeds: 4 },
     Row { buggy: "unlocked-logs", code: INVALID, correct: "spin-lock-logs", faults: CALM, seeds: 4 },
-    Row { buggy: "reads-once", code: INVALID, correct: "plain", faults: LOSSY, seeds: 2 },
+    Row { buggy: "reads-once", code: INVALID, correct: "polls", faults: LOSSY, seeds: 2 },
     Row { buggy: "plain", code: UNKNOWN, correct: "keepalive", faults: POWER_CUT, seeds: 4 },
 ];
 

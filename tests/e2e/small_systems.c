@@ -117,12 +117,27 @@ static void *serve_client(void *argument) {
     return 0;
 }
 
+static int is_started;
+
+static void *start_soon(void *unused) {
+    usleep(1000);
+    lock(), is_started = 1, unlock();
+    return 0;
+}
+
+/* Waits in a loop that holds the lock most of the time. */
+static void poll_under_the_lock(void) {
+    spawn(start_soon, 0);
+    for (int seen = 0; !seen; pthread_mutex_unlock(&data_lock)) pthread_mutex_lock(&data_lock), seen = is_started;
+}
+
 int main(int count, char **arguments) {
     is_first = atoi(arguments[1]) == 1, other = arguments[3], variant = arguments[4];
     signal(SIGPIPE, SIG_IGN);
     if (chdir(arguments[2])) abort();
     journal = open("journal", O_WRONLY | O_CREAT | O_APPEND, 0600);
     for (int key = 0; key < KEYS; key++) values[key] = MISSING;
+    if (is_first && has("polls")) poll_under_the_lock();
     if (is_first) spawn(serve_links, listen_on(9000));
     else link_to_first = dial(9000);
     for (int server = listen_on(8080);;) spawn(serve_client, accept(server, 0, 0));

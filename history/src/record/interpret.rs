@@ -71,7 +71,8 @@ impl Interpreter {
             Some(EventKind::Ok) => result.as_int().is_some() && returns_count(&f, argument.as_ref()),
             _ => {
                 is_free_form
-                    && (&*f == "cas" && outcome == Outcome::PreconditionFailed || is_read(&f) && outcome == Outcome::NotFound && states_outcome)
+                    && (&*f == "cas" && outcome == Outcome::PreconditionFailed
+                        || is_read(&f) && outcome == Outcome::NotFound && states_outcome)
                     && !matches!(result, Value::Nil | Value::Bool(false) | Value::Int(0))
                     && result.as_text() != Some("")
                     && options.outcome(result).is_none()
@@ -328,9 +329,18 @@ impl Interpreter {
             ));
         }
         // A server that answers every exception with 500 also does so for a missing key.
-        if let (Some(Value::Int(500)), Some(error), true) = (&status, &error, is_read(f) && !options.literal) {
-            match options.outcomes.get(&code(error)).or(options.outcomes.get("*")).copied().or(error_outcome.filter(|it| !it.is_observation())) {
-                Some(Outcome::NotFound) => return Ok(Some((Outcome::NotFound, Some(Outcome::NotFound.name().into())))),
+        if let (Some(Value::Int(500)), Some(error), true) = (&status, &error, is_read(f) && !options.literal)
+        {
+            match options
+                .outcomes
+                .get(&code(error))
+                .or(options.outcomes.get("*"))
+                .copied()
+                .or(error_outcome.filter(|it| !it.is_observation()))
+            {
+                Some(Outcome::NotFound) => {
+                    return Ok(Some((Outcome::NotFound, Some(Outcome::NotFound.name().into()))));
+                }
                 Some(_) => {}
                 None => self.need(meanings::outcome(error, f, false)),
             }

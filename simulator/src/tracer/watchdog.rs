@@ -200,6 +200,7 @@ impl Watchdog {
         }
         let thread = world.thread(tid);
         thread.watch.start = None;
+        thread.watch.spins += 1;
         thread.watch.is_suspect |= !is_tight;
         thread.since_call.spins += 1;
         thread.since_call.hits = 0;
@@ -331,15 +332,19 @@ impl Walk {
         {
             return Ok(self.go_to(world, |registers| registers.rip == pause)?.then_some(true));
         }
-        let Some(&((_, fixed), _)) = path.iter().min_by_key(|(place, _)| *place) else { return Ok(None) };
+        // A loop may poll under a lock, which another thread needs. Before one of its atomic instructions it does not hold that.
+        path.sort_by_key(|(place, instruction)| (*instruction != Instruction::Atomic, *place));
+        let atomics = path.iter().filter(|(_, it)| *it == Instruction::Atomic).count();
+        let ((_, fixed), _) = path[world.thread(self.tid).watch.spins % atomics.max(1)];
         let is_fixed = |registers: &Registers| position_of(registers) == fixed;
         if path.len() == LONGEST_CYCLE || !self.go_to(world, is_fixed)? {
             return Ok(None);
         }
         let state = state_of(self.tid, &self.registers);
         let is_same = self.go_to(world, is_fixed)? && state_of(self.tid, &self.registers) == state;
-        let is_tight =
-            path.len() <= LONGEST_TIGHT_CYCLE && path.iter().all(|(_, it)| *it != Instruction::FarTransfer);
+        let is_tight = atomics <= 1
+            && path.len() <= LONGEST_TIGHT_CYCLE
+            && path.iter().all(|(_, it)| *it != Instruction::FarTransfer);
         Ok(is_same.then_some(is_tight))
     }
 }

@@ -160,6 +160,8 @@ pub struct Watch {
     pub start: Option<(i64, Duration)>,
     /// Whether it has exceeded the limit, so that its computing takes virtual time.
     pub is_metered: bool,
+    /// The number of times that the watchdog has found it spinning.
+    pub spins: usize,
     /// Whether it has spun in a loop that cannot have a breakpoint.
     pub is_suspect: bool,
     /// Whether a SIGSTOP of the watchdog is pending.

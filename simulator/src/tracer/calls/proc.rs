@@ -98,6 +98,7 @@ fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<O
             Ok(Some(uuid(call.world.thread(call.tid).random.bytes.random())))
         }
         ["sys", "kernel", "osrelease"] => Ok(Some(format!("{RELEASE}\n").into())),
+        ["sys", "vm", "max_map_count"] => Ok(None),
         ["sys", ..] if !COUNTERS.iter().any(|counter| path.contains(counter)) => Ok(None),
         ["filesystems"] => Ok(None),
         [name] => of_machine(call, name).map(|text| Some(text.into_bytes())),
