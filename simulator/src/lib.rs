@@ -62,8 +62,8 @@ pub struct Config {
     pub here: Option<PathBuf>,
     /// Further files and directories that appear at fixed paths: the real path of each, by its path below [`places::MOVED`].
     pub moved: BTreeMap<PathBuf, PathBuf>,
-    /// The [slow points](Summary::slow_points) of the run that this one replays. Code that is new, such as a print, then gets none.
-    pub slow_points: Option<BTreeSet<u64>>,
+    /// The [stalls](Summary::stalls) of the run that this one replays. Until it takes another seed, it has these and no others.
+    pub stalls: Option<BTreeMap<u64, Stall>>,
     /// The file that receives the [`trace`].
     pub trace: PathBuf,
     /// The CPU time that a thread may use while next to no virtual time passes. Its computing then takes virtual time.
@@ -91,6 +91,27 @@ pub struct Cost {
     pub time: Duration,
 }
 
+/// A stall of a thread between two of its calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stall {
+    /// Where it happens.
+    pub site: Site,
+    /// How often the thread passes that site before.
+    pub passes: usize,
+    /// How long it takes.
+    pub length_ns: u32,
+}
+
+/// Where a thread can [`Stall`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants document their fields")]
+pub enum Site {
+    /// Before an instruction. Its first bytes identify it if it has moved.
+    Instruction { address: u64, code: u64 },
+    /// Before a line of a log whose first words have this hash.
+    LogLine { words: u64 },
+}
+
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
@@ -104,8 +125,9 @@ pub struct Summary {
     pub digest: u64,
     /// The executables that were run, and the scripts and libraries that they read from the machine.
     pub programs: BTreeSet<PathBuf>,
-    /// Hashes of the log lines at which threads have stalled, and of the instructions that have had a breakpoint.
-    pub slow_points: BTreeSet<u64>,
+    /// The stalls between calls, by a hash of the thread and its last call. The seed determines them, but so does every instruction
+    /// that a program executes, and one more file in a directory can change those.
+    pub stalls: BTreeMap<u64, Stall>,
     /// What cannot be hidden of the real machine, by name: its kernel, and the features that its processor lacks.
     pub machine: BTreeMap<String, String>,
     /// The cost of each program, by its file name and by whether it ran on a node.

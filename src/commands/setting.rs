@@ -3,7 +3,7 @@
 //! A run must be the same for a colleague. So Labrys, its cache and the current directory appear at fixed paths, and the locale and the time
 //! zone are fixed. The search paths cannot be, so a run records them, and a replay restores them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -13,7 +13,7 @@ use labrys_harness::config::{ConfigError, TestConfig, TestOptions};
 use labrys_harness::system::{System, find_programs, is_our_own};
 use labrys_sanitize::secrets;
 use labrys_seed::Seed;
-use labrys_simulator::{Config, Summary, places};
+use labrys_simulator::{Config, Stall, Summary, places};
 use serde::{Deserialize, Serialize};
 
 /// The file of a run directory that has its [`Setting`].
@@ -37,9 +37,10 @@ struct Setting {
     environment: BTreeMap<String, String>,
     /// The checksums of the files that were found through those paths.
     found_crc32c: BTreeMap<PathBuf, u32>,
-    /// The supervisor's seed, and the slow points that it had.
+    /// The supervisor's seed.
     seed: Seed,
-    slow_points: BTreeSet<u64>,
+    options_crc32c: u32,
+    stalls: BTreeMap<u64, Stall>,
 }
 
 /// The file of options that this command replays.
@@ -103,7 +104,7 @@ pub fn arrange(supervision: &mut Config, config: &TestConfig, system: &System) -
 
     let mut environment = inherited(&here);
     if let Some(recorded) = recorded {
-        recorded.restore(&mut environment, supervision);
+        recorded.restore(config, &mut environment, supervision);
     }
     let files = programs.into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
     let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
@@ -158,8 +159,24 @@ pub fn checksum(supervision: &Config, path: &Path) -> Option<u32> {
     Some(reader.crc32c())
 }
 
+/// Returns a checksum of the options, without those that say where files are.
+pub fn options_crc32c(config: &TestConfig) -> u32 {
+    let mut options = TestConfig { out: PathBuf::new(), ..config.clone() };
+    let names = [&mut options.system, &mut options.workload, &mut options.model];
+    names
+        .into_iter()
+        .filter(|name| !labrys_systems::is_built_in(name) && Path::new(name).exists())
+        .for_each(String::clear);
+    crc32c::crc32c(options.to_toml().as_bytes())
+}
+
 /// Writes the setting of a run into its directory. `inputs_crc32c` has the checksums of its programs.
-pub fn record(supervision: &Config, summary: &Summary, inputs_crc32c: &BTreeMap<String, u32>) -> Result<()> {
+pub fn record(
+    config: &TestConfig,
+    supervision: &Config,
+    summary: &Summary,
+    inputs_crc32c: &BTreeMap<String, u32>,
+) -> Result<()> {
     let mut environment = BTreeMap::from_iter(supervision.environment.iter().cloned());
     environment.retain(|name, value| {
         (PATHS.contains(&name.as_str()) || name == "RUST_LOG") && secrets::mask(value) == *value
@@ -173,9 +190,10 @@ pub fn record(supervision: &Config, summary: &Summary, inputs_crc32c: &BTreeMap<
         found_crc32c: files.filter(|(file, _)| is_found(file)).collect(),
         environment,
         seed: supervision.seed,
-        slow_points: summary.slow_points.clone(),
+        options_crc32c: options_crc32c(config),
+        stalls: summary.stalls.clone(),
     };
-    Ok(std::fs::write(supervision.directory.join(FILE), serde_json::to_string_pretty(&setting)?)?)
+    Ok(std::fs::write(supervision.directory.join(FILE), serde_json::to_string(&setting)?)?)
 }
 
 impl Setting {
@@ -183,7 +201,12 @@ impl Setting {
         serde_json::from_slice(&std::fs::read(file.with_file_name(FILE)).ok()?).ok()
     }
 
-    fn restore(self, environment: &mut BTreeMap<String, String>, supervision: &mut Config) {
+    fn restore(
+        self,
+        config: &TestConfig,
+        environment: &mut BTreeMap<String, String>,
+        supervision: &mut Config,
+    ) {
         for name in PATHS {
             if self.can_restore(name, environment.get(name).map_or("", String::as_str), supervision) {
                 environment.remove(name);
@@ -192,9 +215,10 @@ impl Setting {
         for (name, value) in self.environment {
             environment.entry(name).or_insert(value);
         }
-        // A run with other options must not depend on this one.
-        if self.seed == supervision.seed && REPLAYED.get().is_some_and(|file| file.ends_with("test.toml")) {
-            supervision.slow_points = Some(self.slow_points);
+        // The user may change an option of the system, e.g. for more logging. A run that `shrink` has made up must not depend on this one.
+        let is_named = REPLAYED.get().is_some_and(|file| file.ends_with("test.toml"));
+        if self.seed == supervision.seed && (is_named || self.options_crc32c == options_crc32c(config)) {
+            supervision.stalls = Some(self.stalls);
         }
     }
 

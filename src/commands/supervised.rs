@@ -129,7 +129,7 @@ pub fn record(
             Some(difference) => warning!("this run does not replay: {difference}"),
         }
     }
-    setting::record(&executions.first, &summary, &replay.inputs_crc32c)?;
+    setting::record(config, &executions.first, &summary, &replay.inputs_crc32c)?;
     std::fs::write(directory.path().join(COSTS), serde_json::to_vec_pretty(&summary.costs)?)?;
     std::fs::write(directory.path().join(REPLAY), serde_json::to_vec_pretty(&replay)?)?;
     Ok(directory)
@@ -254,7 +254,7 @@ fn supervision(config: &TestConfig, system: &System, directory: &Path, trace: Pa
         visible: Vec::new(),
         here: None,
         moved: BTreeMap::new(),
-        slow_points: None,
+        stalls: None,
         trace,
         spin_limit: SPIN_LIMIT,
         probes: Probes::default(),
@@ -348,13 +348,6 @@ fn missing(summary: &Summary) -> Option<String> {
 
 impl Replay {
     fn of(config: &TestConfig, supervision: &Config, programs: &BTreeSet<PathBuf>, digest: u64) -> Replay {
-        let mut options = TestConfig { out: PathBuf::new(), ..config.clone() };
-        // The inputs cover the content of these files, wherever they are.
-        [&mut options.system, &mut options.workload, &mut options.model]
-            .into_iter()
-            .filter(|name| Path::new(name).exists())
-            .for_each(String::clear);
-        let options = options.to_toml();
         let history =
             setting::checksum(supervision, &supervision.directory.join("history.jsonl")).unwrap_or(0);
         // The programs that the run itself has written are gone.
@@ -364,7 +357,7 @@ impl Replay {
         let variables = supervision.environment.iter().filter(|(name, _)| !secret.contains(name));
         let variables = variables.map(|(name, value)| (format!("${name}"), crc32c::crc32c(value.as_bytes())));
         Replay {
-            options_crc32c: crc32c::crc32c(options.as_bytes()),
+            options_crc32c: setting::options_crc32c(config),
             digest: format!("{digest:016x}{history:08x}"),
             difference: None,
             inputs_crc32c: programs.iter().filter_map(file).chain(variables).collect(),

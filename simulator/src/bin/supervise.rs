@@ -23,7 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         visible: Vec::new(),
         here: None,
         moved: Default::default(),
-        slow_points: None,
+        stalls: None,
         trace: PathBuf::from(format!("{directory}.trace")),
         spin_limit: Duration::from_secs(2),
         probes: Default::default(),

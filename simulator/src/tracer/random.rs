@@ -70,6 +70,15 @@ impl Streams {
         self.schedule = Lots(self.own.fork_index(number).fork_index(*count));
     }
 
+    /// Identifies the present stretch of the thread's execution, in which no time passes.
+    pub fn stretch(&self) -> u64 {
+        self.schedule.0.0
+    }
+
+    pub fn end_stretch(&mut self) {
+        self.schedule.next_u64();
+    }
+
     /// Returns numbers for something that happens between two calls. Drawing them changes no other decision.
     pub fn beside(&self, occasion: u64) -> Lots {
         Lots(self.schedule.0.fork_index(occasion))

@@ -17,7 +17,7 @@ use super::slow_points::{SlowPoints, Visit};
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
-use super::world::{Pending, Role, SinceCall, State, Wait, World};
+use super::world::{Pending, Role, SinceCall, State, Wait, World, before_call};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, DIRECTORY, Error, OUTPUT, Summary, trace};
@@ -93,7 +93,7 @@ pub fn supervise(
     let mut scheduler = Scheduler {
         world,
         files: Files::new(started, &config.visible),
-        slow_points: SlowPoints::new(config.seed.fork("slow points"), config.slow_points.clone()),
+        slow_points: SlowPoints::new(config),
         watchdog: Watchdog::default(),
         busy_stops: 0,
         stalled_until_ns: 0,
@@ -112,7 +112,7 @@ pub fn supervise(
         elapsed,
         calls: scheduler.calls,
         digest,
-        slow_points: scheduler.slow_points.names.used,
+        stalls: scheduler.slow_points.stalls,
         machine: [
             ("the kernel".to_owned(), kernel),
             ("the processor".to_owned(), scheduler.world.processor.identity()),
@@ -314,6 +314,12 @@ impl Scheduler {
         let registers = sys::registers(tid).doing(TRACING)?;
         self.calls += 1;
         let role = calls::role_of(&mut self.world, &mut self.files, tid, registers);
+        if role == Role::Step
+            && let Some(stall_ns) = self.slow_points.overdue(&self.world, tid)
+        {
+            self.stall(tid, stall_ns);
+            return sys::set_registers(tid, before_call(registers)).doing(TRACING).map(|()| false);
+        }
         self.world.thread(tid).call = Some(Pending::new(registers, role));
         let stall_ns = match role {
             Role::Aside if self.is_free(tid, 1) => None,
@@ -361,7 +367,7 @@ impl Scheduler {
             return Ok(self.apply(tid, visit));
         }
         let stall_ns = self.watchdog.at_spin_point(&mut self.world, tid, &registers);
-        self.world.thread(tid).since_call.hits += u32::from(stall_ns.is_none());
+        self.world.thread(tid).since_call.spin_hits += u32::from(stall_ns.is_none());
         Ok(self.apply(tid, Visit { stall_ns, survey: None }))
     }
 
@@ -384,10 +390,16 @@ impl Scheduler {
 
     /// Gives a thread the breakpoints in its program's spin loops, and slow points in the remaining slots.
     fn set_breakpoints(&mut self, tid: Tid) {
+        let spin_points = self.watchdog.spin_points(self.world.process_of(tid).program);
         let mut wanted = Breakpoints::default();
         if self.world.thread(tid).since_call.hits < MOST_HITS_PER_CALL {
-            let spin_points = self.watchdog.spin_points(self.world.process_of(tid).program);
-            wanted = self.slow_points.breakpoints(&self.world, tid);
+            wanted = self
+                .slow_points
+                .breakpoints(&self.world, tid)
+                .map(|address| if spin_points.contains(&address) { 0 } else { address });
+            wanted[..spin_points.len()].fill(0);
+        }
+        if self.world.thread(tid).since_call.spin_hits < MOST_HITS_PER_CALL {
             wanted[..spin_points.len()].copy_from_slice(spin_points);
         }
         let old = std::mem::replace(&mut self.world.thread(tid).breakpoints, wanted);
@@ -423,6 +435,7 @@ impl Scheduler {
         self.world.now_ns += passed_ns;
         if self.world.threads.contains_key(&tid) {
             self.world.process_of(tid).cpu_ns += passed_ns;
+            self.world.thread(tid).random.end_stretch();
         }
     }
 

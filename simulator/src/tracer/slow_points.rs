@@ -8,12 +8,13 @@
 //! each branch into code that no survey has seen, and the address at which it gives up, which is often in a long loop. Surveys begin at
 //! calls and at breakpoints, and so reach ever deeper.
 //!
-//! No choice depends on an address, so a program that is built again with a small change keeps most of its slow points.
+//! Sites of calls are chosen by their order and not by their address, so they survive a small change to the program. Surveys do not, so a
+//! replay makes none, and repeats the recorded [`Stall`]s.
 //!
 //! Everything here follows from the seed and the execution. Stalls are too short to miss a heartbeat: longer ones are pauses, which the
 //! harness injects and records. A kill or a pause may arrive during a stall.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
@@ -26,7 +27,7 @@ use super::memory::Memory;
 use super::random::Lots;
 use super::sys::{Event, Registers, Tid};
 use super::world::{FileId, World};
-use crate::Error;
+use crate::{Config, Error, Site, Stall};
 
 /// Python hands over its lock only after 5 ms.
 const STALL_NS: RangeInclusive<i64> = MILLISECOND..=20 * MILLISECOND;
@@ -62,6 +63,9 @@ const SURVEYED_VISITS: u32 = 6;
 /// A younger process gets no breakpoints. It may be a command that only polls the node.
 const LEAST_AGE_NS: i64 = 200 * MILLISECOND;
 
+/// How far a replay looks for an instruction that has moved.
+const FARTHEST_MOVE_BYTES: u64 = 2048;
+
 /// Where a thread is. Many callers share a function of libc, so the depth of the stack is a part of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
@@ -84,17 +88,6 @@ struct Point {
     address: u64,
     hits: u32,
     until_ns: i64,
-    /// The number of earlier points in its slot.
-    generation: u64,
-}
-
-/// An instruction that can get a breakpoint.
-struct Candidate {
-    address: u64,
-    /// A hash of its code.
-    name: u64,
-    /// Its weight in the choice. What was discovered late is on a rarer path.
-    tickets: u32,
 }
 
 /// What is known about one executable, on all machines. Without randomized addresses, its code is at the same place in each process.
@@ -104,46 +97,38 @@ struct Program {
     /// The number of known sites of each system call.
     sites: BTreeMap<u64, u64>,
     known: BTreeMap<u64, Instruction>,
-    candidates: Vec<Candidate>,
+    /// The addresses for breakpoints, in order of discovery.
+    candidates: Vec<u64>,
+    random: Lots,
     points: [Point; 4],
-    surveys: u32,
     steps_left: u32,
 }
 
 impl Program {
-    fn add_candidate(&mut self, tid: Tid, address: u64) {
-        if self.candidates.iter().all(|known| known.address != address) {
-            let mut name = self.seed.fork_index(Memory(tid).word(address).unwrap_or(0));
-            while self.candidates.iter().any(|known| known.name == name.0) {
-                name = name.fork("same code");
-            }
-            self.candidates.push(Candidate { address, name: name.0, tickets: self.surveys.isqrt() });
+    fn add_candidate(&mut self, address: u64) {
+        if !self.candidates.contains(&address) {
+            self.candidates.push(address);
         }
     }
 
-    /// Each candidate has lots of its own (rendezvous hashing), so the choice among some does not depend on the others.
-    fn move_points(&mut self, now_ns: i64, names: &mut Names) {
+    /// Points move only when time has passed, so a breakpoint sees all passes of a thread's stretch.
+    fn move_points(&mut self, now_ns: i64) {
         for slot in 0..self.points.len() {
-            let Point { mut address, hits, until_ns, generation } = self.points[slot];
+            let Point { mut address, hits, until_ns } = self.points[slot];
             if now_ns < until_ns || self.candidates.is_empty() {
+                self.points[slot].until_ns = until_ns.max(now_ns + 1);
                 continue;
             }
-            let seed = self.seed.fork("point").fork_index(slot as u64).fork_index(generation);
-            let mut random = Lots(seed);
-            let life_ns = random.random_range(POINT_LIFE_NS / 2..POINT_LIFE_NS);
-            if !((1..=FEW_HITS).contains(&hits) && random.random_ratio(3, 4)) {
-                let best_lot = |it: &&Candidate| {
-                    (0..it.tickets).map(|ticket| seed.fork_index(it.name).fork_index(ticket.into())).max()
-                };
-                let chosen = self.candidates.iter().filter(|it| names.allows(it.name)).max_by_key(best_lot);
-                names.used.extend(chosen.map(|it| it.name));
-                address = chosen.map_or(0, |it| it.address);
+            if !((1..=FEW_HITS).contains(&hits) && self.random.random_ratio(3, 4)) {
+                // What was discovered late is on a rarer path.
+                let mut draw = || self.random.random_range(0..self.candidates.len());
+                address = self.candidates[draw().max(draw())];
                 if self.points.iter().any(|other| other.address == address) {
                     address = 0;
                 }
             }
-            self.points[slot] =
-                Point { address, hits: 0, until_ns: now_ns + life_ns, generation: generation + 1 };
+            let life_ns = self.random.random_range(POINT_LIFE_NS / 2..POINT_LIFE_NS);
+            self.points[slot] = Point { address, hits: 0, until_ns: now_ns + life_ns };
         }
     }
 
@@ -164,18 +149,11 @@ impl Program {
     }
 }
 
-/// The names of log lines and candidates.
-pub struct Names {
-    /// See [`Config::slow_points`](crate::Config::slow_points).
-    allowed: Option<BTreeSet<u64>>,
-    /// See [`Summary::slow_points`](crate::Summary::slow_points).
-    pub used: BTreeSet<u64>,
-}
-
-impl Names {
-    fn allows(&self, name: u64) -> bool {
-        self.allowed.as_ref().is_none_or(|allowed| allowed.contains(&name))
-    }
+/// Returns the address nearest to `address` that has this code, or 0.
+fn find_code(tid: Tid, address: u64, code: u64) -> u64 {
+    let mut near = (0..FARTHEST_MOVE_BYTES)
+        .flat_map(|distance| [address.wrapping_add(distance), address.wrapping_sub(distance)]);
+    near.find(|&address| Memory(tid).word(address) == Ok(code)).unwrap_or(0)
 }
 
 /// The programs of the nodes.
@@ -195,7 +173,7 @@ impl Programs {
             known: BTreeMap::new(),
             candidates: Vec::new(),
             points: Default::default(),
-            surveys: 0,
+            random: Lots(self.seed),
             steps_left: self.steps,
         })
     }
@@ -210,7 +188,12 @@ pub struct Visit {
 }
 
 pub struct SlowPoints {
-    pub names: Names,
+    /// See [`Summary::stalls`](crate::Summary::stalls).
+    pub stalls: BTreeMap<u64, Stall>,
+    /// The seed of a replay, and the stalls that it repeats.
+    recorded: Option<(Seed, BTreeMap<u64, Stall>)>,
+    /// The sites that the running thread has passed, each with its stretch.
+    passed: Vec<(u64, Site)>,
     has_slow_calls: bool,
     has_breakpoints: bool,
     programs: Programs,
@@ -219,17 +202,46 @@ pub struct SlowPoints {
 }
 
 impl SlowPoints {
-    pub fn new(seed: Seed, allowed: Option<BTreeSet<u64>>) -> SlowPoints {
+    pub fn new(config: &Config) -> SlowPoints {
+        let seed = config.seed.fork("slow points");
         // Some bugs need a node that is fast, and each kind of place leaves less time for the other.
         let kinds = seed.fork("kinds").rng().random_range(0..8);
         let steps = if kinds == 7 { MOST_STEPS } else { USUAL_STEPS };
         SlowPoints {
-            names: Names { allowed, used: BTreeSet::new() },
+            stalls: BTreeMap::new(),
+            recorded: config.stalls.clone().map(|stalls| (config.seed, stalls)),
+            passed: Vec::new(),
             has_slow_calls: (1..5).contains(&kinds),
             has_breakpoints: kinds >= 3,
             programs: Programs { seed, steps, by_file: BTreeMap::new() },
             earned_at_ns: BTreeMap::new(),
         }
+    }
+
+    fn recorded(&self, world: &World) -> Option<&BTreeMap<u64, Stall>> {
+        self.recorded.as_ref().filter(|(seed, _)| *seed == world.seed).map(|(_, stalls)| stalls)
+    }
+
+    /// Returns the recorded stall of a thread's present stretch.
+    fn due(&self, world: &World, tid: Tid) -> Option<Stall> {
+        self.recorded(world)?.get(&world.threads[&tid].random.stretch()).copied()
+    }
+
+    /// Returns the length of a recorded stall whose site the thread has not reached. If it stalls now, the others keep their schedule.
+    pub fn overdue(&mut self, world: &World, tid: Tid) -> Option<i64> {
+        self.due(world, tid).map(|stall| self.begin(world, tid, stall))
+    }
+
+    /// Notes a stall, and returns its length.
+    fn begin(&mut self, world: &World, tid: Tid, stall: Stall) -> i64 {
+        self.stalls.insert(world.threads[&tid].random.stretch(), stall);
+        self.spend(world, tid, stall.length_ns.into());
+        stall.length_ns.into()
+    }
+
+    fn spend(&mut self, world: &World, tid: Tid, stall_ns: i64) {
+        let earned_at_ns = self.earned_at_ns.entry(world.threads[&tid].machine).or_default();
+        *earned_at_ns = world.now_ns.max(*earned_at_ns) + TIME_PER_STALL * stall_ns;
     }
 
     /// Returns whether a thread gets breakpoints: it belongs to a node, and another thread may share its memory.
@@ -241,6 +253,7 @@ impl SlowPoints {
                 || world.threads.iter().any(|(&other, it)| it.process == tid && other != tid)
         };
         self.has_breakpoints
+            && self.recorded(world).is_none()
             && world.is_on_node(tid)
             && world.origin_ns.is_some()
             && world.now_ns - world.started_ns[&thread.process] >= LEAST_AGE_NS
@@ -249,11 +262,14 @@ impl SlowPoints {
 
     /// Returns the addresses at which a thread is to stop, with 0 for a free slot.
     pub fn breakpoints(&mut self, world: &World, tid: Tid) -> [u64; 4] {
+        if let Some(Stall { site: Site::Instruction { address, code }, .. }) = self.due(world, tid) {
+            return [0, 0, 0, find_code(tid, address, code)];
+        }
         if !self.may_break(world, tid) {
             return [0; 4];
         }
         let program = self.programs.of(world, tid);
-        program.move_points(world.now_ns, &mut self.names);
+        program.move_points(world.now_ns);
         program.points.map(|point| if point.hits < MOST_HITS { point.address } else { 0 })
     }
 
@@ -268,6 +284,9 @@ impl SlowPoints {
             stack_offset: registers.rsp % STACK_BYTES,
         };
         let mut visit = self.visit(world, tid, place);
+        if let Some(stall_ns) = visit.stall_ns {
+            self.spend(world, tid, stall_ns);
+        }
         if !self.may_break(world, tid) || registers.orig_rax == libc::SYS_clone as u64 {
             visit.survey = None;
         }
@@ -276,28 +295,46 @@ impl SlowPoints {
 
     /// Returns how long a thread stalls before it writes a line of a log, if it does.
     pub fn at_log_line(&mut self, world: &mut World, tid: Tid, words: u64) -> Option<i64> {
-        if !world.is_on_node(tid) || world.origin_ns.is_none() || !self.names.allows(words) {
+        if !world.is_on_node(tid) || world.origin_ns.is_none() {
             return None;
         }
-        let stall_ns = self.visit(world, tid, Place::LogLine { words }).stall_ns?;
-        self.names.used.insert(words);
-        Some(stall_ns)
+        self.between_calls(world, tid, Place::LogLine { words }, Site::LogLine { words }).stall_ns
     }
 
     /// Decides what happens to a thread that has hit one of the [`breakpoints`](SlowPoints::breakpoints).
     pub fn at_breakpoint(&mut self, world: &mut World, tid: Tid, registers: &Registers) -> Visit {
         let points = &mut self.programs.of(world, tid).points;
         points.iter_mut().filter(|point| point.address == registers.rip).for_each(|point| point.hits += 1);
+        let address = registers.rip;
         let hits_since_call = world.thread(tid).since_call.hits;
-        self.visit(
+        let place = Place::Breakpoint { hits_since_call, address, stack_offset: registers.rsp % STACK_BYTES };
+        self.between_calls(
             world,
             tid,
-            Place::Breakpoint {
-                hits_since_call,
-                address: registers.rip,
-                stack_offset: registers.rsp % STACK_BYTES,
-            },
+            place,
+            Site::Instruction { address, code: Memory(tid).word(address).unwrap_or(0) },
         )
+    }
+
+    fn between_calls(&mut self, world: &mut World, tid: Tid, place: Place, site: Site) -> Visit {
+        let stretch = world.thread(tid).random.stretch();
+        self.passed.retain(|(other, _)| *other == stretch);
+        let passes = self.passed.iter().filter(|(_, other)| *other == site).count();
+        self.passed.push((stretch, site));
+        let mut visit = Visit::default();
+        if self.recorded(world).is_none() {
+            visit = self.visit(world, tid, place);
+        } else if let Some(due) = self.due(world, tid)
+            && due.passes == passes
+        {
+            // A replay has only the breakpoint that is due.
+            let is_there = due.site == site || matches!(site, Site::Instruction { .. });
+            visit.stall_ns = is_there.then_some(due.length_ns.into());
+        }
+        if let Some(stall_ns) = visit.stall_ns {
+            self.begin(world, tid, Stall { site, passes, length_ns: stall_ns as u32 });
+        }
+        visit
     }
 
     fn visit(&mut self, world: &mut World, tid: Tid, place: Place) -> Visit {
@@ -317,17 +354,12 @@ impl SlowPoints {
             Place::LogLine { words } => (visits.is_slow && self.has_slow_calls, words),
             Place::Breakpoint { hits_since_call, .. } => (true, hits_since_call.into()),
         };
-        program.surveys += u32::from(may_break && is_surveyed && matches!(place, Place::Call { .. }));
         let mut random = thread.random.beside(occasion);
         let earned_at_ns = self.earned_at_ns.entry(thread.machine).or_default();
         let stalls = is_slow
             && random.random_range(0..PLACE_INTERVAL_NS) < absence_ns.min(PLACE_INTERVAL_NS / 2)
             && *earned_at_ns - now_ns < TIME_PER_STALL * (BURST_NS - STALL_NS.end());
-        let stall_ns = stalls.then(|| random.random_range(STALL_NS));
-        if let Some(stall_ns) = stall_ns {
-            *earned_at_ns = now_ns.max(*earned_at_ns) + TIME_PER_STALL * stall_ns;
-        }
-        Visit { stall_ns, survey }
+        Visit { stall_ns: stalls.then(|| random.random_range(STALL_NS)), survey }
     }
 
     /// Steps a thread, and notes addresses for breakpoints. Returns its next event, if that comes before the survey ends.
@@ -347,7 +379,7 @@ impl SlowPoints {
                 || is_new_path
                 || known_in_a_row == patience
             {
-                program.add_candidate(tid, address);
+                program.add_candidate(address);
             }
             if known_in_a_row == patience {
                 break;

@@ -203,7 +203,7 @@ impl Watchdog {
         thread.watch.spins += 1;
         thread.watch.is_suspect |= !is_tight;
         thread.since_call.spins += 1;
-        thread.since_call.hits = 0;
+        thread.since_call.spin_hits = 0;
         let least_ns = if is_tight { MICROSECOND } else { MILLISECOND };
         Ok(Some(Stop::Rest((least_ns << thread.since_call.spins.min(10)).min(SECOND))))
     }
@@ -332,12 +332,21 @@ impl Walk {
         {
             return Ok(self.go_to(world, |registers| registers.rip == pause)?.then_some(true));
         }
+        if path.len() == LONGEST_CYCLE {
+            return Ok(None);
+        }
+        // A loop that counts in memory, or draws random numbers, has other registers somewhere in its next round.
+        for ((_, position), _) in &path {
+            if position_of(&self.registers) != *position || self.step(world)?.is_none() {
+                return Ok(None);
+            }
+        }
         // A loop may poll under a lock, which another thread needs. Before one of its atomic instructions it does not hold that.
         path.sort_by_key(|(place, instruction)| (*instruction != Instruction::Atomic, *place));
         let atomics = path.iter().filter(|(_, it)| *it == Instruction::Atomic).count();
         let ((_, fixed), _) = path[world.thread(self.tid).watch.spins % atomics.max(1)];
         let is_fixed = |registers: &Registers| position_of(registers) == fixed;
-        if path.len() == LONGEST_CYCLE || !self.go_to(world, is_fixed)? {
+        if !self.go_to(world, is_fixed)? {
             return Ok(None);
         }
         let state = state_of(self.tid, &self.registers);

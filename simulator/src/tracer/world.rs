@@ -143,8 +143,9 @@ pub struct Thread {
 /// What a thread has done since its last call.
 #[derive(Default)]
 pub struct SinceCall {
-    /// The number of times that it has hit a breakpoint and gone on.
+    /// The number of times that it has hit a breakpoint and gone on: at a slow point, and in a spin loop.
     pub hits: u32,
+    pub spin_hits: u32,
     /// The number of times that it was found spinning.
     pub spins: u32,
     /// Its states at the breakpoints in spin loops.
@@ -780,7 +781,7 @@ pub fn identity(path: impl AsRef<Path>) -> Result<FileId, Errno> {
 }
 
 /// Returns the registers that skip the call, and go back to the instruction that made it.
-fn before_call(entry: Registers) -> Registers {
+pub fn before_call(entry: Registers) -> Registers {
     Registers { orig_rax: u64::MAX, rax: entry.orig_rax, rip: entry.rip - 2, ..entry }
 }
 
