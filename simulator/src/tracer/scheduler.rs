@@ -44,6 +44,10 @@ const LONGEST_SILENCE_NS: i64 = 86_400 * SECOND;
 /// How far a thread can advance time by reading clocks, before it has to stop.
 const SLICE_NS: i64 = 50 * MICROSECOND;
 
+/// After SIGTERM a thread of a node stops after a few readings, and they take this long. It may be in a loop until another thread exits.
+const LAST_READINGS_NS: i64 = 2 * MICROSECOND;
+const LAST_SLICE_NS: i64 = 500 * MICROSECOND;
+
 /// A thread is preempted at one call in so many.
 const PREEMPT_ONE_IN: u32 = 16;
 
@@ -413,13 +417,16 @@ impl Scheduler {
         self.set_breakpoints(tid);
         let (before_ns, clock) = (self.world.now_ns, self.world.machine_of(tid).clock);
         let monotonic_ns = clock.read(Scale::Monotonic, before_ns);
+        let is_ending = self.world.is_on_node(tid) && self.world.process_of(tid).is_asked_to_end;
+        let limit_ns = monotonic_ns + if is_ending { LAST_READINGS_NS } else { SLICE_NS };
         self.world.page.set_now(before_ns);
-        self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), monotonic_ns + SLICE_NS);
+        self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), limit_ns);
         let stop = self.next_stop(tid, signal)?;
         self.files.stamps.settle(clock.read(Scale::Wall, before_ns));
         // Programs can write to the page.
-        let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, monotonic_ns + SLICE_NS);
+        let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, limit_ns);
         self.read_ns = at_ns - monotonic_ns;
+        let at_ns = if is_ending && at_ns == limit_ns { monotonic_ns + LAST_SLICE_NS } else { at_ns };
         self.reached_ns = clock.reaches(Deadline { scale: Scale::Monotonic, at_ns });
         let account = self.world.process_of(tid).account;
         self.world.costs[account].1.stops += 1;
