@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use rustix::process::{self, Pid, PidfdFlags};
@@ -71,8 +71,13 @@ pub async fn wait() -> Interrupted {
 }
 
 /// Like [`Command::output`], but the child gets SIGTERM when this process is interrupted, and SIGKILL when this process dies.
-#[allow(unsafe_code, reason = "pre_exec has no safe form")]
 pub fn child_output(command: &mut Command) -> io::Result<Output> {
+    child_output_until(command, None)
+}
+
+/// Like [`child_output`], but also sends SIGTERM to the child at `deadline`.
+#[allow(unsafe_code, reason = "pre_exec has no safe form")]
+pub fn child_output_until(command: &mut Command, deadline: Option<Instant>) -> io::Result<Output> {
     let parent = process::getpid();
     // SAFETY: the closure makes two async-signal-safe system calls and does not allocate.
     unsafe {
@@ -88,7 +93,7 @@ pub fn child_output(command: &mut Command) -> io::Result<Output> {
     std::thread::scope(|scope| {
         scope.spawn(move || {
             while exited.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                if received().is_some() {
+                if received().is_some() || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                     // Fails only if the child has exited.
                     let _ = process::pidfd_send_signal(&pidfd, process::Signal::TERM);
                     return;

@@ -56,8 +56,10 @@ files! {
     verdict: "verdict.json";
     /// What `labrys shrink` has found to be the cause of the failure.
     cause: "cause.json";
-    /// What the nodes did while a supervised run was watched.
-    steps: "steps.json";
+    /// The steps that concern the failure of a simulated run.
+    story: "story.json";
+    /// What the nodes did before that failure, one step on each line.
+    steps: "steps.txt";
     report: "report";
     /// A directory for each node.
     nodes: "nodes";

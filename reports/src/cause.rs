@@ -1,24 +1,18 @@
-//! [`Cause`]: which faults a failure needs, when it became inevitable, and what the nodes did then.
+//! [`Cause`]: which faults a failure needs, and when it became inevitable.
 //!
 //! The evidence is *continuations*: runs that replay the failing one up to some time, and go on with another seed. All times are those of
 //! the history of that failing run.
-
-use std::fmt::Write as _;
 
 use maud::{Markup, PreEscaped, html};
 use plotters::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use crate::describe::{display_name, plural, shortened};
+use crate::describe::shortened;
 use crate::page::encoded_path;
 use crate::page::sections::head;
 use crate::plots::{LINES, SHADES, mesh, picture, seconds, text as text_style};
 use crate::report::ReportError;
 
-/// Number of steps of each kind that the terminal shows.
-const STEPS_ON_TERMINAL: usize = 4;
-/// Number of steps of each kind that the page shows.
-const STEPS_ON_PAGE: usize = 16;
 /// Least number of failures with a fault, from which their absence without it is not taken for chance. If the fault makes no
 /// difference, five failures all fall on its side at most once in 32 times.
 const LEAST_FAILURES: u64 = 5;
@@ -38,8 +32,8 @@ pub struct Cause {
     /// Whether the failure is still unlikely when it becomes possible. The moment is then where it becomes certain.
     #[serde(default)]
     pub is_gradual: bool,
-    /// What the nodes did around the [moment](Cause::moment), in order.
-    pub steps: Vec<Step>,
+    /// What the failure assumes of a power cut, as a sentence.
+    pub assumption: Option<String>,
     /// The report of the run that the times refer to, relative to this report. `None` if it is this one.
     pub report: Option<String>,
 }
@@ -57,6 +51,14 @@ impl Rate {
     #[must_use]
     pub fn is_likely(self) -> bool {
         self.failed >= self.runs.div_ceil(2).max(1)
+    }
+
+    /// Says how many have not failed.
+    fn avoided(self) -> String {
+        match self.runs.saturating_sub(self.failed) {
+            0 => format!("none of {}", self.runs),
+            passed => format!("{passed} of {}", self.runs),
+        }
     }
 
     fn percent(self) -> f64 {
@@ -79,7 +81,9 @@ pub struct Suspect {
     pub from_ns: u64,
     /// When it ended.
     pub to_ns: u64,
-    /// The continuations with it.
+    /// Whether the run still fails without it, with its own seed. `None` if that was not tried.
+    pub fails_without: Option<bool>,
+    /// The continuations with it, and with other seeds.
     pub with: Rate,
     /// The continuations without it.
     pub without: Rate,
@@ -90,6 +94,7 @@ impl Suspect {
     #[must_use]
     pub fn is_needed(&self) -> Option<bool> {
         match (self.with.failed, self.without) {
+            _ if self.fails_without == Some(true) => Some(false),
             (_, Rate { failed: 1.., .. }) => Some(false),
             (LEAST_FAILURES.., Rate { runs, .. }) if runs >= self.with.runs => Some(true),
             _ => None,
@@ -100,65 +105,36 @@ impl Suspect {
         match self.is_needed() {
             Some(true) => "needed",
             Some(false) => "not needed",
-            None if self.without.runs == 0 => "not tested",
-            None => "undecided",
+            None if self.fails_without.is_none() => "not tested",
+            None => "suspected",
         }
     }
 
     fn evidence(&self) -> String {
-        match (self.with, self.without) {
-            (Rate { runs: 0, .. }, Rate { runs: 0, .. }) => "no time was left".to_owned(),
-            (Rate { runs: 0, .. }, without) => format!("without it, {without} runs fail"),
-            (with, without) => format!("with it, {with} runs fail; without it, {without}"),
+        let Suspect { with, without, .. } = self;
+        match self.fails_without {
+            None => "No time was left.".to_owned(),
+            Some(true) => "The run also fails without it.".to_owned(),
+            Some(false) if without.failed > 0 => {
+                "With another seed, the run also fails without it.".to_owned()
+            }
+            Some(false) if with.runs == 0 || without.runs == 0 => {
+                "Without it, this run does not fail.".to_owned()
+            }
+            Some(false) => format!(
+                "With other seeds, {with} runs fail with it, and none of {} without it.",
+                without.runs
+            ),
         }
     }
 }
 
-/// Something that a node did.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Step {
-    /// When it did so.
-    pub time_ns: u64,
-    /// The node's name.
-    pub node: String,
-    /// What the step concerns.
-    pub kind: StepKind,
-    /// A phrase such as `fsync data/log`, or the line that was logged.
-    pub what: String,
-}
-
-/// What a [`Step`] concerns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum StepKind {
-    /// A line of a log.
-    Log,
-    /// A change of a file.
-    Disk,
-    /// One that has failed, fully or in part.
-    Error,
-    /// A message.
-    Network,
-}
-
-impl StepKind {
-    const ALL: [StepKind; 4] = [StepKind::Log, StepKind::Disk, StepKind::Error, StepKind::Network];
-
-    fn word(self) -> &'static str {
-        match self {
-            StepKind::Log => "log",
-            StepKind::Disk | StepKind::Error => "disk",
-            StepKind::Network => "net",
-        }
+/// Formats it as a line for the terminal.
+impl std::fmt::Display for Suspect {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (finding, what) = (self.finding(), shortened(&self.what, 100));
+        write!(out, "  {finding:<10}  {}  {what}. {}", time(self.from_ns), self.evidence())
     }
-}
-
-/// A line of what happened around the moment.
-struct Row {
-    time_ns: u64,
-    who: String,
-    what: String,
-    is_marker: bool,
 }
 
 fn time(time_ns: u64) -> String {
@@ -184,98 +160,31 @@ impl Cause {
         }
     }
 
-    /// Keeps of each kind of step the `count` that are closest to the moment.
-    fn closest_steps(&self, count: usize) -> Vec<Step> {
-        let Some([_, (moment_ns, _)]) = self.moment() else { return Vec::new() };
-        let mut kept = Vec::new();
-        for kind in StepKind::ALL {
-            let mut of_kind: Vec<usize> =
-                (0..self.steps.len()).filter(|at| self.steps[*at].kind == kind).collect();
-            of_kind.sort_by_key(|at| self.steps[*at].time_ns.abs_diff(moment_ns));
-            kept.extend(of_kind.into_iter().take(count));
-        }
-        kept.sort_unstable();
-        kept.into_iter().map(|at| self.steps[at].clone()).collect()
-    }
-
-    /// Drops the steps that no report shows.
-    pub fn trim(&mut self) {
-        self.steps = self.closest_steps(STEPS_ON_PAGE);
-    }
-
-    /// Returns the closest steps, the starts and ends of faults among them and of needed faults, and the moment.
-    fn rows(&self, count: usize) -> Vec<Row> {
-        let row = |step: Step| {
-            let who = format!("{} {}", display_name(&step.node), step.kind.word());
-            Row { time_ns: step.time_ns, who, what: step.what, is_marker: false }
-        };
-        let mut rows: Vec<Row> = self.closest_steps(count).into_iter().map(row).collect();
-        let times = || {
-            rows.iter().map(|row| row.time_ns).chain(self.moment().into_iter().flatten().map(|point| point.0))
-        };
-        let shown = times().min().unwrap_or(u64::MAX)..=times().max().unwrap_or(0);
-        for fault in &self.faults {
-            let ends = [(fault.from_ns, "begins"), (fault.to_ns, "ends")];
-            let is_shown = |time_ns: &u64| {
-                shown.contains(time_ns) || (fault.is_needed() == Some(true) && *time_ns <= self.shown_ns)
-            };
-            rows.extend(ends.into_iter().filter(|(time_ns, _)| is_shown(time_ns)).map(|(time_ns, word)| {
-                Row {
-                    time_ns,
-                    who: "fault".to_owned(),
-                    what: format!("{word}: {}", fault.what),
-                    is_marker: true,
-                }
-            }));
-        }
-        rows.extend(self.moment().map(|[_, (time_ns, _)]| Row {
-            time_ns,
-            who: "moment".to_owned(),
-            what: "from here on, runs fail even if all faults end".to_owned(),
-            is_marker: true,
-        }));
-        rows.sort_by_key(|row| row.time_ns);
-        rows
-    }
-
-    fn describe_moment(&self) -> String {
+    /// Says when the failure became inevitable.
+    #[must_use]
+    pub fn describe_moment(&self) -> String {
         match (self.moment(), self.curve.first()) {
-            (Some([(from_ns, before), (to_ns, after)]), _) => format!(
-                "It became {} between {} and {}: if all faults end at the first time, {before} runs still fail, and at the second, {after}. It showed at {}.",
-                if after.failed == after.runs { "inevitable" } else { "likely" },
-                time(from_ns),
-                time(to_ns),
-                time(self.shown_ns),
-            ),
+            (Some([(from_ns, before), (to_ns, after)]), _) => {
+                let (from, to, shown) = (time(from_ns), time(to_ns), time(self.shown_ns));
+                let degree = if after.failed == after.runs { "inevitable" } else { "likely" };
+                let how = if self.faults.is_empty() { "with other timing" } else { "without faults" };
+                format!(
+                    "It became {degree} between {from} and {to}, and showed at {shown}. \
+                     Going on {how} avoids it in {} tries from {from}, but in {} from {to}.",
+                    before.avoided(),
+                    after.avoided(),
+                )
+            }
             (None, Some((0, rate))) if rate.is_likely() => {
-                format!("It needs no fault, and has no decisive moment: without any fault, {rate} runs fail.")
+                format!(
+                    "It needs no fault, and has no decisive moment: {rate} runs with other timing and no faults fail too."
+                )
             }
             (None, _) => {
                 "The moment at which it became inevitable was not found. A larger --budget may help."
                     .to_owned()
             }
         }
-    }
-
-    /// Formats it for the terminal.
-    #[must_use]
-    pub fn text(&self) -> String {
-        let mut out = String::new();
-        if !self.faults.is_empty() {
-            out.push_str("Faults\n");
-        }
-        for fault in &self.faults {
-            let (finding, what) = (fault.finding(), shortened(&fault.what, 100));
-            let _ = writeln!(out, "  {finding:<10}  {}  {what} ({})", time(fault.from_ns), fault.evidence());
-        }
-        let _ = writeln!(out, "Moment\n  {}", self.describe_moment());
-        if self.moment().is_some() {
-            out.push_str("  The closest few steps of each kind; the report has more:\n");
-        }
-        for Row { time_ns, who, what, .. } in self.rows(STEPS_ON_TERMINAL) {
-            let _ = writeln!(out, "  {:>11.6} s  {who:<8} {}", seconds(time_ns), shortened(&what, 120));
-        }
-        out
     }
 
     /// Plots how often the failure still occurs, over the time at which all faults end.
@@ -305,17 +214,12 @@ impl Cause {
 
     /// Renders the section of the page. `svg` comes from [`Cause::svg`].
     pub(crate) fn section(&self, svg: &str) -> Markup {
-        let runs = self
-            .curve
-            .iter()
-            .map(|point| point.1)
-            .chain(self.faults.iter().flat_map(|it| [it.with, it.without]));
         html! { section.plot #cause {
             h2 { "Cause" }
             p { (shortened(&self.failure, 400)) }
             p.soft {
-                "From " (plural(runs.fold(0, |sum, rate| rate.runs.saturating_add(sum)), "run")) " that replay "
-                @if let Some(path) = &self.report { a href=(encoded_path(path)) { "the shrunk run" } } @else { "this run" }
+                "From runs that replay "
+                @if let Some(path) = &self.report { a href=(encoded_path(path)) { "a simulated run with this failure" } } @else { "this run" }
                 " up to some time, and go on with another seed. The times are those of that run."
             }
             @if !self.faults.is_empty() {
@@ -329,17 +233,10 @@ impl Cause {
                     } } }
                 } }
             }
+            @if let Some(assumption) = &self.assumption { p { (shortened(assumption, 400)) } }
             p { (self.describe_moment()) }
             @if self.moment().is_some() {
                 figure { (PreEscaped(svg)) }
-                table.log.excerpt {
-                    caption { "What the nodes logged, wrote and sent: the steps of each kind that are closest to that moment. All are in steps.json" }
-                    tbody { @for row in self.rows(STEPS_ON_PAGE) { tr.marker[row.is_marker] {
-                        td.times { (format!("{:.6} s", seconds(row.time_ns))) }
-                        th scope="row" { (row.who) }
-                        td { (shortened(&row.what, 400)) }
-                    } } }
-                }
             }
         } }
     }

@@ -5,6 +5,7 @@ use labrys_history::History;
 use serde::{Deserialize, Serialize};
 
 use crate::cause::Cause;
+use crate::story::Story;
 
 /// Everything that a report depends on.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +59,8 @@ pub struct RunDescription {
     pub versions: Vec<(String, String)>,
     /// The cause of the failure, if `labrys shrink` has looked for it. Only the HTML report reads it.
     pub cause: Option<Cause>,
+    /// The story of the failure, if the run was simulated.
+    pub story: Option<Story>,
 }
 
 /// A log file of a node.

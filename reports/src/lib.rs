@@ -41,6 +41,7 @@ mod rate;
 pub mod report;
 pub mod runs;
 pub mod scope;
+pub mod story;
 pub mod summary;
 mod surviving;
 mod total;

@@ -11,7 +11,7 @@ use crate::faults::{Fault, Leader, unquoted};
 /// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were unknown.
 const NODES_LIMIT: usize = 64;
 /// The name that stands for all clients when it appears as an endpoint of a cut link.
-pub(crate) const CLIENTS: &str = "clients";
+pub const CLIENTS: &str = "clients";
 
 /// A state other than being a healthy follower. Later variants are drawn over earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -62,6 +62,11 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     if !scope.is_empty() {
         let _ = write!(out, "\n{scope}");
     }
+    if inputs.verdict.validity == Validity::Invalid
+        && let Some(story) = &inputs.run.story
+    {
+        let _ = write!(out, "\n{}", story.text());
+    }
     links(&mut out, &facts, report, paint);
     out
 }

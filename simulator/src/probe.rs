@@ -3,7 +3,7 @@
 //! Times count from the [origin](crate::control::Request::Origin). A run that sets none is not examined.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::ops::Range;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,7 +11,10 @@ use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
 /// The most bytes of one call that an [`Effect`] keeps.
-pub const KEPT_BYTES: usize = 400;
+pub const KEPT_BYTES: usize = 1024;
+
+/// The most effects that a run records. Later ones are dropped.
+pub const MOST_EFFECTS: usize = 500_000;
 
 /// What to do besides running the program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,39 +22,43 @@ pub struct Probes {
     /// Where the run leaves the execution of its seed.
     pub branch: Option<Branch>,
     /// The period whose [effects](crate::Summary::effects) are recorded.
-    pub watch: Option<Range<Duration>>,
+    pub watch: Option<RangeInclusive<Duration>>,
+    /// The stalls of nodes that overlap one of these periods are recorded too.
+    pub stalls: Vec<RangeInclusive<Duration>>,
     /// When to stop all processes, for [`inspect`](crate::inspect).
     pub stop_at: Option<Duration>,
 }
 
-/// A continuation with another seed.
+/// A continuation with another seed or another note.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
     /// When it begins.
     pub at: Duration,
-    /// From then on, the source of all choices.
-    pub seed: Seed,
+    /// From then on, the source of all choices. `None` keeps the run's own.
+    pub seed: Option<Seed>,
     /// From then on, the replies to [`Request::Note`](crate::control::Request::Note).
     pub note: Vec<i64>,
 }
 
-/// A call by which a program has tried to change a file or to send something. Writes to mapped memory are no calls.
+/// A call by which a program has tried to change a file or to send something, or a stall. Writes to mapped memory are no calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effect {
     /// When it was made.
     pub at: Duration,
     /// The machine of the calling thread.
     pub machine: Ipv4Addr,
-    /// The name of the system call.
+    /// That thread.
+    pub thread: i32,
+    /// The name of the system call. Empty for a stall between calls.
     pub call: String,
     /// What it acted on.
     pub object: Object,
-    /// When it returned, and what: a negated error number if it failed. `None` if its thread was killed first.
+    /// When it returned, and what: a negated error number if it failed. `None` if its thread was killed first, and for all but files.
     pub result: Option<(Duration, i64)>,
     /// The number of bytes that it was to write.
     pub length: usize,
-    /// The first [`KEPT_BYTES`] of them.
-    pub bytes: Vec<u8>,
+    /// The first [`KEPT_BYTES`] of them, with one `·` for each stretch that is not text.
+    pub text: String,
 }
 
 /// What a call acts on.
@@ -59,6 +66,27 @@ pub struct Effect {
 pub enum Object {
     /// One file, or two for a rename.
     Files(Vec<PathBuf>),
-    /// The other end of a connection, or the address of a datagram.
-    Peer(SocketAddrV4),
+    /// A connection, or the way of a datagram.
+    Link {
+        /// The sender's address, if it has one yet.
+        from: Option<SocketAddrV4>,
+        /// The receiver's.
+        to: SocketAddrV4,
+    },
+    /// Nothing: the thread is held up.
+    Stall {
+        /// For how long.
+        length: Duration,
+        /// Where, from the innermost function outwards.
+        stack: Vec<Frame>,
+    },
+}
+
+/// A function that a thread is in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Frame {
+    /// Its name, or without symbols, a file and an address such as `server+0x1a2b`.
+    pub function: String,
+    /// The source file and the line, if the program has debugging information.
+    pub source: Option<(String, u32)>,
 }

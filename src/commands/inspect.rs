@@ -20,7 +20,7 @@ const EXAMPLES: &str = "\
 Examples:
   labrys inspect labrys-runs/latest --at 3.2s                  a shell; `ps ax` lists the processes, for `gdb -p PID`
   labrys inspect labrys-runs/latest --at '#120' -- ls -lR nodes
-  labrys inspect labrys-runs/latest/shrunk.run                 at the moment that `labrys shrink` has found
+  labrys inspect labrys-runs/latest                            at the moment that `labrys shrink` has found
 
 The processes are stopped, and cannot go on. What you change there is thrown away. The exit code is that of the command.";
 

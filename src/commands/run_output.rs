@@ -161,7 +161,8 @@ impl<'a> RecordedRun<'a> {
         }
     }
 
-    fn inputs(&self) -> Inputs<'_> {
+    /// Returns what its reports are made from.
+    pub fn inputs(&self) -> Inputs<'_> {
         Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
     }
 

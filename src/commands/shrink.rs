@@ -1,5 +1,5 @@
-//! `labrys shrink`: reduces a failing run to a smaller run that fails the same way, and writes it to a file. In the simulator, it goes on
-//! to find the cause.
+//! `labrys shrink`: reduces a failing run to a smaller run that fails the same way, and writes it to a file. In the simulator, it first
+//! finds the cause.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use labrys_campaign::configure;
 use labrys_campaign::files::from_here;
-use labrys_campaign::shrink::{Limits, Shrinker, Shrunk, Size};
+use labrys_campaign::shrink::{Explained, Limits, Shrinker, Shrunk, Size};
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_reports::cause::{Cause, Rate};
@@ -25,8 +25,8 @@ Examples:
   labrys shrink --seed 7 --defect follower-read             shrink this run of `labrys sim`
   labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
-A run is shrunk in the simulator if it fails there, unless --testbed says otherwise. The answer then names the faults
-that are needed, and the moment at which the failure became inevitable.
+A run is shrunk in the simulator if it fails there, unless --testbed says otherwise. The answers then come one by one: the
+story of the failure, the faults that it needs, the moment at which it became inevitable, and the smaller run.
 Exit codes: 0 written, 2 the failure could not be reproduced, 254 usage error, 255 environment failure.";
 
 const DOES_NOT_FAIL: u8 = 2;
@@ -42,11 +42,11 @@ pub struct Arguments {
     /// Failure to preserve, e.g. linearizable or linearizable/stale-read [default: the first of the run]
     #[arg(long, value_name = "NAME")]
     property: Option<String>,
-    /// Maximum number of runs
+    /// Maximum number of runs in the search for a smaller run
     #[arg(long, value_name = "N", default_value_t = Limits::default().runs,
         value_parser = at_least_one)]
     runs: u64,
-    /// Time to spend
+    /// Time to spend. Runs that are in progress at its end are stopped
     #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
     budget: Duration,
     /// Number of seeds to try for each smaller configuration. On real nodes, a rare failure gets more
@@ -78,9 +78,9 @@ impl Arguments {
         self.file.clone().unwrap_or_else(default)
     }
 
-    /// Returns the directory of the shrunk run whose cause was looked for.
+    /// Returns the directory of the run whose cause is looked for, unless that is the given run.
     fn kept_run(&self) -> PathBuf {
-        self.output().with_extension("run")
+        self.output().with_extension("cause")
     }
 }
 
@@ -89,7 +89,7 @@ struct Found {
     shrunk: Shrunk,
     /// How often the shrunk run fails in the same way.
     rate: Rate,
-    cause: Option<Cause>,
+    explained: Option<Explained>,
 }
 
 pub fn run(mut arguments: Arguments) -> Outcome {
@@ -105,7 +105,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
         if std::mem::replace(&mut printed, size.describe()) != printed {
-            eprintln!("run {runs}: {printed}");
+            eprintln!("  run {runs}: {printed}");
         }
     };
     let started = Instant::now();
@@ -122,9 +122,9 @@ fn shrink(
     let runner = super::runner()?;
     let journal = arguments.output().with_extension("trials.jsonl");
     let mut runs = Shrinker::open(&runner, &journal, arguments.budget, arguments.property.clone())?;
-    let tries = (arguments.repeat, arguments.options.testbed.is_none());
-    let shrunk = runs.shrink(config, arguments.run_directory(), arguments.limits(), tries, report);
-    let Some(shrunk) = shrunk.map_err(Failure::of_run)? else {
+    let prefers_simulator = arguments.options.testbed.is_none();
+    let start = runs.reproduce(config, arguments.run_directory(), arguments.repeat, prefers_simulator);
+    let Some(mut start) = start.map_err(Failure::of_run)? else {
         if interrupt::received().is_some() {
             return Err(Failure::interrupted());
         }
@@ -133,14 +133,15 @@ fn shrink(
         );
         return Ok(None);
     };
-    let mut cause = None;
-    if shrunk.config.is_simulated() && interrupt::received().is_none() {
-        eprintln!("looking for the cause");
-        let explained = runs.explain(&shrunk, &arguments.kept_run(), arguments.run_directory());
-        cause = explained.inspect_err(|error| warning!("no cause: {error:#}")).ok();
+    let mut explained = None;
+    if start.config.is_simulated() {
+        let result = runs.explain(&mut start, &arguments.kept_run(), arguments.run_directory());
+        explained = result.inspect_err(|error| warning!("no cause: {error:#}")).ok();
     }
+    eprintln!("A smaller run");
+    let shrunk = runs.shrink(&start, arguments.limits(), report);
     let (failed, runs) = runs.measure(&shrunk.config, arguments.repeat);
-    Ok(Some(Found { shrunk, rate: Rate { failed, runs }, cause }))
+    Ok(Some(Found { shrunk, rate: Rate { failed, runs }, explained }))
 }
 
 /// Reads the options of the run directory or the campaign file, if one is given.
@@ -164,11 +165,16 @@ fn configured(arguments: &Arguments) -> anyhow::Result<TestConfig> {
 
 /// Writes and prints the result.
 fn report_result(arguments: &Arguments, found: &Found, elapsed: Duration) -> Outcome {
-    let Found { shrunk, rate, cause } = found;
+    let Found { shrunk, rate, explained } = found;
+    let cause = explained.as_ref().map(|explained| &explained.cause);
     let file = arguments.output();
     let wall_s = elapsed.as_secs_f64();
     let how = if shrunk.config.is_simulated() { "the same faults with other seeds" } else { "repeated" };
-    let measured = format!("{how}: {rate} runs fail in the same way");
+    let measured = if rate.runs == 0 {
+        "no time was left to measure how often it fails".to_owned()
+    } else {
+        format!("{how}: {rate} runs fail in the same way")
+    };
     write_file(&file, format!("{}\n# {measured}\n", shrunk.to_toml()))?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
@@ -177,15 +183,11 @@ fn report_result(arguments: &Arguments, found: &Found, elapsed: Duration) -> Out
         (false, true) => "stopped at the limit of --runs",
         (false, false) => "stopped early; shrink the same run again to resume",
     };
-    eprintln!(
-        "{} runs, not counting the final repeats, in {wall_s:.1} s, {end}; written to {}",
-        shrunk.runs,
-        file.display()
-    );
+    eprintln!("took {wall_s:.1} s, {end}; written to {}", file.display());
     eprintln!("{measured}");
-    if let Some(cause) = cause {
-        let run = from_here(arguments.kept_run());
-        eprintln!("\n{}\nreport  {run}/report/index.html", cause.text());
+    if let Some(Explained { cause, run }) = explained {
+        let run = from_here(run.path());
+        eprintln!("\nreport  {run}/report/index.html");
         if cause.moment().is_some() {
             eprintln!("inside  labrys inspect {run}");
         }
@@ -205,7 +207,7 @@ fn report_result(arguments: &Arguments, found: &Found, elapsed: Duration) -> Out
             "reproductions": rate.runs,
             "cause": cause,
             "needed": cause.iter().flat_map(|cause| &cause.faults).filter(|fault| fault.is_needed() == Some(true)).map(|fault| &fault.what).collect::<Vec<_>>(),
-            "moment_ns": cause.as_ref().and_then(Cause::moment).map(|points| points.map(|(time_ns, _)| time_ns)),
+            "moment_ns": cause.and_then(Cause::moment).map(|points| points.map(|(time_ns, _)| time_ns)),
             "wall_s": wall_s,
         }))?;
     }

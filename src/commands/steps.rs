@@ -1,50 +1,132 @@
-//! Turns the system calls that the supervisor has watched into the steps that a report shows.
+//! Turns what the supervisor has watched into steps, and writes the story that a run's reports show.
 
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use labrys_reports::cause::{Step, StepKind};
+use labrys_campaign::files::write_file;
+use labrys_checker::failure::gist;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_reports::story::{CLIENTS, Step, StepKind, Subject};
 use labrys_sanitize::secrets;
 use labrys_simulator::DIRECTORY;
-use labrys_simulator::probe::{Effect, Object};
+use labrys_simulator::probe::{Effect, Frame, Object, Probes};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 
-/// Number of written bytes that a step quotes, unless they are a line of a log.
-const QUOTED_BYTES: usize = 80;
+/// Number of steps before the violation that a run directory lists.
+const LISTED_STEPS: usize = 10_000;
 
-/// Returns the steps of the nodes with these names.
-pub fn of(effects: &[Effect], nodes: &[String]) -> Vec<Step> {
-    let name = |address: Ipv4Addr| {
-        if address.is_loopback() {
-            return None;
-        }
-        nodes.get(usize::from(address.octets()[3]).checked_sub(1)?)
+/// Parts of the paths at which the sources of standard libraries and dependencies lie.
+const LIBRARIES: [&str; 9] = [
+    "/usr/include/",
+    "/usr/lib/",
+    "/usr/share/",
+    "/sysdeps/",
+    "/nptl/",
+    "/rustc/",
+    "/.cargo/",
+    "/go/src/",
+    "/pkg/mod/",
+];
+
+/// Returns the probes that record what the story of `subject` needs.
+pub fn probes(subject: &Subject<'_>) -> Probes {
+    let period =
+        |ns: RangeInclusive<u64>| Duration::from_nanos(*ns.start())..=Duration::from_nanos(*ns.end());
+    let stalls = subject.moments_ns().into_iter().map(period).collect();
+    Probes { watch: Some(period(subject.period_ns())), stalls, ..Probes::default() }
+}
+
+/// Writes the story and the list of steps into `run`, whose nodes have these names.
+pub fn write_story(
+    run: &RunDirectory,
+    subject: &Subject<'_>,
+    effects: &[Effect],
+    nodes: &[String],
+) -> anyhow::Result<()> {
+    let steps: Vec<Step> =
+        effects.iter().filter_map(|effect| step_of(effect, nodes)).flat_map(lines_of).collect();
+    write_file(&run.story(), serde_json::to_vec_pretty(&subject.story(&steps))?)?;
+    let last = steps[steps.len().saturating_sub(LISTED_STEPS)..].iter();
+    write_file(&run.steps(), String::from_iter(last.map(|step| format!("{step}\n"))))
+}
+
+fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
+    let name = |address: Ipv4Addr| match address {
+        HARNESS_ADDRESS => Some(CLIENTS),
+        _ if address.is_loopback() => None,
+        _ => nodes.get(usize::from(address.octets()[3]).checked_sub(1)?).map(String::as_str),
     };
-    let step = |effect: &Effect| {
-        let node = name(effect.machine)?;
-        let (kind, what) = match &effect.object {
+    let node = name(effect.machine)?;
+    let (kind, what) = match &effect.object {
+        Object::Link { from, to } => {
+            let end_at =
+                |address| from.iter().chain([to]).copied().find(|end: &SocketAddrV4| *end.ip() == address);
             // Labrys's own questions are no part of the story.
-            Object::Peer(peer) if *peer.ip() == OBSERVER_ADDRESS => return None,
-            Object::Peer(peer) => {
-                let other =
-                    if *peer.ip() == HARNESS_ADDRESS { "a client".to_owned() } else { peer.to_string() };
-                (StepKind::Network, format!("to {}{}", name(*peer.ip()).unwrap_or(&other), quoted(effect)))
+            if end_at(OBSERVER_ADDRESS).is_some() {
+                return None;
             }
-            Object::Files(paths) => on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?,
-        };
-        let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
-        Some(Step { time_ns, node: node.clone(), kind, what })
+            let to = name(*to.ip()).unwrap_or(node).to_owned();
+            (StepKind::Message { to, client: end_at(HARNESS_ADDRESS) }, String::new())
+        }
+        Object::Files(paths) => on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?,
+        Object::Stall { length, stack } => {
+            let (length_ms, place) = (length.as_secs_f64() * 1e3, place(stack));
+            let call = if effect.call.is_empty() {
+                String::new()
+            } else {
+                format!(" at the system call `{}`", effect.call)
+            };
+            let what = format!("thread {} stalls for {length_ms:.2} ms{call} in {place}", effect.thread);
+            (StepKind::Stall(u64::try_from(length.as_nanos()).ok()?), what)
+        }
     };
-    effects.iter().filter_map(step).collect()
+    // A client may send its credentials in an encoding that no mask recognizes.
+    let data = if node == CLIENTS { format!("{} bytes", effect.length) } else { secrets::mask(&effect.text) };
+    let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
+    Some(Step { time_ns, node: node.to_owned(), thread: Some(effect.thread), kind, what, data })
+}
+
+/// Makes a step of each line that is logged, without its timestamp, and puts other data on one line.
+fn lines_of(step: Step) -> Vec<Step> {
+    if step.kind != StepKind::Log {
+        return vec![Step { data: Vec::from_iter(step.data.split_whitespace()).join(" "), ..step }];
+    }
+    let of_line = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let time = words
+            .iter()
+            .take_while(|word| gist(word).is_empty())
+            .position(|word| word.matches(':').count() >= 2);
+        Step { data: words[time.map_or(0, |at| at + 1)..].join(" "), ..step.clone() }
+    };
+    step.data.lines().map(of_line).filter(|line| !line.data.is_empty()).collect()
+}
+
+/// Names the innermost functions of the program itself, after the function of a library that they have called.
+fn place(stack: &[Frame]) -> String {
+    let own_line = |frame: &Frame| {
+        let (file, line) = frame.source.as_ref()?;
+        let name = file.rsplit('/').next()?;
+        LIBRARIES
+            .iter()
+            .all(|part| !file.contains(part))
+            .then(|| format!("{} ({name}:{line})", frame.function))
+    };
+    let first =
+        stack.iter().position(|frame| own_line(frame).is_some()).map_or(0, |own| own.saturating_sub(1));
+    let names =
+        stack[first..].iter().take(3).map(|frame| own_line(frame).unwrap_or_else(|| frame.function.clone()));
+    if stack.is_empty() { "generated code".to_owned() } else { Vec::from_iter(names).join(", called from ") }
 }
 
 /// Describes a call on files. `home` is the node's directory, which has its logs at the top.
 fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind, String)> {
     let first = paths.first().filter(|first| !first.starts_with("/proc"))?;
     if first.parent() == Some(home) && first.extension().is_some_and(|extension| extension == "log") {
-        let text = secrets::mask(&String::from_utf8_lossy(&effect.bytes)).trim().replace('\n', " ⏎ ");
-        return (!text.is_empty()).then_some((StepKind::Log, text));
+        return Some((StepKind::Log, String::new()));
     }
     let short = |path: &PathBuf| path.strip_prefix(home).unwrap_or(path).display().to_string();
     let call = if effect.call.starts_with("open") { "create or empty" } else { &effect.call };
@@ -69,16 +151,6 @@ fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind
     let took_ms =
         effect.result.map_or(0.0, |(returned, _)| returned.saturating_sub(effect.at).as_secs_f64() * 1e3);
     let took = if took_ms >= 1.0 { format!(" (took {took_ms:.1} ms)") } else { String::new() };
-    Some((kind, format!("{call} {files}{outcome}{took}{}", quoted(effect))))
-}
-
-/// Returns the number and the first of the written bytes, with a dot for each that is not printable.
-fn quoted(effect: &Effect) -> String {
-    if effect.length == 0 {
-        return String::new();
-    }
-    let printable = |byte: &u8| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '·' };
-    let text = secrets::mask(&effect.bytes.iter().map(printable).collect::<String>());
-    let more = if effect.length > QUOTED_BYTES { "…" } else { "" };
-    format!(", {} bytes: {}{more}", effect.length, text.chars().take(QUOTED_BYTES).collect::<String>())
+    let size = if effect.length > 0 { format!(", {} bytes", effect.length) } else { String::new() };
+    Some((kind, format!("{call} {files}{outcome}{took}{size}")))
 }

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, anyhow, bail};
 use labrys_campaign::shrink::cause::{Continuation, Experiment};
 use labrys_campaign::{JSON_MESSAGES, Message, configure};
+use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::faults::note_of_kept;
@@ -24,9 +25,10 @@ use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, Recorded};
 use labrys_harness::system::System;
+use labrys_reports::story::Subject;
 use labrys_sanitize::secrets;
 use labrys_seed::Seed;
-use labrys_simulator::probe::{Branch, Probes};
+use labrys_simulator::probe::{Branch, Effect, Probes};
 use labrys_simulator::trace::{Difference, first_difference, time_reached};
 use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
@@ -77,8 +79,8 @@ struct Replay {
     inputs_crc32c: BTreeMap<String, u32>,
 }
 
-/// Performs a run, checks it, and returns its directory. A run that is not valid is repeated, to show that it replays. If the options come
-/// from the `file` of an earlier run, says whether that run was replayed.
+/// Performs a run, checks it, and returns its directory. A run that is not valid is repeated, to show that it replays and to tell its
+/// story. If the options come from the `file` of an earlier run, says whether that run was replayed.
 pub fn record(
     config: &TestConfig,
     system: &System,
@@ -100,12 +102,6 @@ pub fn record(
     let (virtual_s, real_s) = (summary.elapsed.as_secs_f64(), started.elapsed().as_secs_f64());
     eprintln!("simulated {virtual_s:.1} s in {real_s:.1} s: {} system calls", summary.calls);
     let recorded = take_result(config, &directory, &summary)?;
-    if !summary.effects.is_empty() {
-        std::fs::write(
-            directory.steps(),
-            serde_json::to_vec(&steps::of(&summary.effects, &config.node_names()))?,
-        )?;
-    }
     let outcome = runner::check_later(config, system, &directory, recorded).map_err(Failure::of_run)?;
     super::test::print_warnings(&outcome);
     // No seed repeats the moment of an interrupt.
@@ -117,12 +113,18 @@ pub fn record(
         .inputs_crc32c
         .extend(summary.machine.iter().map(|(name, it)| (name.clone(), crc32c::crc32c(it.as_bytes()))));
     let must_repeat = match earlier.map_or(Comparison::OtherRun, |earlier| replay.compare(&earlier)) {
-        Comparison::Identical => false,
+        Comparison::Identical => outcome.verdict.validity == Validity::Invalid,
         Comparison::OtherRun => outcome.verdict.validity != Validity::Valid,
         Comparison::Unexplained => true,
     };
-    if must_repeat && experiment.is_none() {
-        replay.difference = executions.repeat()?.map(|difference| difference.to_string());
+    let wanted = experiment.and_then(|experiment| experiment.story.as_ref());
+    if wanted.is_some() || (must_repeat && experiment.is_none()) {
+        let difference = if wanted.is_some() || outcome.verdict.validity == Validity::Invalid {
+            executions.repeat_for_story(config, &directory, wanted)?
+        } else {
+            executions.repeat(Probes::default())?.0
+        };
+        replay.difference = difference.map(|difference| difference.to_string());
         match &replay.difference {
             _ if interrupt::received().is_some() => replay.difference = None,
             None => eprintln!("repeated: the second run was identical"),
@@ -138,14 +140,10 @@ pub fn record(
 fn probes(experiment: &Experiment, seed: Seed) -> Probes {
     let branch = |Continuation { at_ns, number, kept }| Branch {
         at: Duration::from_nanos(at_ns),
-        seed: seed.fork("continuation").fork_index(at_ns).fork_index(number),
+        seed: number.map(|number| seed.fork("continuation").fork_index(at_ns).fork_index(number)),
         note: note_of_kept(&kept),
     };
-    Probes {
-        branch: experiment.continuation.clone().map(branch),
-        watch: experiment.watch.clone(),
-        stop_at: None,
-    }
+    Probes { branch: experiment.continuation.clone().map(branch), ..Probes::default() }
 }
 
 /// Replays `run` in this process, which must have one thread. If it reaches the time `at`, calls `visit` as [`labrys_simulator::inspect`]
@@ -197,7 +195,7 @@ pub fn try_replay(options: TestOptions) -> Result<u64, Failure> {
     let executions = Executions::prepare(&config, &system, directory.path())?;
     let summary = supervise(&executions.first)?;
     take_result(&config, &directory, &summary)?;
-    match executions.repeat()? {
+    match executions.repeat(Probes::default())?.0 {
         None => Ok(summary.calls),
         Some(difference) => Err(anyhow!("two runs of one seed differ: {difference}").into()),
     }
@@ -228,17 +226,34 @@ impl Executions {
     }
 
     /// Performs the second run in a directory that is thrown away, and compares it with the first.
-    fn repeat(&self) -> Result<Option<Difference>, Failure> {
+    fn repeat(&self, probes: Probes) -> Result<(Option<Difference>, Vec<Effect>), Failure> {
         let copy = tempfile::tempdir_in(&self.first.directory)?;
         self.files.iter().try_for_each(|(name, content)| std::fs::write(copy.path().join(name), content))?;
         let second = Config {
             directory: copy.path().to_owned(),
             trace: path_of(&self.traces[1]),
+            probes,
             ..self.first.clone()
         };
         // If only this run fails, its trace ends early.
-        let _ = supervise(&second);
-        Ok(first_difference(&self.first.trace, &second.trace)?)
+        let effects = supervise(&second).map_or(Vec::new(), |summary| summary.effects);
+        Ok((first_difference(&self.first.trace, &second.trace)?, effects))
+    }
+
+    /// Watches the second run. If it is identical, writes the story of the `wanted` failure, or by default of the first.
+    fn repeat_for_story(
+        &self,
+        config: &TestConfig,
+        directory: &RunDirectory,
+        wanted: Option<&FailureId>,
+    ) -> Result<Option<Difference>, Failure> {
+        let run = run_output::RecordedRun::read(config, directory)?;
+        let subject = Subject::of(run.inputs(), wanted);
+        let (difference, effects) = self.repeat(steps::probes(&subject))?;
+        if difference.is_none() {
+            steps::write_story(directory, &subject, &effects, &config.node_names())?;
+        }
+        Ok(difference)
     }
 }
 

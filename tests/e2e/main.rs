@@ -30,6 +30,7 @@ mod serve;
 mod shell;
 mod simulator;
 mod ssh;
+mod story;
 mod supervised;
 mod systems;
 mod textbook;

@@ -257,14 +257,13 @@ fn one_command_leads_from_a_real_failure_to_its_cause() {
 
     let shrunk = run(home, "shrink labrys-runs/latest --property linearizable --runs 1 --repeat 1 --json")
         .expect_code(0);
-    let found =
-        shrunk.expect_words(&["not needed", "It became inevitable", "n1 disk  fsync data/values"]).json();
+    let found = shrunk.expect_words(&["not needed", "It became inevitable", "fsync data/values"]).json();
     assert_eq!(found["needed"], serde_json::json!(["kill n1"]), "{found:#}");
     let kill_ns = found["cause"]["faults"][1]["from_ns"].as_u64().unwrap();
     for end_ns in found["moment_ns"].as_array().unwrap() {
         assert!(end_ns.as_u64().unwrap().abs_diff(kill_ns) < 30_000_000, "{found:#}");
     }
-    for report in ["report", "shrunk.run/report"] {
+    for report in ["report", "shrunk.cause/report"] {
         let page =
             fs::read_to_string(home.join("labrys-runs/latest").join(report).join("index.html")).unwrap();
         assert!(
@@ -276,12 +275,12 @@ fn one_command_leads_from_a_real_failure_to_its_cause() {
     // Before the kill, the server is stopped, and its file lacks the writes that the history has.
     let look = "grep -c write history.jsonl; wc -c < nodes/n1/data/values; grep -l stopped /proc/*/status | wc -l; exit 7";
     let mut inspect =
-        crate::common::labrys(home, "inspect labrys-runs/latest/shrunk.run --at 900ms -- sh -c");
+        crate::common::labrys(home, "inspect labrys-runs/latest/shrunk.cause --at 900ms -- sh -c");
     let inside = crate::common::finish(inspect.arg(look)).expect_code(7);
     let numbers: Vec<u64> = inside.printed().lines().filter_map(|line| line.parse().ok()).collect();
     assert!(matches!(numbers[..], [writes, 0, stopped] if writes > 0 && stopped > 2), "{}", inside.printed());
     run(home, "inspect labrys-runs/latest --at 1s").expect_one_clear_error(USAGE, &["Simulate it first"]);
-    run(home, "inspect labrys-runs/latest/shrunk.run --at 1h")
+    run(home, "inspect labrys-runs/latest/shrunk.cause --at 1h")
         .expect_one_clear_error(USAGE, &["the history ends"]);
 }
 
@@ -499,17 +498,15 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
          { at-ms = 600, duration-ms = 600, kind = 'disk', target = 'n1', fault = { slow-sync-ms = 50 } }, \
          { at-ms = 1300, duration-ms = 690, kind = 'disk', target = 'n1', fault = 'writes-fail' }",
     );
-    let watch = r#"{"watch":{"start":{"secs":0,"nanos":0},"end":{"secs":9,"nanos":0}}}"#;
-    let [plain, watched] = ["{}", watch].map(|experiment| {
-        run(example.0.path(), &format!("sim {EXAMPLE} --json --experiment {experiment}")).run_directory()
-    });
-    assert!(records(&plain) == records(&watched), "the histories or logs differ");
-    let steps = fs::read_to_string(watched.join("steps.json")).unwrap();
+    let watch = r#"{"story":{"checker":"linearizable"}}"#;
+    let watched = run(example.0.path(), &format!("sim {EXAMPLE} --json --experiment {watch}"));
+    let watched = watched.expect_words(&["the second run was identical"]).run_directory();
+    let steps = fs::read_to_string(watched.join("steps.txt")).unwrap();
     for words in [
         "write disk/data/values (failed: Input/output error",
         "fsync disk/data/values (the process died",
         "fsync disk/data/values (took 5",
-        "to a client",
+        "n1 → clients",
     ] {
         assert!(steps.contains(words), "no `{words}` in {steps}");
     }

@@ -237,7 +237,15 @@ impl Evidence {
     /// Creates the evidence of a violated invariant, without a key or context.
     #[must_use]
     pub fn broken(anomaly: Anomaly, what: String, events: Vec<u64>) -> Evidence {
-        Evidence::Broken(Broken { anomaly, name: None, key: None, what, events, context: Vec::new() })
+        Evidence::Broken(Broken {
+            anomaly,
+            name: None,
+            key: None,
+            what,
+            events,
+            context: Vec::new(),
+            follow: Vec::new(),
+        })
     }
 
     /// Returns the kind of the violation.
@@ -311,6 +319,9 @@ pub struct Broken {
     /// The operations that `what` names although they are not part of the violation, e.g. the last correct read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub context: Vec<u64>,
+    /// The texts by which a user's checker says that logs, files and messages refer to the data of the violation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub follow: Vec<String>,
 }
 
 /// Returns the gist of a violation that a node has reported, without the node and the place in its log.

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use anyhow::{Context, anyhow};
 use labrys_checker::verdict::Validity;
@@ -62,6 +63,7 @@ pub(crate) fn run(
     runner: &Runner,
     config: &TestConfig,
     experiment: Option<&Experiment>,
+    deadline: Option<Instant>,
 ) -> anyhow::Result<RunResult> {
     let mut command = Command::new(&runner.program);
     command.args([JSON_MESSAGES, "test", "--json", "--resolved", &config.to_toml()]);
@@ -72,7 +74,7 @@ pub(crate) fn run(
     // Only the parent reports to GitHub.
     command.env_remove("GITHUB_ACTIONS");
     command.envs(secrets::environment()).stdin(Stdio::null());
-    let output = interrupt::child_output(&mut command)
+    let output = interrupt::child_output_until(&mut command, deadline)
         .with_context(|| format!("starting {}", runner.program.display()))?;
     let status = output.status;
     // The many experiments on one run would only repeat its warnings.

@@ -216,6 +216,7 @@ mod tests {
                 what: "wrong".to_owned(),
                 events: Vec::new(),
                 context: Vec::new(),
+                follow: Vec::new(),
             })
         };
         assert_eq!(

@@ -45,7 +45,7 @@ impl Runner {
     }
 
     fn run_child(&self, options: &TestOptions, seed: u64) -> anyhow::Result<RunResult> {
-        child::run(self, &configure(options, Seed(seed))?.0, None)
+        child::run(self, &configure(options, Seed(seed))?.0, None, None)
     }
 }
 

@@ -38,6 +38,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
     RunDescription {
         history: from_here(directory.history()),
         started: directory.started(),
+        story: read_json(&directory.story()),
         command: repeat_command(config.testbed, &directory.config()),
         configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         versions: vec![
@@ -96,7 +97,11 @@ pub fn write_report(
     let duration_ms = inputs.history.events().last().map(|event| event.time_ns / 1_000_000);
     let summary = RunSummary {
         duration_ms,
-        ..with_verdict(RunSummary::of(RunDescription { cause: None, ..run }), config, inputs.verdict)
+        ..with_verdict(
+            RunSummary::of(RunDescription { cause: None, story: None, ..run }),
+            config,
+            inputs.verdict,
+        )
     };
     write_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?)?;
     Ok(page)

@@ -57,6 +57,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
                 @if let Some((cause, svg)) = run.cause.as_ref().zip(pictures.cause_svg.as_ref()) { (cause.section(svg)) }
                 @if !is_explained { (summary) }
                 (explanation::section(facts, &logs))
+                @if let Some(story) = &run.story { (story.section()) }
                 @if let Some(svg) = &pictures.total_svg { (sections::plot(facts, "total", "Total balance", svg)) }
                 (sections::timeline(facts, &pictures.timeline_svg))
                 (sections::logs(facts, &logs))
@@ -116,6 +117,7 @@ fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         nav aria-label="Sections" {
             @if facts.inputs.run.cause.is_some() { a href="#cause" { "Cause" } }
             @if explained { a href="#explanation" { "Explanation" } } @else { a href="#exercised" { "Summary" } }
+            @if facts.inputs.run.story.is_some() { a href="#story" { "Story" } }
             a href="#timeline" { "Timeline" }
             @if !logs.lines.is_empty() || !logs.files.is_empty() { a href="#logs" { "Logs" } }
             @if explained { a href="#exercised" { "Summary" } }

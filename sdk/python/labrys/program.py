@@ -186,12 +186,17 @@ class Unknown:
 
 
 class Violation:
-    """Yield this from `check` to name the kind of a violation, e.g. "oversold". A gate tells known failures apart by their names."""
+    """Yield this from `check` to name the kind of a violation, e.g. "oversold". A gate tells known failures apart by their names.
 
-    def __init__(self, name: str, message: str, *operations: Op | Iterable[Op]) -> None:
+    The story of a simulated run shows the log lines, messages and writes that contain a text of `follow`. By default it follows the keys and
+    values of the operations.
+    """
+
+    def __init__(self, name: str, message: str, *operations: Op | Iterable[Op], follow: str | int | Iterable[str | int] = ()) -> None:
         self.name = name
         self.message = message
         self.operations = operations
+        self.follow = [str(follow)] if isinstance(follow, (str, int)) else [str(text) for text in follow]
 
 
 class _Misuse(Exception):
@@ -429,9 +434,9 @@ class Host:
             if isinstance(finding, Unknown):
                 answer.setdefault("unknown", str(finding.reason))
                 continue
-            named = {}
+            named: dict[str, Any] = {}
             if isinstance(finding, Violation):
-                named, finding = {"name": finding.name}, (finding.message, *finding.operations)
+                named, finding = {"name": finding.name, "follow": finding.follow}, (finding.message, *finding.operations)
             message, *rest = finding if isinstance(finding, tuple) and finding else (finding,)
             ops = [op for item in rest for op in (item if isinstance(item, (list, tuple, set)) else [item])]
             if not isinstance(message, str) or not all(isinstance(op, Op) for op in ops):

@@ -3,7 +3,7 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `clock`, `devices`, `memory`, `network`, `processor`, `random`, `sandbox`, `vdso` | parts that know no threads |
+//! | `clock`, `devices`, `memory`, `network`, `processor`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
 //! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
 //! | `slow_points`, `watchdog` | where threads stall, and what happens to one that does not stop by itself |
 //! | `calls` | the table of system calls, and their emulations |
@@ -21,6 +21,7 @@ mod random;
 mod sandbox;
 mod scheduler;
 mod slow_points;
+mod stacks;
 #[allow(unsafe_code, reason = "ptrace and seccomp have no safe interface")]
 mod sys;
 mod vdso;

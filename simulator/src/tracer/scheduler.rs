@@ -14,6 +14,7 @@ use super::calls::{self, Files};
 use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
 use super::exec::{self, Trapped};
 use super::slow_points::{SlowPoints, Visit};
+use super::stacks::Stacks;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
@@ -66,6 +67,7 @@ struct Scheduler {
     files: Files,
     slow_points: SlowPoints,
     watchdog: Watchdog,
+    stacks: Stacks,
     /// The number of stops since all threads last waited for something.
     busy_stops: i64,
     /// The true time at which the last stall ends. A thread that stalls counts as busy.
@@ -99,6 +101,7 @@ pub fn supervise(
         files: Files::new(started, &config.visible),
         slow_points: SlowPoints::new(config),
         watchdog: Watchdog::default(),
+        stacks: Stacks::default(),
         busy_stops: 0,
         stalled_until_ns: 0,
         last_turn_ns: 0,
@@ -385,6 +388,7 @@ impl Scheduler {
     fn stall(&mut self, tid: Tid, stall_ns: i64) {
         self.pass_time(tid);
         self.world.end_naps(tid);
+        calls::record_stall(&mut self.world, &mut self.stacks, tid, stall_ns);
         let until_ns = self.world.now_ns + stall_ns;
         self.stalled_until_ns = self.stalled_until_ns.max(until_ns);
         let at_ns = self.world.machine_of(tid).clock.read(Scale::Monotonic, until_ns);

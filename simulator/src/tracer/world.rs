@@ -392,13 +392,15 @@ impl World {
 
     /// Takes all further latencies and random numbers from the seed of the branch.
     pub fn follow(&mut self, branch: Branch) {
-        (self.seed, self.note) = (branch.seed, branch.note);
-        self.network.links.reseed(branch.seed.fork("network"));
+        self.note = branch.note;
+        let Some(seed) = branch.seed else { return };
+        self.seed = seed;
+        self.network.links.reseed(seed.fork("network"));
         for (&address, machine) in &mut self.machines {
-            machine.disk = disk_stream(address, branch.seed);
+            machine.disk = disk_stream(address, seed);
         }
         for thread in self.threads.values_mut() {
-            thread.random.reseed(branch.seed);
+            thread.random.reseed(seed);
             thread.rank = thread.random.schedule.random();
         }
     }

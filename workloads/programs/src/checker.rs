@@ -122,6 +122,8 @@ struct Violation {
     message: String,
     #[serde(default)]
     operations: Vec<u64>,
+    #[serde(default)]
+    follow: Vec<String>,
 }
 
 /// Returns whether `name` is a single word, as a part of the name of a known failure must be.
@@ -135,13 +137,14 @@ fn evidence(mut violations: Vec<Violation>) -> Vec<Evidence> {
     violations.retain(|found| {
         *counts.entry(found.name.clone()).and_modify(|count| *count += 1).or_insert(1) <= VIOLATIONS_SHOWN
     });
-    let broken = |Violation { name, message, operations }| Broken {
+    let broken = |Violation { name, message, operations, follow }| Broken {
         anomaly: Anomaly::BrokenInvariant,
         name,
         key: None,
         what: message,
         events: operations,
         context: Vec::new(),
+        follow,
     };
     violations.into_iter().map(broken).map(Evidence::Broken).collect()
 }

@@ -91,6 +91,7 @@ impl Findings {
                 what: message.to_owned(),
                 events,
                 context,
+                follow: Vec::new(),
             };
             kind.examples.insert(rank, (at, example));
             kind.examples.truncate(MAX_EXAMPLES);

@@ -74,6 +74,7 @@ pub(super) fn evidence(
         what,
         events: vec![event],
         context: Vec::new(),
+        follow: Vec::new(),
     })
 }
 

@@ -153,6 +153,7 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
                 what,
                 events,
                 context: Vec::new(),
+                follow: Vec::new(),
             }));
         }
     }

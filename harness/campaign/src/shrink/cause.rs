@@ -5,14 +5,14 @@
 //!   of them do at first, it is the time from which they all fail. Both searches rest on what one run can prove: that a failure is possible,
 //!   or that it can be avoided. A search for the time at which most fail would end anywhere on a rate that stays at 70 %.
 //! - A fault is **needed** if continuations from just before it fail with it, and none does without it. Both kinds do without the later
-//!   faults that make no difference, because one of those could cause the same failure in its place.
+//!   faults that make no difference, because one of those could cause the same failure in its place. One continuation with the run's own
+//!   seed clears most faults, so each fault gets that first.
 //!
 //! A continuation shares the whole past of the failing run, so this also works for a failure that no other seed shows.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
-use std::time::Duration;
 
+use labrys_checker::failure::FailureId;
 use labrys_reports::cause::{Cause, Rate, Suspect};
 use serde::{Deserialize, Serialize};
 
@@ -22,13 +22,13 @@ const RESOLUTION_NS: u64 = 10 * MILLISECOND_NS;
 /// Number of continuations behind each finding.
 const SEEDS: u64 = 6;
 
-/// What a supervised run does besides being a run. Such a run is not repeated if it fails.
+/// What a supervised run does besides being a run. Such a run is repeated only for a story.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Experiment {
     /// Where it leaves the execution of its seed.
     pub continuation: Option<Continuation>,
-    /// The period of its history for which it records the nodes' steps.
-    pub watch: Option<Range<Duration>>,
+    /// The failure whose story it tells.
+    pub story: Option<FailureId>,
 }
 
 /// How a run goes on.
@@ -36,8 +36,8 @@ pub struct Experiment {
 pub struct Continuation {
     /// From when, on the clock of the history.
     pub at_ns: u64,
-    /// Distinguishes the seeds of continuations.
-    pub number: u64,
+    /// Distinguishes the seeds of continuations. `None` keeps the seed of the run.
+    pub number: Option<u64>,
     /// The IDs of the faults that go on. All others end, or never begin.
     pub kept: Vec<u64>,
 }
@@ -45,8 +45,41 @@ pub struct Continuation {
 /// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be performed, e.g. for lack of time.
 pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 
-/// Fills in the curve of `cause`, and the rates of its faults, whose IDs are `ids`. O(log(duration) + faults) continuations.
-pub(super) fn investigate(cause: &mut Cause, ids: &[u64], perform: Perform<'_>) {
+/// Leaves out each of the `faults`, whose IDs are `ids`, in one continuation. Calls `tell` with each result.
+pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
+    // The latest first: if time runs out, the untested ones are the least suspect.
+    for position in (0..faults.len()).rev() {
+        let (kept, fault) = (others(faults, ids, position), &mut faults[position]);
+        fault.fails_without = perform(&[Continuation { at_ns: just_before(fault), number: None, kept }])[0];
+        tell(fault);
+    }
+}
+
+/// Tries other seeds for the faults that [`screen`] has not cleared. Calls `tell` with each new result.
+pub(super) fn confirm(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
+    for position in (0..faults.len()).rev() {
+        let (without, fault) = (others(faults, ids, position), &mut faults[position]);
+        if fault.fails_without == Some(false) {
+            examine(fault, &[&without[..], &[ids[position]]].concat(), &without, perform);
+            if fault.with.runs > 0 || fault.without.failed > 0 {
+                tell(fault);
+            }
+        }
+    }
+}
+
+/// Returns the IDs of the faults before `position`, and of those after it that the run cannot do without.
+fn others(faults: &[Suspect], ids: &[u64], position: usize) -> Vec<u64> {
+    let later = (position + 1..faults.len()).filter(|later| faults[*later].fails_without != Some(true));
+    (0..position).chain(later).map(|other| ids[other]).collect()
+}
+
+fn just_before(fault: &Suspect) -> u64 {
+    fault.from_ns.saturating_sub(RESOLUTION_NS)
+}
+
+/// Fills in the curve of `cause`. O(log(duration)) continuations.
+pub(super) fn find_moment(cause: &mut Cause, perform: Perform<'_>) {
     bisect(cause, perform);
     cause.is_gradual = match cause.moment() {
         Some([_, (_, after)]) => !after.is_likely(),
@@ -55,21 +88,13 @@ pub(super) fn investigate(cause: &mut Cause, ids: &[u64], perform: Perform<'_>) 
     if cause.is_gradual {
         bisect(cause, perform);
     }
-    // The latest first: if time runs out, the untested ones are the least suspect.
-    let mut kept = ids.to_vec();
-    for (fault, id) in cause.faults.iter_mut().zip(ids).rev() {
-        let others: Vec<u64> = kept.iter().copied().filter(|other| other != id).collect();
-        examine(fault, &kept, &others, perform);
-        if fault.without.runs > 0 && fault.without.failed == fault.without.runs {
-            kept = others;
-        }
-    }
 }
 
 /// Performs further continuations, until `rate` has as many as `runs`.
 fn extend(rate: &mut Rate, runs: u64, (at_ns, kept): (u64, &[u64]), perform: Perform<'_>) {
-    let batch: Vec<_> =
-        (rate.runs..runs).map(|number| Continuation { at_ns, number, kept: kept.to_vec() }).collect();
+    let batch: Vec<_> = (rate.runs..runs)
+        .map(|number| Continuation { at_ns, number: Some(number), kept: kept.to_vec() })
+        .collect();
     for has_failed in perform(&batch).into_iter().flatten() {
         rate.runs += 1;
         rate.failed += u64::from(has_failed);
@@ -78,7 +103,7 @@ fn extend(rate: &mut Rate, runs: u64, (at_ns, kept): (u64, &[u64]), perform: Per
 
 /// Compares continuations that keep the faults `with`, which include `fault`, and those that keep the faults `without`.
 fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<'_>) {
-    let at_ns = fault.from_ns.saturating_sub(RESOLUTION_NS);
+    let at_ns = just_before(fault);
     extend(&mut fault.without, 2, (at_ns, without), perform);
     // A failure that does come back, but seldom, gets more runs.
     for runs in [SEEDS, 3 * SEEDS] {
@@ -148,7 +173,10 @@ mod tests {
             Cause { shown_ns: 30 * SECOND_NS, faults: [1, 2, 3].map(fault).into(), ..Cause::default() };
         let runs = Cell::new(0);
         let perform = |it: &Continuation| (runs.replace(runs.get() + 1) < budget).then(|| fails(it));
-        investigate(&mut cause, &[1, 2, 3], &|batch| batch.iter().map(perform).collect());
+        let perform: Perform<'_> = &|batch| batch.iter().map(perform).collect();
+        screen(&mut cause.faults, &[1, 2, 3], perform, &|_| ());
+        confirm(&mut cause.faults, &[1, 2, 3], perform, &|_| ());
+        find_moment(&mut cause, perform);
         (cause, runs.get())
     }
 
@@ -177,7 +205,11 @@ mod tests {
     fn chance_failures_before_the_moment_seldom_mislead() {
         let is_found = |trial: &u64| {
             let is_chance = |it: &Continuation| {
-                Seed(*trial).fork_index(it.at_ns).fork_index(it.number).0.is_multiple_of(5)
+                Seed(*trial)
+                    .fork_index(it.at_ns)
+                    .fork_index(it.number.unwrap_or(u64::MAX))
+                    .0
+                    .is_multiple_of(5)
             };
             let (cause, _) = investigated(u64::MAX, |it| it.at_ns >= 17 * SECOND_NS || is_chance(it));
             cause
@@ -200,8 +232,9 @@ mod tests {
     fn the_moment_is_a_step_of_the_curve_and_never_noise_on_a_level_rate() {
         for percent in [30, 50, 70, 90] {
             let is_found = |trial: &u64| {
-                let roll =
-                    |it: &Continuation| Seed(*trial).fork_index(it.at_ns).fork_index(it.number).0 % 100;
+                let roll = |it: &Continuation| {
+                    Seed(*trial).fork_index(it.at_ns).fork_index(it.number.unwrap_or(u64::MAX)).0 % 100
+                };
                 let (cause, _) = investigated(u64::MAX, |it| {
                     it.at_ns >= 17 * SECOND_NS || (it.at_ns >= 5 * SECOND_NS && roll(it) < percent)
                 });
@@ -224,7 +257,8 @@ mod tests {
 
     #[test]
     fn a_failure_that_seldom_comes_back_gets_more_runs() {
-        let (cause, _) = investigated(u64::MAX, |it| it.kept.len() == 3 && it.number % 4 == 0);
+        let (cause, _) =
+            investigated(u64::MAX, |it| it.kept.len() == 3 && it.number.unwrap_or(u64::MAX) % 4 == 0);
         assert_eq!((cause.faults[0].with, cause.faults[0].without.runs), (Rate { failed: 5, runs: 18 }, 18));
         assert_eq!(needed(&cause), [Some(true); 3]);
     }
@@ -232,8 +266,9 @@ mod tests {
     #[test]
     fn a_fault_that_makes_no_difference_is_seldom_called_needed() {
         let is_blamed = |trial: &u64| {
-            let roll =
-                |it: &Continuation| Seed(*trial).fork_index(it.kept.len() as u64).fork_index(it.number).0;
+            let roll = |it: &Continuation| {
+                Seed(*trial).fork_index(it.kept.len() as u64).fork_index(it.number.unwrap_or(u64::MAX)).0
+            };
             let (cause, _) = investigated(u64::MAX, |it| !it.kept.is_empty() && roll(it).is_multiple_of(4));
             needed(&cause)[2] == Some(true)
         };
@@ -245,7 +280,14 @@ mod tests {
     fn a_failure_without_faults_has_no_moment() {
         let (cause, runs) = investigated(u64::MAX, |_| true);
         assert_eq!((cause.moment(), needed(&cause)), (None, vec![Some(false); 3]));
-        assert!(cause.text().contains("It needs no fault") && runs < 30, "{runs}: {}", cause.text());
+        assert!(cause.describe_moment().contains("It needs no fault") && runs < 30, "{runs}: {cause:?}");
+    }
+
+    #[test]
+    fn one_run_for_each_fault_finds_the_suspect() {
+        let (cause, _) = investigated(3, |it| it.kept.contains(&2));
+        let results: Vec<_> = cause.faults.iter().map(|fault| fault.fails_without).collect();
+        assert_eq!(results, [Some(true), Some(false), Some(true)]);
     }
 
     #[test]

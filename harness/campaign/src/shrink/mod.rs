@@ -22,7 +22,7 @@ use labrys_nemesis::{FaultList, TimedFault};
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
-pub use shrinker::Shrinker;
+pub use shrinker::{Explained, Reproduced, Shrinker};
 
 /// Limits on the effort of shrinking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,7 +234,7 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use labrys_checker::failure::FailureId;
-    use labrys_nemesis::{Fault, PartitionShape};
+    use labrys_nemesis::{Fault, PartitionShape, PowerLoss, Target};
 
     use super::*;
 
@@ -258,6 +258,43 @@ mod tests {
             } else {
                 Trial::Passed
             })
+        }
+    }
+
+    /// A fake testbed, on which a run fails if its fault is one of these.
+    struct FailsWith<'a>(&'a [Fault]);
+
+    impl Trials for FailsWith<'_> {
+        fn run(&mut self, candidate: &TestConfig, _: u64) -> Result<Trial, OutOfRuns> {
+            let fails = self.0.contains(&candidate.faults.0[0].fault);
+            Ok(if fails {
+                Trial::Failed(Box::new(candidate.clone()), failed(candidate))
+            } else {
+                Trial::Passed
+            })
+        }
+    }
+
+    #[test]
+    fn the_mildest_form_of_a_power_cut_is_kept() {
+        let cut = |loss| Fault::PowerCut { target: Target::Leader, loss };
+        let forms =
+            [cut(PowerLoss::Torn), cut(PowerLoss::Everything), Fault::Kill { target: Target::Leader }];
+        for (mildest, words) in
+            ["data survives", "needs no torn write", "needs no loss"].into_iter().enumerate()
+        {
+            let best = with_faults(&TestConfig::defaults(), vec![TimedFault::at(100, 100, forms[0].clone())]);
+            let mut search = Search {
+                failed: failed(&best),
+                best,
+                runs: 0,
+                limits: Limits::default(),
+                required_failures: 1,
+                trials: &mut FailsWith(&forms[..=mildest]),
+                report: &mut |_, _| (),
+            };
+            assert!(matches!(search.soften(), Ok(Some(sentence)) if sentence.contains(words)), "{words}");
+            assert_eq!(search.best.faults.0[0].fault, forms[mildest]);
         }
     }
 

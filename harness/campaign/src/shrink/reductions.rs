@@ -5,7 +5,7 @@ use std::time::Duration;
 use labrys_checker::delta::minimise;
 use labrys_harness::config::{Concurrency, InboundCut, TestConfig};
 use labrys_host::CLIENTS;
-use labrys_nemesis::{Fault, PartitionShape, Target, TimedFault};
+use labrys_nemesis::{Fault, PartitionShape, PointAction, PowerLoss, Target, TimedFault};
 
 use super::{OutOfRuns, Search, Tried, with_faults};
 
@@ -41,6 +41,28 @@ impl<'a> Search<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Replaces the power cuts by the mildest form with which the run still fails. Returns a sentence on what the failure assumes, if the
+    /// run has power cuts.
+    pub(super) fn soften(&mut self) -> Result<Option<String>, OutOfRuns> {
+        let best = self.best.clone();
+        let with = |change: fn(Fault) -> Fault| {
+            with_each_fault(&best, |timed| Some(TimedFault { fault: change(timed.fault), ..timed }))
+        };
+        let (killed, clean) = (with(as_kill), with(as_clean_loss));
+        let sentence = if killed.faults == best.faults {
+            return Ok(None);
+        } else if self.accept(killed)? {
+            "It also fails with a kill in place of the power cut, so it needs no loss of unsynced data."
+        } else if clean.faults == best.faults {
+            "It assumes that unsynced data is lost: it did not come back with a kill in place of the power cut."
+        } else if self.accept(clean)? {
+            "It also fails with a clean loss of all unsynced data, so it needs no torn write. It did not come back with a kill."
+        } else {
+            "It assumes that a part of the unsynced data survives: it came back neither with a clean loss nor with a kill."
+        };
+        Ok(Some(sentence.to_owned()))
     }
 
     /// Makes the first candidate that reproduces the failure the new best. Skips candidates that equal the current best.
@@ -165,6 +187,20 @@ impl<'a> Search<'a> {
         }
         Ok(helped)
     }
+}
+
+fn as_kill(mut fault: Fault) -> Fault {
+    if let Fault::IoPoint { action: action @ PointAction::PowerCut, .. } = &mut fault {
+        *action = PointAction::Kill;
+    }
+    if let Fault::PowerCut { target, .. } = fault { Fault::Kill { target } } else { fault }
+}
+
+fn as_clean_loss(mut fault: Fault) -> Fault {
+    if let Fault::PowerCut { loss, .. } = &mut fault {
+        *loss = PowerLoss::Everything;
+    }
+    fault
 }
 
 /// Derives smaller candidates from a run.

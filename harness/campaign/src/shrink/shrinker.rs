@@ -25,7 +25,8 @@ use labrys_nemesis::{
     Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
 };
 use labrys_reports::Inputs;
-use labrys_reports::cause::{Cause, Suspect};
+use labrys_reports::cause::{Cause, Rate, Suspect};
+use labrys_reports::story::Story;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -38,18 +39,16 @@ use crate::{Runner, child, in_parallel, job_count, runs};
 const REQUIRED_FAILURES: usize = 2;
 /// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
 const SLACK_MS: u64 = 1_500;
-/// The share of the time budget that the search may use. The rest is for measuring how often the shrunk run fails.
+/// The share of the remaining time that the search may use. The rest is for measuring how often the shrunk run fails.
 const SEARCH_SHARE: f64 = 0.75;
-/// The same under the supervisor, where the rest also has to find the cause.
-const EXACT_SEARCH_SHARE: f64 = 0.5;
+/// The share of the remaining time for each of the steps before it: confirming the faults, milder faults, and the moment.
+const STEP_SHARE: f64 = 0.4;
 /// The most attempts at one candidate that run at once.
 const MOST_JOBS: u64 = 6;
 /// Number of seeds with which the simulator tries to reproduce a failure on real nodes.
 const SIMULATED_ATTEMPTS: u64 = 4;
 /// The most operations per second that these attempts send. Each one costs CPU time there.
 const SIMULATED_RATE: f64 = 100.0;
-/// How long before the needed faults and after the moment the nodes are watched. They are watched at most ten times as long before it.
-const WATCHED: Duration = Duration::from_secs(1);
 
 /// A line of the journal.
 #[derive(Serialize, Deserialize)]
@@ -58,6 +57,26 @@ struct Entry {
     config: String,
     /// Every way in which the run failed. Empty if it did not.
     failures: Vec<Failed>,
+}
+
+/// A run that has failed again.
+pub struct Reproduced {
+    /// Its options.
+    pub config: TestConfig,
+    failed: Failed,
+    /// The size of the original run.
+    before: Size,
+    /// Whether it is an exact replay of that run.
+    is_original: bool,
+    /// How many runs it took, and how many of them failed.
+    rate: Rate,
+}
+
+/// The cause of a failure, and the simulated run to which it refers.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
+pub struct Explained {
+    pub cause: Cause,
+    pub run: RunDirectory,
 }
 
 /// Runs candidates in child processes, within a time budget.
@@ -74,6 +93,8 @@ pub struct Shrinker<'a> {
     preserved: Option<FailureId>,
     started: Instant,
     budget: Duration,
+    /// The time after `started` from which the present step begins no more runs.
+    step_ends: Duration,
     last_error: Option<String>,
 }
 
@@ -110,25 +131,25 @@ impl<'a> Shrinker<'a> {
             preserved: None,
             started,
             budget,
+            step_ends: budget,
             last_error: None,
         })
     }
 
-    /// Shrinks `config`. `directory`, if given, holds a failed run of `config`, whose faults are the starting point. Returns `None` if
-    /// the failure cannot be reproduced in `repeats` runs. `report` is called on each improvement. With `prefers_simulator`, a failure on
-    /// real nodes is shrunk under the supervisor if it shows there too.
+    /// Makes `config` fail again. `directory`, if given, holds a failed run of `config`, whose story is logged at once, and whose faults
+    /// are the starting point. Returns `None` if the failure cannot be reproduced in `repeats` runs. With `prefers_simulator`, a failure on
+    /// real nodes is first tried under the supervisor.
     ///
     /// # Errors
     /// Returns an error if the run in `directory` is unreadable or did not fail, or if `config` cannot run.
-    pub fn shrink(
+    pub fn reproduce(
         &mut self,
         config: &TestConfig,
         directory: Option<&Path>,
-        limits: Limits,
-        (repeats, prefers_simulator): (u64, bool),
-        report: &mut dyn FnMut(&Size, u64),
-    ) -> anyhow::Result<Option<Shrunk>> {
-        let (mut best, mut before) = (config.clone(), None);
+        repeats: u64,
+        prefers_simulator: bool,
+    ) -> anyhow::Result<Option<Reproduced>> {
+        let (mut best, mut before, mut told) = (config.clone(), None, None);
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
             let failures = failures(&directory.read_config()?, &directory)?;
@@ -144,6 +165,11 @@ impl<'a> Shrinker<'a> {
                 ));
             };
             (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
+            if directory.read_config()?.to_toml() == config.to_toml()
+                && self.tell_story(&directory, &failed.failure)
+            {
+                told = Some(failed.failure.clone());
+            }
             if config.fail_fast && !config.is_simulated() {
                 // The run has stopped at its violation, perhaps hours before its time limit.
                 let ends_ms = best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
@@ -159,9 +185,12 @@ impl<'a> Shrinker<'a> {
         }
         let repeats = if seen.is_empty() { repeats } else { 0 };
         let is_exact = config.is_simulated();
-        // Listing the faults changes the execution. If that loses the failure, the original still has it.
-        let original = is_exact.then(|| (config.clone(), 0));
-        for (candidate, attempt) in (0..repeats).map(|attempt| (best.clone(), attempt)).chain(original) {
+        let mut attempts: Vec<_> = (0..repeats).map(|attempt| (best.clone(), attempt)).collect();
+        if is_exact {
+            // The cause should be that of the story.
+            attempts.insert(if told.is_some() { 0 } else { attempts.len() }, (config.clone(), 0));
+        }
+        for (candidate, attempt) in attempts {
             match self.run(&candidate, attempt) {
                 Ok(Trial::Failed(config, failed)) => seen.push((*config, failed)),
                 Ok(Trial::Passed) => {}
@@ -173,15 +202,73 @@ impl<'a> Shrinker<'a> {
                 break;
             }
         }
-        let required_failures = seen.len() as u64;
+        let rate = Rate { failed: seen.len() as u64, runs };
         let Some((best, failed)) = seen.into_iter().max_by_key(|(_, failed)| failed.last_ms) else {
             return Ok(None);
         };
         let before = before.unwrap_or(failed.size);
-        let limits = Limits { seeds: limits.seeds.max(runs + runs / 2), ..limits };
-        let mut search = Search { best, failed, runs, limits, required_failures, trials: self, report };
+        let is_original = best == *config && told.as_ref() == Some(&failed.failure);
+        Ok(Some(Reproduced {
+            config: TestConfig { out: TestConfig::defaults().out, ..best },
+            failed,
+            before,
+            is_original,
+            rate,
+        }))
+    }
+
+    /// Searches for a smaller run. `report` is called on each improvement.
+    pub fn shrink(
+        &mut self,
+        start: &Reproduced,
+        limits: Limits,
+        report: &mut dyn FnMut(&Size, u64),
+    ) -> Shrunk {
+        self.allow(SEARCH_SHARE);
+        let log = self.runner.log;
+        let mut search = self.search(start, limits, report);
         let is_minimal = search.reduce().is_ok();
-        Ok(Some(search.finish(before, is_minimal)))
+        // Under the supervisor, that is a part of the cause.
+        if !start.config.is_simulated()
+            && let Ok(Some(assumption)) = search.soften()
+        {
+            log(&assumption);
+        }
+        search.finish(start.before, is_minimal)
+    }
+
+    fn search<'s>(
+        &'s mut self,
+        start: &Reproduced,
+        limits: Limits,
+        report: &'s mut dyn FnMut(&Size, u64),
+    ) -> Search<'s> {
+        let Rate { failed: required_failures, runs } = start.rate;
+        let limits = Limits { seeds: limits.seeds.max(runs + runs / 2), ..limits };
+        Search {
+            best: start.config.clone(),
+            failed: start.failed.clone(),
+            runs,
+            limits,
+            required_failures,
+            trials: self,
+            report,
+        }
+    }
+
+    /// Gives the next step this share of the remaining time.
+    fn allow(&mut self, share: f64) {
+        let spent = self.started.elapsed();
+        self.step_ends = spent + self.budget.saturating_sub(spent).mul_f64(share);
+    }
+
+    fn may_start(&self) -> bool {
+        !self.is_stopped() && self.started.elapsed() < self.step_ends
+    }
+
+    /// Returns whether runs in progress have been told to stop. Their outcomes then mean nothing.
+    fn is_stopped(&self) -> bool {
+        interrupt::received().is_some() || self.started.elapsed() >= self.budget
     }
 
     /// Tries a run on real nodes under the supervisor.
@@ -201,79 +288,119 @@ impl<'a> Shrinker<'a> {
         None
     }
 
-    /// Finds the cause of the failure of a supervised run, in the rest of the budget. Leaves that run in the directory `kept`, and adds the
-    /// cause to its report and to that of the `original` run.
+    /// Logs the story of `failure`. Returns whether `run` has it.
+    fn tell_story(&self, run: &RunDirectory, failure: &Failure) -> bool {
+        let story = runs::read_json::<Story>(&run.story());
+        let Some(story) = story.filter(|story| story.failure.as_ref().is_none_or(|id| *id == failure.id))
+        else {
+            return false;
+        };
+        format!("{failure}\n\n{}\n", story.text()).lines().for_each(self.runner.log);
+        true
+    }
+
+    /// Finds the cause of the failure of a supervised run, and logs each answer when it is known, the cheapest first. Unless `start` is the
+    /// `original` run, it is left in the directory `kept`. The cause is added to the reports of both. Afterwards `start` has fewer and
+    /// milder faults, if it still fails with those.
     ///
     /// # Errors
     /// Fails if the run does not fail again, or files cannot be written.
-    pub fn explain(&self, shrunk: &Shrunk, kept: &Path, original: Option<&Path>) -> anyhow::Result<Cause> {
-        let config = &shrunk.config;
-        let (mut cause, ids) =
-            self.with_run(config, Some(&Experiment::default()), |run| suspects(shrunk, run))?;
-        let continued = |continuation: &Continuation| {
-            if interrupt::received().is_some() || self.started.elapsed() >= self.budget {
-                return None;
+    pub fn explain(
+        &mut self,
+        start: &mut Reproduced,
+        kept: &Path,
+        original: Option<&Path>,
+    ) -> anyhow::Result<Explained> {
+        let (config, failure, log) = (start.config.clone(), start.failed.failure.clone(), self.runner.log);
+        let original = original.map(RunDirectory::open).transpose()?;
+        let run = match &original {
+            Some(original) if start.is_original => original.clone(),
+            Some(_) | None => {
+                let experiment = Experiment { continuation: None, story: Some(failure.id.clone()) };
+                let run = keep(&self.start(&config, Some(&experiment))?, kept, &config)?;
+                self.tell_story(&run, &failure);
+                run
             }
-            let experiment = Experiment { continuation: Some(continuation.clone()), watch: None };
-            let failures = self.with_run(config, Some(&experiment), |run| failures(config, run));
-            let failures = failures.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
-            interrupt::received()
-                .is_none()
-                .then(|| failures.iter().any(|it| it.failure.id.is_alike(&shrunk.failure.id)))
         };
-        cause::investigate(&mut cause, &ids, &|batch| {
-            let outcomes = in_parallel(batch.iter(), job_count(None, batch.len() as u64), continued);
-            self.log_batch(batch, &outcomes);
-            outcomes
+        let (mut cause, ids) = suspects(&failure.id, &run)?;
+        log(if ids.is_empty() {
+            "Faults\n  None came before the failure."
+        } else {
+            "Faults, the latest first"
         });
-        ensure!(interrupt::received().is_none(), "interrupted. Shrink the same run again to resume");
-        let watch = cause.moment().map(|[(from_ns, _), (to_ns, _)]| {
-            // An earlier fault may have done the damage that the moment only exposes.
-            let needed = cause.faults.iter().filter(|fault| fault.is_needed() != Some(false));
-            let damaged = Duration::from_nanos(needed.map(|fault| fault.from_ns).fold(from_ns, u64::min));
-            let earliest = Duration::from_nanos(from_ns).saturating_sub(10 * WATCHED);
-            damaged.saturating_sub(WATCHED).max(earliest)..Duration::from_nanos(to_ns) + WATCHED
-        });
-        let watched = self.start(config, Some(&Experiment { continuation: None, watch }))?;
-        let run = keep(&watched, kept, config)?;
-        cause.steps = runs::read_json(&run.steps()).unwrap_or_default();
-        cause.trim();
+        let tell = |fault: &Suspect| log(&fault.to_string());
+        cause::screen(&mut cause.faults, &ids, &|batch| self.continued(&config, &failure.id, batch), &tell);
+        self.allow(STEP_SHARE);
+        cause::confirm(&mut cause.faults, &ids, &|batch| self.continued(&config, &failure.id, batch), &tell);
+
+        self.allow(STEP_SHARE);
+        let is_suspect = |id| {
+            cause.faults.iter().zip(&ids).any(|(it, its_id)| *its_id == id && it.fails_without != Some(true))
+        };
+        let all = schedule(&run)?;
+        let fewer = all.iter().filter(|fault| is_suspect(fault.id)).cloned().collect();
+        cause.assumption = self.simplify(start, [explicit(&config, fewer), explicit(&config, all)]);
+        if let Some(assumption) = &cause.assumption {
+            log(&format!("  {assumption}"));
+        }
+
+        self.allow(STEP_SHARE);
+        log("Moment");
+        cause::find_moment(&mut cause, &|batch| self.continued(&config, &failure.id, batch));
+        log(&format!("  {}", cause.describe_moment()));
         add_to_report(&run, &cause)?;
-        if let Some(original) = original.map(RunDirectory::open).transpose()?
+        if let Some(original) = original
+            && !start.is_original
             && let Ok(below) = run.path().strip_prefix(original.path())
         {
             let report = Some(format!("../{}/report/index.html", below.display()));
             add_to_report(&original, &Cause { report, ..cause.clone() })?;
         }
-        Ok(cause)
+        Ok(Explained { cause, run })
     }
 
-    fn log_batch(&self, batch: &[Continuation], outcomes: &[Option<bool>]) {
-        let (runs, failed) =
-            (outcomes.iter().flatten().count(), outcomes.iter().flatten().filter(|it| **it).count());
-        if runs == 0 {
-            return;
+    /// Replaces `start` by the first of the `candidates` that fails too, and softens its faults. Returns what the failure assumes.
+    fn simplify(&mut self, start: &mut Reproduced, candidates: [TestConfig; 2]) -> Option<String> {
+        let report = &mut |_: &Size, _| ();
+        let mut search = self.search(start, Limits::default(), report);
+        for candidate in candidates {
+            if candidate == search.best || search.accept(candidate).ok()? {
+                break;
+            }
         }
-        let Some(Continuation { at_ns, kept, .. }) = batch.first() else { return };
-        let ids: Vec<String> = kept.iter().map(u64::to_string).collect();
-        let faults = if kept.is_empty() {
-            "without faults".to_owned()
-        } else {
-            format!("keeping only the faults numbered {}", ids.join(", "))
-        };
-        (self.runner.log)(&format!(
-            "  from {:.3} s on, {faults}: {failed} of {runs} fail",
-            *at_ns as f64 / 1e9
-        ));
+        let assumption = search.soften();
+        (start.config, start.failed) = (search.best, search.failed);
+        assumption.ok()?
+    }
+
+    /// Performs continuations of `config`, as [`cause::Perform`] describes.
+    fn continued(
+        &self,
+        config: &TestConfig,
+        failure: &FailureId,
+        batch: &[Continuation],
+    ) -> Vec<Option<bool>> {
+        in_parallel(batch.iter(), job_count(None, batch.len() as u64), |continuation| {
+            if !self.may_start() {
+                return None;
+            }
+            let experiment = Experiment { continuation: Some(continuation.clone()), story: None };
+            let failures = self.with_run(config, Some(&experiment), |run| failures(config, run));
+            if self.is_stopped() {
+                return None;
+            }
+            let failures = failures.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
+            Some(failures.iter().any(|it| it.failure.id.is_alike(failure)))
+        })
     }
 
     /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. Outcomes from the
     /// journal are not reused: the search accepted `config` because those runs failed, so they would bias the failure rate upwards.
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
         let (mut failed, mut runs) = (0, 0);
-        while runs < repeats && interrupt::received().is_none() && self.started.elapsed() < self.budget {
+        while runs < repeats && !self.is_stopped() {
             let failures = self.execute(&attempted(config, "reproduction", runs));
-            if interrupt::received().is_none() {
+            if !self.is_stopped() {
                 runs += 1;
                 failed += u64::from(failures.is_ok_and(|failures| self.choose(failures).is_some()));
             }
@@ -299,7 +426,13 @@ impl<'a> Shrinker<'a> {
     fn start(&self, config: &TestConfig, experiment: Option<&Experiment>) -> anyhow::Result<RunDirectory> {
         let options = TestOptions::parse(&config.to_toml(), Path::new("a candidate"))?;
         let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
-        let result = child::run(self.runner, &crate::configure(&options, config.seed)?.0, experiment)?;
+        let result = child::run(
+            self.runner,
+            &crate::configure(&options, config.seed)?.0,
+            experiment,
+            self.started.checked_add(self.budget),
+        )?;
+        ensure!(!self.is_stopped(), "the run was stopped by an interrupt, or at the end of --budget");
         RunDirectory::open(&result.run_directory.ok_or_else(|| anyhow!(result.error.unwrap_or_default()))?)
     }
 
@@ -323,7 +456,10 @@ impl<'a> Shrinker<'a> {
         let verdict =
             result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
         let (faults, length_s) = (config.faults.0.len(), config.time_limit.as_secs_f64());
-        (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
+        // Simulated runs are many, and would push the answers off the screen.
+        if !config.is_simulated() && !self.is_stopped() {
+            (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
+        }
         result.map(|(_, failures)| failures)
     }
 
@@ -338,17 +474,16 @@ impl<'a> Shrinker<'a> {
         if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
             return Ok(Ok(failures));
         }
-        let is_exact = candidate.is_simulated();
-        let (share, jobs) =
-            if is_exact { (EXACT_SEARCH_SHARE, job_count(None, MOST_JOBS)) } else { (SEARCH_SHARE, 1) };
-        if interrupt::received().is_some() || self.started.elapsed() >= self.budget.mul_f64(share) {
+        // The first attempt keeps its seed, and so often fails that others would be wasted.
+        let jobs = if candidate.is_simulated() && attempt > 0 { job_count(None, MOST_JOBS) } else { 1 };
+        if !self.may_start() {
             return Err(OutOfRuns);
         }
         let configs = (attempt..attempt + jobs).map(|attempt| attempted(candidate, "shrink", attempt));
         let outcomes = in_parallel(configs, jobs, |config| {
             Ok(Entry { failures: self.execute(&config)?, config: config.to_toml() })
         });
-        if interrupt::received().is_some() {
+        if self.is_stopped() {
             return Err(OutOfRuns);
         }
         for entry in outcomes.iter().flatten() {
@@ -384,10 +519,10 @@ fn history_of(run: &RunDirectory) -> anyhow::Result<History> {
 }
 
 /// Returns when the failure shows in `run`, the faults before that, and their IDs.
-fn suspects(shrunk: &Shrunk, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
+fn suspects(id: &FailureId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
     let (history, verdict, schedule) = (history_of(run)?, run.read_verdict()?, schedule(run)?);
-    let failure = Failure::all(&verdict).into_iter().find(|it| it.id == shrunk.failure.id);
-    let failure = failure.context("the shrunk run does not replay: it has not failed again")?;
+    let failure = Failure::all(&verdict).into_iter().find(|it| it.id == *id);
+    let failure = failure.context("the run does not replay: it has not failed again")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
     let shown_ns = detected_ns(&failure, &history, &verdict).unwrap_or(end_ns);
     let suspect = |applied: AppliedFault| {
@@ -400,10 +535,10 @@ fn suspects(shrunk: &Shrunk, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u
     Ok((Cause { failure: failure.message, shown_ns, faults, ..Cause::default() }, ids))
 }
 
-/// Moves a run of `config` to `kept`, where it replaces an earlier shrunk run, but nothing else.
+/// Moves a run of `config` to `kept`, where it replaces an earlier run that was explained, but nothing else.
 fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<RunDirectory> {
     let named = || kept.display().to_string();
-    if RunDirectory::open(kept).is_ok_and(|earlier| earlier.cause().is_file()) {
+    if RunDirectory::open(kept).is_ok_and(|earlier| earlier.cause().is_file() || earlier.story().is_file()) {
         fs::remove_dir_all(kept).with_context(named)?;
     }
     fs::rename(run.path(), kept).with_context(named)?;

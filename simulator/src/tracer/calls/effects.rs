@@ -1,33 +1,81 @@
-//! Records what calls do to files and peers, while the run is [watched](crate::probe::Probes::watch).
+//! Records what calls do to files and peers, and where threads stall, while the run is [watched](crate::probe::Probes::watch).
 
 use std::net::SocketAddrV4;
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::fs::FileType;
 
 use super::call::{Call, Descriptor};
-use crate::probe::{Effect, KEPT_BYTES, Object};
+use crate::probe::{Effect, KEPT_BYTES, MOST_EFFECTS, Object};
 use crate::trace::name_of;
+use crate::tracer::stacks::Stacks;
+use crate::tracer::sys::Tid;
+use crate::tracer::world::World;
+
+/// Returns the present time, if it is watched.
+fn watched_now(world: &World) -> Option<Duration> {
+    let (watch, now) = (world.probes.watch.as_ref()?, world.since_origin()?);
+    (watch.contains(&now) && world.effects.len() < MOST_EFFECTS).then_some(now)
+}
+
+/// Records that a thread begins to stall.
+pub fn record_stall(world: &mut World, stacks: &mut Stacks, tid: Tid, stall_ns: i64) {
+    let Some(at) = watched_now(world) else { return };
+    let length = Duration::from_nanos(stall_ns.cast_unsigned());
+    let is_wanted =
+        world.probes.stalls.iter().any(|period| at <= *period.end() && *period.start() <= at + length);
+    if !is_wanted || !world.is_on_node(tid) {
+        return;
+    }
+    let thread = &world.threads[&tid];
+    world.effects.push(Effect {
+        at,
+        machine: thread.machine,
+        thread: tid,
+        call: thread.call.as_ref().map_or(String::new(), |call| name_of(call.registers.orig_rax)),
+        object: Object::Stall { length, stack: stacks.of(tid) },
+        result: None,
+        length: 0,
+        text: String::new(),
+    });
+}
+
+fn text_of(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for next in String::from_utf8_lossy(&bytes[..bytes.len().min(KEPT_BYTES)]).chars() {
+        if next != char::REPLACEMENT_CHARACTER && (!next.is_control() || "\t\r\n\x1b".contains(next)) {
+            text.push(next);
+        } else if !text.ends_with('·') {
+            text.push('·');
+        }
+    }
+    text
+}
 
 impl Call<'_> {
     fn record(&mut self, object: impl FnOnce(&mut Self) -> Option<Object>) {
         if !self.pending.is_first_attempt {
             return;
         }
-        let at = self.world.since_origin();
-        let is_watched = |at: &_| self.world.probes.watch.as_ref().is_some_and(|watch| watch.contains(at));
-        let Some(at) = at.filter(is_watched) else { return };
+        let Some(at) = watched_now(self.world) else { return };
         let Some(object) = object(self) else { return };
-        let written = &self.pending.bytes;
-        self.pending.effect = Some(self.world.effects.len());
+        if let Object::Files(_) = object {
+            if !self.world.is_on_node(self.tid) {
+                return;
+            }
+            // Learning the result costs another stop.
+            self.pending.effect = Some(self.world.effects.len());
+        }
         self.world.effects.push(Effect {
             at,
             machine: self.machine,
+            thread: self.tid,
             call: name_of(self.pending.registers.orig_rax),
             object,
             result: None,
-            length: written.len(),
-            bytes: written[..written.len().min(KEPT_BYTES)].to_vec(),
+            length: self.pending.bytes.len(),
+            text: text_of(&self.pending.bytes),
         });
     }
 
@@ -42,7 +90,10 @@ impl Call<'_> {
             }
             let network = &mut call.world.network;
             let socket = network.sockets.get(&descriptor.inode)?;
-            address.or(socket.peer).or_else(|| Some(network.end(descriptor.inode)?.1)).map(Object::Peer)
+            if let Some(to) = address.or(socket.peer) {
+                return Some(Object::Link { from: socket.bound, to });
+            }
+            network.end(descriptor.inode).map(|(end, to)| Object::Link { from: Some(end.address), to })
         });
     }
 

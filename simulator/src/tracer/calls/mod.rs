@@ -32,6 +32,7 @@ use rustix::io::Errno;
 use syscalls::Sysno;
 
 use self::call::{Call, Failure, Step};
+pub use self::effects::record_stall;
 pub use self::files::Files;
 pub use self::role::role_of;
 pub use self::signal_files::announce_signals;

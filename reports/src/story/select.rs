@@ -1,0 +1,421 @@
+//! Chooses the steps of a [`Story`]. Each reason to show a step has its own ranking and its own share of the lines, so that a flood of one
+//! kind cannot hide the others. Steps are identified by their position among all steps.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use labrys_checker::failure::{FailureId, gist};
+use labrys_checker::verdict::Evidence;
+use labrys_history::{EventKind, Operation};
+
+use super::trail::{Trail, find_word};
+use super::{CLIENTS, Step, StepKind, Story};
+use crate::Inputs;
+use crate::facts::Facts;
+use crate::faults::{Fault, unquoted};
+use crate::proof::{Proof, Shown, leading_check};
+
+/// The shares of a brief story: steps that carry the data, other work for the operations, stalls, unusual steps, and faults.
+const CARRIERS: usize = 12;
+const WORK: usize = 4;
+const STALLS: usize = 2;
+const UNUSUAL: usize = 7;
+const FAULTS: usize = 3;
+/// The shares of a full story are so many times larger.
+const FULL_SCALE: usize = 8;
+
+/// A step that recurs more often than this during a violation is routine.
+const ROUTINE: usize = 5;
+/// Number of characters that are kept at the start of long data, and before the followed words.
+const CONTEXT: usize = 45;
+
+/// How long before the first operation of a violation the nodes are watched.
+const PRELUDE_NS: u64 = 60_000_000_000;
+
+/// Parts of the words with which logs announce trouble, a loss of data, or a change of roles.
+const ALARMS: &str = "error fail fatal panic warn corrupt lost drop discard flush truncat compact evict expir rollback \
+    leader master primary promot elect switch";
+
+/// The violation that a story is about.
+pub struct Subject<'a> {
+    facts: Facts<'a>,
+    failure: Option<FailureId>,
+    proof: Proof,
+    /// The nodes that the evidence names.
+    nodes: BTreeSet<String>,
+    trails: Vec<Trail>,
+}
+
+impl<'a> Subject<'a> {
+    /// Takes the first violation with the `wanted` identity, or by default the one that reports lead with. If there is no evidence, the
+    /// story is about the end of the run.
+    #[must_use]
+    pub fn of(inputs: Inputs<'a>, wanted: Option<&FailureId>) -> Subject<'a> {
+        let _notation = inputs.history.notation().enter();
+        let facts = Facts::of(inputs);
+        let checks = leading_check(inputs.verdict).into_iter().chain(&inputs.verdict.checks);
+        let mut all = checks
+            .flat_map(|check| check.violations().map(move |it| (FailureId::of_evidence(check, it), it)));
+        let (failure, evidence) = all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
+        let proof = if let Some(Evidence::NonLinearizable(found)) = evidence {
+            facts.violations.iter().find(|it| it.proof == found).map(|it| &it.shown)
+        } else {
+            facts.statements.iter().find(|it| Some(it.evidence) == evidence).map(|it| &it.proof)
+        };
+        let proof = proof.cloned().unwrap_or(Proof { at_ns: facts.end_ns, ..Proof::default() });
+        let events = evidence.and_then(Evidence::statement).map_or(Vec::new(), |(_, events)| events);
+        let trails = match evidence {
+            Some(Evidence::Broken(broken)) if !broken.follow.is_empty() => {
+                broken.follow.iter().map(|text| Trail::named(text)).collect()
+            }
+            Some(_) | None => {
+                let all = &facts.operations;
+                proof.operations.iter().flat_map(|shown| Trail::of(&all[shown.position], all)).collect()
+            }
+        };
+        Subject { nodes: facts.nodes_of(&proof, &events), facts, failure, proof, trails }
+    }
+
+    /// Returns the period whose steps the story needs.
+    #[must_use]
+    pub fn period_ns(&self) -> RangeInclusive<u64> {
+        let end_ns = self.moments_ns().iter().map(|it| *it.end()).fold(self.proof.at_ns, u64::max);
+        self.proof.from_ns.saturating_sub(PRELUDE_NS)..=end_ns
+    }
+
+    /// Returns the periods whose stalls it needs: those of the operations, or else the instant of the violation.
+    #[must_use]
+    pub fn moments_ns(&self) -> Vec<RangeInclusive<u64>> {
+        if self.proof.operations.is_empty() {
+            return vec![self.proof.at_ns..=self.proof.at_ns];
+        }
+        self.proof.operations.iter().map(|shown| self.period_of(shown)).collect()
+    }
+
+    fn period_of(&self, shown: &Shown) -> RangeInclusive<u64> {
+        let operation = &self.facts.operations[shown.position];
+        operation.invoke_time_ns()..=operation.completion().time_ns().unwrap_or(self.proof.at_ns)
+    }
+
+    /// Chooses from the `steps` of nodes and clients, which are in order. O(steps × operations of the violation), apart from sorting.
+    #[must_use]
+    pub fn story(&self, steps: &[Step]) -> Story {
+        let call = |shown| {
+            let period_ns = self.period_of(shown);
+            let operation = &self.facts.operations[shown.position];
+            let is_answered = operation.completion().kind() != EventKind::Info;
+            Call {
+                shown,
+                operation,
+                reply: if is_answered { reply_in(steps, &period_ns) } else { None },
+                period_ns,
+            }
+        };
+        let teller = Teller { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
+        let carriers = teller.carriers();
+        let work = teller.work(carriers.is_empty());
+        let rankings =
+            [(carriers, CARRIERS), (work, WORK), (teller.stalls(), STALLS), (teller.unusual(), UNUSUAL)];
+        let tell = |scale: usize| {
+            let mut chosen = BTreeSet::new();
+            for (ranking, share) in &rankings {
+                let new: Vec<usize> = ranking.iter().copied().filter(|at| !chosen.contains(at)).collect();
+                chosen.extend(new.into_iter().take(share * scale));
+            }
+            teller.tell(&chosen, FAULTS * scale)
+        };
+        Story { failure: self.failure.clone(), brief: tell(1), full: tell(FULL_SCALE) }
+    }
+}
+
+/// An operation of the violation.
+struct Call<'a> {
+    shown: &'a Shown,
+    operation: &'a Operation<'a>,
+    period_ns: RangeInclusive<u64>,
+    reply: Option<&'a Step>,
+}
+
+impl Call<'_> {
+    /// Returns whether the node that replied took this step while the operation was waiting for it.
+    fn waits_for(&self, step: &Step) -> bool {
+        self.reply.is_some_and(|reply| {
+            reply.node == step.node && (*self.period_ns.start()..=reply.time_ns).contains(&step.time_ns)
+        })
+    }
+
+    fn is_served_by(&self, step: &Step) -> bool {
+        self.waits_for(step) && self.reply.is_some_and(|reply| reply.thread == step.thread)
+    }
+
+    /// Returns its start and its end.
+    fn steps(&self, names_thread: bool) -> [Step; 2] {
+        let (index, description) = (self.operation.invoke_index(), &self.shown.description);
+        let request = if self.operation.value().is_nil() { self.operation.f() } else { description };
+        let outcome = match self.operation.completion().kind() {
+            EventKind::Ok => "succeeds",
+            EventKind::Fail => "fails",
+            EventKind::Info | EventKind::Invoke => "has no known outcome",
+        };
+        let mut start = event(*self.period_ns.start(), CLIENTS, format!("#{index} begins: {request}"));
+        let mut end = event(*self.period_ns.end(), CLIENTS, format!("#{index} {outcome}"));
+        if let Some(reply) = self.reply {
+            start.kind = StepKind::Message { to: reply.node.clone(), client: None };
+            end = Step { what: end.what, ..reply.clone() };
+        }
+        if names_thread && let Some(thread) = end.thread {
+            end.what += &format!(" in thread {thread}");
+        }
+        end.data.clone_from(description);
+        [start, end]
+    }
+}
+
+fn event(time_ns: u64, node: &str, what: String) -> Step {
+    Step { time_ns, node: node.to_owned(), thread: None, kind: StepKind::Event, what, data: String::new() }
+}
+
+/// Returns the reply to the operation with this period: the last message on the connection whose exchange fits the period best. A request
+/// follows its invocation at once, whereas a reply has to travel, so the start counts for more.
+fn reply_in<'a>(steps: &'a [Step], period_ns: &RangeInclusive<u64>) -> Option<&'a Step> {
+    let (mut asked_ns, mut replies) = (BTreeMap::new(), Vec::new());
+    for step in steps.iter().filter(|step| period_ns.contains(&step.time_ns)) {
+        let StepKind::Message { client: Some(client), .. } = step.kind else { continue };
+        if step.node == CLIENTS {
+            asked_ns.entry(client).or_insert(step.time_ns);
+        } else if let Some(asked_ns) = asked_ns.get(&client) {
+            replies.push((4 * (asked_ns - period_ns.start()) + (period_ns.end() - step.time_ns), step));
+        }
+    }
+    replies.into_iter().min_by_key(|(misfit_ns, _)| *misfit_ns).map(|(_, reply)| reply)
+}
+
+/// Returns what stays the same when a step recurs with other data.
+fn shape(step: &Step) -> (String, String) {
+    let is_on_file = matches!(step.kind, StepKind::Disk | StepKind::Error);
+    (step.who(), gist(if is_on_file { &step.what } else { &step.data }))
+}
+
+struct Teller<'a> {
+    subject: &'a Subject<'a>,
+    steps: &'a [Step],
+    calls: Vec<Call<'a>>,
+}
+
+impl Teller<'_> {
+    /// Returns the steps that have a rank, the least first. The history speaks for the messages from and to clients.
+    fn ranked<Rank: Ord>(&self, mut rank: impl FnMut(&Step) -> Option<Rank>) -> Vec<usize> {
+        let of_nodes = self
+            .steps
+            .iter()
+            .zip(0..)
+            .filter(|(step, _)| step.node != CLIENTS && step.receiver() != Some(CLIENTS));
+        let ranks: BTreeSet<(Rank, usize)> =
+            of_nodes.filter_map(|(step, at)| Some((rank(step)?, at))).collect();
+        ranks.into_iter().map(|(_, at)| at).collect()
+    }
+
+    /// Ranks the steps that carry the data: logs first, binary data later, and repetitions last.
+    fn carriers(&self) -> Vec<usize> {
+        let (mut by_chance, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        self.ranked(|step| {
+            let mut trails = self.subject.trails.iter().enumerate();
+            let (number, _) = trails.find(|(number, trail)| {
+                let is_in_time = trail.period_ns.contains(&step.time_ns);
+                if !(is_in_time || trail.is_unique) || trail.find(&step.data).is_none() {
+                    return false;
+                }
+                // A kind of step that had these words before any client sent them means something else by them.
+                if !is_in_time {
+                    by_chance.insert((*number, shape(step)));
+                }
+                !by_chance.contains(&(*number, shape(step)))
+            })?;
+            let count = *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
+            // The second time may be the bug.
+            Some((count / 2, step.kind != StepKind::Log, step.data.matches('·').count()))
+        })
+    }
+
+    /// Ranks what the nodes logged, wrote, and perhaps sent before they replied. This needs no readable data.
+    fn work(&self, with_messages: bool) -> Vec<usize> {
+        self.ranked(|step| {
+            let call = self.calls.iter().find(|call| call.waits_for(step))?;
+            let is_message = match step.kind {
+                StepKind::Disk | StepKind::Error | StepKind::Log => false,
+                StepKind::Message { .. } if with_messages => true,
+                StepKind::Message { .. }
+                | StepKind::Blocked(_)
+                | StepKind::Stall(_)
+                | StepKind::Fault(_)
+                | StepKind::Event => return None,
+            };
+            Some((is_message, !call.is_served_by(step), call.reply?.time_ns - step.time_ns))
+        })
+    }
+
+    /// Returns the operations that other threads of its node have answered during a stall.
+    fn overtakers(&self, stall: &Step) -> Vec<(i32, u64)> {
+        let StepKind::Stall(length_ns) = stall.kind else { return Vec::new() };
+        let overtaker = |call: &Call<'_>| {
+            let reply = call.reply?;
+            let is_meanwhile =
+                reply.node == stall.node && reply.time_ns.checked_sub(stall.time_ns)? < length_ns;
+            (is_meanwhile && reply.thread != stall.thread)
+                .then_some((reply.thread?, call.operation.invoke_index()))
+        };
+        self.calls.iter().filter_map(overtaker).collect()
+    }
+
+    /// Ranks the stalls during which something else of the violation happened: another operation, a fault, or the violation itself.
+    fn stalls(&self) -> Vec<usize> {
+        let is_serving = |step: &Step| self.calls.iter().any(|call| call.is_served_by(step));
+        // If one operation has overtaken another, the stalls of further threads only distract.
+        let is_clear = self.steps.iter().any(|step| !self.overtakers(step).is_empty() && is_serving(step));
+        self.ranked(|step| {
+            let StepKind::Stall(length_ns) = step.kind else { return None };
+            let period_ns = step.time_ns..=step.time_ns + length_ns;
+            let is_concurrent = |call: &Call<'_>| {
+                !call.is_served_by(step)
+                    && call.period_ns.start() <= period_ns.end()
+                    && period_ns.start() <= call.period_ns.end()
+            };
+            let is_serving = is_serving(step);
+            let is_hit = self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.apply_ns));
+            let is_overtaken = !self.overtakers(step).is_empty();
+            let is_raced = is_hit || self.calls.iter().any(is_concurrent);
+            let matters = (is_overtaken && !is_clear) || (is_serving && is_raced) || self.calls.is_empty();
+            matters.then_some(Reverse((is_serving, is_overtaken, length_ns)))
+        })
+    }
+
+    /// Ranks failed calls, and the lines of logs and changes of files that are not routine, from the faults that were active when the
+    /// violation began. Of those that are alike, only the last counts.
+    fn unusual(&self) -> Vec<usize> {
+        let Subject { facts, proof, nodes, .. } = self.subject;
+        let active = facts.faults_during(proof.from_ns, proof.from_ns);
+        let from_ns = if self.calls.is_empty() {
+            0
+        } else {
+            active.iter().map(|it| it.apply_ns).fold(proof.from_ns, u64::min)
+        };
+        let is_candidate = |step: &Step| {
+            matches!(step.kind, StepKind::Log | StepKind::Error)
+                || (step.kind == StepKind::Disk && step.data.is_empty())
+        };
+        let mut times: BTreeMap<_, Vec<u64>> = BTreeMap::new();
+        for step in self.steps.iter().filter(|step| is_candidate(step)) {
+            times.entry(shape(step)).or_default().push(step.time_ns);
+        }
+        let keys: Vec<String> =
+            self.calls.iter().filter_map(|call| call.operation.key()).map(unquoted).collect();
+        self.ranked(|step| {
+            let is_error = step.kind == StepKind::Error;
+            if !is_candidate(step) || (step.time_ns < from_ns && !is_error) {
+                return None;
+            }
+            let shape = shape(step);
+            let times = &times[&shape];
+            let is_routine = times.len() - times.partition_point(|time_ns| *time_ns < from_ns) > ROUTINE;
+            if times.last() != Some(&step.time_ns) || (is_routine && !is_error) {
+                return None;
+            }
+            let has_replied =
+                self.calls.iter().filter_map(|call| call.reply).any(|reply| reply.node == step.node);
+            let signs = [
+                has_replied || nodes.contains(&step.node),
+                step.kind == StepKind::Log,
+                step.time_ns >= proof.from_ns,
+                times.len() == 1,
+                ALARMS.split(' ').any(|word| shape.1.contains(word)),
+                keys.iter().any(|key| key.len() > 1 && find_word(&step.data, key).is_some()),
+            ];
+            Some(Reverse((is_error, signs.iter().filter(|sign| **sign).count(), step.time_ns)))
+        })
+    }
+
+    /// Returns the chosen steps in order, with the operations, the changes of the leader, and at most so many faults.
+    fn tell(&self, chosen: &BTreeSet<usize>, most_faults: usize) -> Vec<Step> {
+        let Subject { facts, proof, nodes, trails, .. } = self.subject;
+        let mut told: Vec<Step> = chosen.iter().map(|at| self.explained(&self.steps[*at])).collect();
+        let has_stalls = told.iter().any(|step| matches!(step.kind, StepKind::Stall(_)));
+        let carried: Vec<u64> = told
+            .iter()
+            .filter(|step| trails.iter().any(|it| it.find(&step.data).is_some()))
+            .map(|step| step.time_ns)
+            .collect();
+        told.extend(self.calls.iter().flat_map(|call| call.steps(has_stalls)));
+
+        let mut faults =
+            facts.faults_during(carried.iter().copied().fold(proof.from_ns, u64::min), proof.at_ns);
+        if faults.is_empty() {
+            faults = facts.earlier_faults(proof, nodes);
+        }
+        let distance_ns = |fault: &Fault| {
+            let period_ns = fault.apply_ns..=fault.end_ns(u64::MAX);
+            let distance_ns =
+                |at_ns: &u64| if period_ns.contains(at_ns) { 0 } else { at_ns.abs_diff(fault.apply_ns) };
+            carried.iter().chain([&proof.from_ns, &proof.at_ns]).map(distance_ns).min()
+        };
+        faults.sort_by_key(|fault| distance_ns(fault));
+        for fault in faults.into_iter().take(most_faults) {
+            let step = |time_ns, verb| Step {
+                kind: StepKind::Fault(fault.nodes.clone()),
+                ..event(time_ns, "", format!("{verb}: {}", fault.what))
+            };
+            told.push(step(fault.apply_ns, "begins"));
+            told.extend(
+                fault.undo_ns.filter(|time_ns| *time_ns <= proof.at_ns).map(|time_ns| step(time_ns, "ends")),
+            );
+        }
+        let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
+        let leaders = facts
+            .nodes
+            .leader_changes(&facts.leaders)
+            .into_iter()
+            .filter(|it| period_ns.contains(&it.time_ns));
+        told.extend(
+            leaders
+                .rev()
+                .take(most_faults)
+                .map(|it| event(it.time_ns, &it.node, "is seen to lead".to_owned())),
+        );
+        told.sort_by_key(|step| step.time_ns);
+        told
+    }
+
+    /// Returns a step with what it means for the violation, and without the data that lies far before the followed words.
+    fn explained(&self, step: &Step) -> Step {
+        let mut told = step.clone();
+        if let Some(at) = self.subject.trails.iter().find_map(|trail| trail.find(&step.data)) {
+            let before: Vec<char> = step.data[..at].chars().collect();
+            if before.len() > 2 * CONTEXT {
+                let [head, tail] =
+                    [&before[..CONTEXT], &before[before.len() - CONTEXT..]].map(String::from_iter);
+                told.data = format!("{head}…{tail}{}", &step.data[at..]);
+            }
+        }
+        let faults = self.subject.facts.faults_during(step.time_ns, step.time_ns);
+        if let Some(to) = step.receiver()
+            && faults.iter().any(|fault| fault.drops(&step.node, to))
+        {
+            told.kind = StepKind::Blocked(to.to_owned());
+            told.what = "blocked by the partition".to_owned();
+        }
+        if let StepKind::Stall(_) = step.kind {
+            if let Some(call) = self.calls.iter().find(|call| call.is_served_by(step)) {
+                told.what = format!("before it answers #{}, {}", call.operation.invoke_index(), step.what);
+            }
+            let others: Vec<String> = self
+                .overtakers(step)
+                .iter()
+                .map(|(thread, index)| format!("thread {thread} answers #{index}"))
+                .collect();
+            if !others.is_empty() {
+                told.what += &format!(". Meanwhile {}", others.join(", and "));
+            }
+        }
+        told
+    }
+}

@@ -1,0 +1,159 @@
+//! [`Stacks`]: where a stopped thread is, as functions and lines. It only reads the thread's memory and the files of its program.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use addr2line::Loader;
+use addr2line::gimli::{
+    BaseAddresses, CfaRule, DebugFrame, EhFrame, EndianSlice, LittleEndian, RegisterRule, UnwindContext,
+    UnwindSection, X86_64,
+};
+use object::{Object, ObjectSection, ObjectSegment, ReadCache};
+
+use super::memory::Memory;
+use super::sys::{self, Tid};
+use crate::probe::Frame;
+
+const MOST_FRAMES: usize = 16;
+
+/// The executables and libraries that have been read, by their device, inode and path. `None` for one that cannot be read.
+#[derive(Default)]
+pub struct Stacks(BTreeMap<String, Option<Module>>);
+
+impl Stacks {
+    /// Returns the innermost frames of a thread, as far as they can be found.
+    pub fn of(&mut self, tid: Tid) -> Vec<Frame> {
+        let (Ok(registers), Ok(maps)) =
+            (sys::registers(tid), std::fs::read_to_string(format!("/proc/{tid}/maps")))
+        else {
+            return Vec::new();
+        };
+        let (mut address, mut rsp, mut rbp) = (registers.rip, registers.rsp, registers.rbp);
+        let mut frames = Vec::new();
+        for _ in 0..MOST_FRAMES {
+            let (found, layout) = self.look_up(tid, &maps, address).unwrap_or((Vec::new(), FRAME_POINTER));
+            frames.extend(found);
+            rsp = if layout.is_from_rbp { rbp } else { rsp }.wrapping_add_signed(layout.size);
+            let saved = |offset| Memory(tid).word(rsp.wrapping_add_signed(offset));
+            let (Ok(returns_to @ 1..), Ok(outer_rbp)) = (saved(-8), layout.saved_rbp.map_or(Ok(rbp), saved))
+            else {
+                break;
+            };
+            // The instruction after a call may belong to the next line.
+            (address, rbp) = (returns_to - 1, outer_rbp);
+        }
+        frames
+    }
+
+    /// Returns `None` for generated code. `maps` has the format of proc_pid_maps(5).
+    fn look_up(&mut self, tid: Tid, maps: &str, address: u64) -> Option<(Vec<Frame>, Layout)> {
+        let hex = |text| u64::from_str_radix(text, 16).ok();
+        let (file, offset) = maps.lines().find_map(|line| {
+            let [range, access, offset, file] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let (start, end) = range.split_once('-')?;
+            if !access.contains('x') || !(hex(start)?..hex(end)?).contains(&address) {
+                return None;
+            }
+            Some((file, address - hex(start)? + hex(offset)?))
+        })?;
+        let path = &file[file.find('/')?..];
+        let read = || {
+            Module::read(format!("/proc/{tid}/root{path}").as_ref()).or_else(|| Module::read(path.as_ref()))
+        };
+        self.0.entry(file.to_owned()).or_insert_with(read).as_mut()?.at(offset)
+    }
+}
+
+/// How to find the caller's registers (DWARF 5, section 6.4).
+#[derive(Clone, Copy)]
+struct Layout {
+    /// Whether the caller's `rsp` is `size` bytes above `rbp`, and not above `rsp`.
+    is_from_rbp: bool,
+    size: i64,
+    /// Where the caller's `rbp` is, relative to its `rsp`.
+    saved_rbp: Option<i64>,
+}
+
+/// What code without tables for unwinding is assumed to use.
+const FRAME_POINTER: Layout = Layout { is_from_rbp: true, size: 16, saved_rbp: Some(-16) };
+
+impl Layout {
+    /// O(functions in `table`).
+    fn find<'a, Table>(table: &Table, bases: &BaseAddresses, address: u64) -> Option<Layout>
+    where
+        Table: UnwindSection<EndianSlice<'a, LittleEndian>>,
+    {
+        let mut context = UnwindContext::new();
+        let row = table.unwind_info_for_address(bases, &mut context, address, Table::cie_from_offset).ok()?;
+        let CfaRule::RegisterAndOffset { register, offset } = *row.cfa() else { return None };
+        let saved_rbp =
+            if let Some(RegisterRule::Offset(at)) = row.register(X86_64::RBP) { Some(at) } else { None };
+        Some(Layout { is_from_rbp: register == X86_64::RBP, size: offset, saved_rbp })
+    }
+}
+
+/// An executable or a library.
+struct Module {
+    name: String,
+    symbols: Loader,
+    /// The offset in the file and the address of each segment.
+    segments: BTreeMap<u64, u64>,
+    bases: BaseAddresses,
+    eh_frame: Vec<u8>,
+    debug_frame: Vec<u8>,
+    known: BTreeMap<u64, (Vec<Frame>, Layout)>,
+}
+
+impl Module {
+    fn read(path: &Path) -> Option<Module> {
+        let cache = ReadCache::new(std::fs::File::open(path).ok()?);
+        let file = object::File::parse(&cache).ok()?;
+        let content = |name| Some(file.section_by_name(name)?.uncompressed_data().ok()?.into_owned());
+        let eh_frame_address = file.section_by_name(".eh_frame").map_or(0, |section| section.address());
+        Some(Module {
+            name: path.file_name()?.to_string_lossy().into_owned(),
+            symbols: Loader::new(path).ok()?,
+            segments: file.segments().map(|segment| (segment.file_range().0, segment.address())).collect(),
+            bases: BaseAddresses::default().set_eh_frame(eh_frame_address),
+            eh_frame: content(".eh_frame").unwrap_or_default(),
+            debug_frame: content(".debug_frame").unwrap_or_default(),
+            known: BTreeMap::new(),
+        })
+    }
+
+    /// Describes the instruction at this offset in the file.
+    fn at(&mut self, offset: u64) -> Option<(Vec<Frame>, Layout)> {
+        let (start, base) = self.segments.range(..=offset).next_back()?;
+        let address = base.wrapping_add(offset - start);
+        if !self.known.contains_key(&address) {
+            let layout = Layout::find(&EhFrame::new(&self.eh_frame, LittleEndian), &self.bases, address)
+                .or_else(|| {
+                    Layout::find(&DebugFrame::new(&self.debug_frame, LittleEndian), &self.bases, address)
+                });
+            self.known.insert(address, (self.frames(address), layout.unwrap_or(FRAME_POINTER)));
+        }
+        self.known.get(&address).cloned()
+    }
+
+    /// Returns the function at an address, after those that are inlined there.
+    fn frames(&self, address: u64) -> Vec<Frame> {
+        let symbol = match self.symbols.find_symbol(address) {
+            Some(symbol) => addr2line::demangle_auto(symbol.into(), None).into_owned(),
+            None => format!("{}+{address:#x}", self.name),
+        };
+        let mut frames = Vec::new();
+        if let Ok(mut inlined) = self.symbols.find_frames(address) {
+            while let Ok(Some(frame)) = inlined.next() {
+                let function = frame.function.and_then(|name| Some(name.demangle().ok()?.into_owned()));
+                let source = frame.location.and_then(|place| Some((place.file?.to_owned(), place.line?)));
+                frames.push(Frame { function: function.unwrap_or_else(|| symbol.clone()), source });
+            }
+        }
+        if frames.is_empty() {
+            frames.push(Frame { function: symbol, source: None });
+        }
+        frames
+    }
+}
