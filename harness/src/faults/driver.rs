@@ -178,7 +178,7 @@ impl FaultDriver {
             Some(injected) => injected.resolved.clone(),
             None => {
                 let view = View { leaders: (self.leaders)(), ..View::clone(&self.view) };
-                let mut resolved = state.resolver.resolve(planned, view);
+                let mut resolved = state.resolver.resolve_by_id(planned, view);
                 self.io_points.iter().for_each(|points| points.choose(&mut resolved, planned.duration_ms));
                 resolved
             }

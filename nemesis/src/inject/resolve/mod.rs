@@ -25,6 +25,7 @@ use crate::types::{Fault, Group, Nodes, PlannedCut, Scheduled, Target, largest_m
 /// Resolves a run's faults in start order, and keeps the state that later faults depend on.
 #[derive(Debug)]
 pub struct Resolver {
+    seed: Seed,
     rng: Rng,
     /// Nodes whose data was ever corrupted, even if the fault has been undone.
     corrupted: BTreeSet<String>,
@@ -35,8 +36,15 @@ pub struct Resolver {
 impl Resolver {
     /// Creates a resolver for the run with this seed.
     pub fn new(seed: Seed) -> Resolver {
-        let rng = seed.fork("fault-targets").rng();
-        Resolver { rng, corrupted: BTreeSet::new(), leaders: BTreeMap::new() }
+        let seed = seed.fork("fault-targets");
+        Resolver { seed, rng: seed.rng(), corrupted: BTreeSet::new(), leaders: BTreeMap::new() }
+    }
+
+    /// Like [`Resolver::resolve`], with random choices that depend only on the seed and the fault's ID. A run that leaves out other faults
+    /// thus gives this one the same target.
+    pub fn resolve_by_id(&mut self, planned: &Scheduled, view: View) -> Fault<Nodes> {
+        self.rng = self.seed.fork_index(planned.id).rng();
+        self.resolve(planned, view)
     }
 
     /// Like [`resolve`], but fills in `view.corrupted` and `view.leader_of_sequence` from earlier faults.
