@@ -146,6 +146,7 @@ fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind
         Some(result) if result < effect.length as i64 => {
             (StepKind::Error, format!(" (only {result} bytes were written)"))
         }
+        Some(_) if call.contains("sync") => (StepKind::Sync, String::new()),
         Some(_) => (StepKind::Disk, String::new()),
     };
     let took_ms =

@@ -63,7 +63,9 @@ pub enum StepKind {
     Log,
     /// A change of a file.
     Disk,
-    /// One that has failed, fully or in part.
+    /// A sync of a file.
+    Sync,
+    /// A change or a sync that has failed, fully or in part.
     Error,
     /// A message.
     Message {
@@ -100,7 +102,7 @@ impl Step {
         let node = display_name(&self.node);
         match &self.kind {
             StepKind::Log => format!("{node} log"),
-            StepKind::Disk | StepKind::Error => format!("{node} disk"),
+            StepKind::Disk | StepKind::Sync | StepKind::Error => format!("{node} disk"),
             StepKind::Message { to, .. } | StepKind::Blocked(to) => format!("{node} → {}", display_name(to)),
             StepKind::Stall(_) | StepKind::Event => node,
             StepKind::Fault(_) => "fault".to_owned(),

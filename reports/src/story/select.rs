@@ -16,11 +16,13 @@ use crate::facts::Facts;
 use crate::faults::{Fault, unquoted};
 use crate::proof::{Proof, Shown, leading_check};
 
-/// The shares of a brief story: steps that carry the data, other work for the operations, stalls, unusual steps, and faults.
+/// The shares of a brief story: steps that carry the data, other work for the operations, stalls, unusual steps with and without [`ALARMS`],
+/// and faults.
 const CARRIERS: usize = 12;
 const WORK: usize = 4;
 const STALLS: usize = 2;
-const UNUSUAL: usize = 7;
+const ALARMING: usize = 5;
+const UNUSUAL: usize = 3;
 const FAULTS: usize = 3;
 /// The shares of a full story are so many times larger.
 const FULL_SCALE: usize = 8;
@@ -29,6 +31,11 @@ const FULL_SCALE: usize = 8;
 const ROUTINE: usize = 5;
 /// Number of characters that are kept at the start of long data, and before the followed words.
 const CONTEXT: usize = 45;
+
+/// How far the clock that the harness reads may be ahead of the times of steps.
+const SKEW_NS: u64 = 10_000;
+/// An exchange belongs to an operation only if it begins or ends this close to it.
+const MISFIT_NS: u64 = 2_000_000;
 
 /// How long before the first operation of a violation the nodes are watched.
 const PRELUDE_NS: u64 = 60_000_000_000;
@@ -115,8 +122,15 @@ impl<'a> Subject<'a> {
         let teller = Teller { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
         let carriers = teller.carriers();
         let work = teller.work(carriers.is_empty());
-        let rankings =
-            [(carriers, CARRIERS), (work, WORK), (teller.stalls(), STALLS), (teller.unusual(), UNUSUAL)];
+        let unusual = teller.unusual();
+        let alarming = unusual.iter().copied().filter(|at| is_alarming(&steps[*at])).collect();
+        let rankings = [
+            (carriers, CARRIERS),
+            (work, WORK),
+            (teller.stalls(), STALLS),
+            (alarming, ALARMING),
+            (unusual, UNUSUAL),
+        ];
         let tell = |scale: usize| {
             let mut chosen = BTreeSet::new();
             for (ranking, share) in &rankings {
@@ -180,12 +194,16 @@ fn event(time_ns: u64, node: &str, what: String) -> Step {
 /// follows its invocation at once, whereas a reply has to travel, so the start counts for more.
 fn reply_in<'a>(steps: &'a [Step], period_ns: &RangeInclusive<u64>) -> Option<&'a Step> {
     let (mut asked_ns, mut replies) = (BTreeMap::new(), Vec::new());
-    for step in steps.iter().filter(|step| period_ns.contains(&step.time_ns)) {
+    let widened_ns = period_ns.start().saturating_sub(SKEW_NS)..=*period_ns.end();
+    for step in steps.iter().filter(|step| widened_ns.contains(&step.time_ns)) {
         let StepKind::Message { client: Some(client), .. } = step.kind else { continue };
         if step.node == CLIENTS {
             asked_ns.entry(client).or_insert(step.time_ns);
         } else if let Some(asked_ns) = asked_ns.get(&client) {
-            replies.push((4 * (asked_ns - period_ns.start()) + (period_ns.end() - step.time_ns), step));
+            let (start_ns, end_ns) = (asked_ns.abs_diff(*period_ns.start()), period_ns.end() - step.time_ns);
+            if start_ns.min(end_ns) < MISFIT_NS {
+                replies.push((4 * start_ns + end_ns, step));
+            }
         }
     }
     replies.into_iter().min_by_key(|(misfit_ns, _)| *misfit_ns).map(|(_, reply)| reply)
@@ -195,6 +213,11 @@ fn reply_in<'a>(steps: &'a [Step], period_ns: &RangeInclusive<u64>) -> Option<&'
 fn shape(step: &Step) -> (String, String) {
     let is_on_file = matches!(step.kind, StepKind::Disk | StepKind::Error);
     (step.who(), gist(if is_on_file { &step.what } else { &step.data }))
+}
+
+fn is_alarming(step: &Step) -> bool {
+    let text = step.data.to_lowercase();
+    step.kind == StepKind::Error || ALARMS.split(' ').any(|word| text.contains(word))
 }
 
 struct Teller<'a> {
@@ -243,7 +266,7 @@ impl Teller<'_> {
         self.ranked(|step| {
             let call = self.calls.iter().find(|call| call.waits_for(step))?;
             let is_message = match step.kind {
-                StepKind::Disk | StepKind::Error | StepKind::Log => false,
+                StepKind::Disk | StepKind::Sync | StepKind::Error | StepKind::Log => false,
                 StepKind::Message { .. } if with_messages => true,
                 StepKind::Message { .. }
                 | StepKind::Blocked(_)
@@ -315,8 +338,7 @@ impl Teller<'_> {
             if !is_candidate(step) || (step.time_ns < from_ns && !is_error) {
                 return None;
             }
-            let shape = shape(step);
-            let times = &times[&shape];
+            let times = &times[&shape(step)];
             let is_routine = times.len() - times.partition_point(|time_ns| *time_ns < from_ns) > ROUTINE;
             if times.last() != Some(&step.time_ns) || (is_routine && !is_error) {
                 return None;
@@ -328,7 +350,7 @@ impl Teller<'_> {
                 step.kind == StepKind::Log,
                 step.time_ns >= proof.from_ns,
                 times.len() == 1,
-                ALARMS.split(' ').any(|word| shape.1.contains(word)),
+                is_alarming(step),
                 keys.iter().any(|key| key.len() > 1 && find_word(&step.data, key).is_some()),
             ];
             Some(Reverse((is_error, signs.iter().filter(|sign| **sign).count(), step.time_ns)))
@@ -385,6 +407,19 @@ impl Teller<'_> {
         told
     }
 
+    /// Returns whether a step changes a file, and its node then loses power without having synced any.
+    fn is_unsynced(&self, step: &Step) -> bool {
+        let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
+        let is_cut = |it: &&Fault| {
+            it.kind == "power-cut" && it.nodes.contains(&step.node) && it.apply_ns >= step.time_ns
+        };
+        let Some(cut) = later.into_iter().find(is_cut) else { return false };
+        let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
+        let is_sync =
+            |it: &Step| it.kind == StepKind::Sync && it.node == step.node && period_ns.contains(&it.time_ns);
+        step.kind == StepKind::Disk && !self.steps.iter().any(is_sync)
+    }
+
     /// Returns a step with what it means for the violation, and without the data that lies far before the followed words.
     fn explained(&self, step: &Step) -> Step {
         let mut told = step.clone();
@@ -395,6 +430,13 @@ impl Teller<'_> {
                     [&before[..CONTEXT], &before[before.len() - CONTEXT..]].map(String::from_iter);
                 told.data = format!("{head}…{tail}{}", &step.data[at..]);
             }
+        } else if step.data.contains('·')
+            && !step.data.split(|it: char| !it.is_ascii_alphabetic()).any(|word| word.len() > 3)
+        {
+            told.data = "(binary)".to_owned();
+        }
+        if self.is_unsynced(step) {
+            told.what += " (no fsync follows before the power cut)";
         }
         let faults = self.subject.facts.faults_during(step.time_ns, step.time_ns);
         if let Some(to) = step.receiver()
