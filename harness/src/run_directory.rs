@@ -61,6 +61,8 @@ files! {
     /// What the nodes did before that failure, one step on each line.
     steps: "steps.txt";
     report: "report";
+    /// Copies of the user's own programs, if a simulated run has failed.
+    programs: "programs";
     /// A directory for each node.
     nodes: "nodes";
 }

@@ -19,6 +19,8 @@ pub const MOST_EFFECTS: usize = 500_000;
 /// What to do besides running the program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probes {
+    /// Pairs of files on this machine. Throughout the run, programs see the first in place of the second.
+    pub substitutes: Vec<(PathBuf, PathBuf)>,
     /// Where the run leaves the execution of its seed.
     pub branch: Option<Branch>,
     /// The period whose [effects](crate::Summary::effects) are recorded.

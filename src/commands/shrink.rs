@@ -175,7 +175,7 @@ fn report_result(arguments: &Arguments, found: &Found, elapsed: Duration) -> Out
     } else {
         format!("{how}: {rate} runs fail in the same way")
     };
-    write_file(&file, format!("{}\n# {measured}\n", shrunk.to_toml()))?;
+    write_file(&file, format!("{}\n# {measured}\n", super::fix::campaign_of(shrunk, *rate)))?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
     let end = match (shrunk.is_minimal, shrunk.runs >= arguments.runs) {

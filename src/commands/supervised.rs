@@ -34,8 +34,8 @@ use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
-use super::{run_output, steps};
 use crate::commands::setting;
+use super::{kept_programs, run_output, steps};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::sanitized;
 use crate::progress;
@@ -95,6 +95,9 @@ pub fn record(
     let (mut executions, started) = (Executions::prepare(config, system, directory.path())?, Instant::now());
     executions.first.probes =
         experiment.map(|experiment| probes(experiment, config.seed)).unwrap_or_default();
+    if let Some(kept) = experiment.and_then(|experiment| experiment.programs.as_ref()) {
+        executions.first.probes.substitutes = kept_programs::substitutes(system, kept);
+    }
     // After an error, the harness inside has had no chance to mask the logs.
     let summary = supervise(&executions.first).or_else(|failure| {
         directory.mask_secrets(directory.path()).map_err(Failure::from).and(Err(failure))
@@ -104,6 +107,12 @@ pub fn record(
     let recorded = take_result(config, &directory, &summary)?;
     let outcome = runner::check_later(config, system, &directory, recorded).map_err(Failure::of_run)?;
     super::test::print_warnings(&outcome);
+    if outcome.verdict.validity == Validity::Invalid
+        && experiment.is_none()
+        && let Err(error) = kept_programs::keep(&summary.programs, system, &directory)
+    {
+        warning!("the programs of this run could not be kept: {error:#}");
+    }
     // No seed repeats the moment of an interrupt.
     if interrupt::received().is_some() {
         return Ok(directory);

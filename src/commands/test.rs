@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
+use super::fix::Replayed;
 use super::run_output::{self, RecordedRun};
 use super::series::{self, SeriesArguments};
 use super::supervised;
@@ -138,19 +139,22 @@ pub(super) fn execute(
     interrupt::install()?;
     let json = arguments.json;
     if let Some(series) = arguments.series.series(options).map_err(Failure::usage)? {
-        return series::run(options, &series, json, pipeline);
+        return series::run(&TestOptions { failure: None, ..options.clone() }, &series, json, pipeline);
     }
     let (config, system) =
         configure(options, options.seed.unwrap_or_else(random_seed)).map_err(Failure::usage)?;
     run_output::print_randomized(options, &config, &system);
     run_output::print_missing_faults(options, &config, &system);
     let exit_code = match config.testbed {
-        TestbedKind::Sim => report(
-            &config,
-            &supervised::record(&config, &system, file, arguments.experiment.as_ref())?,
-            json,
-            pipeline,
-        )?,
+        TestbedKind::Sim => {
+            let replayed = Replayed::find(options, &arguments.options, file);
+            let directory = supervised::record(&config, &system, file, arguments.experiment.as_ref())?;
+            let (config, directory) = match replayed {
+                Some(replayed) => replayed.verify(&config, &system, directory)?,
+                None => (config.clone(), directory),
+            };
+            report(&config, &directory, json, pipeline)?
+        }
         // Nodes on other machines need no local namespaces, and would be unreachable from inside those namespaces.
         TestbedKind::Ssh | TestbedKind::Attached => {
             report(&config, &record(&config, &system, None)?, json, pipeline)?

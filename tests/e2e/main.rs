@@ -16,6 +16,7 @@ mod docs;
 mod ends;
 mod engines;
 mod errors;
+mod fixes;
 mod gate;
 mod hostile;
 mod images;

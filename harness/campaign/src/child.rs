@@ -65,8 +65,19 @@ pub(crate) fn run(
     experiment: Option<&Experiment>,
     deadline: Option<Instant>,
 ) -> anyhow::Result<RunResult> {
+    run_campaign(runner, config, &config.to_toml(), experiment, deadline)
+}
+
+/// Like [`run`], with the text of a `campaign` that resolves to `config`.
+pub(crate) fn run_campaign(
+    runner: &Runner,
+    config: &TestConfig,
+    campaign: &str,
+    experiment: Option<&Experiment>,
+    deadline: Option<Instant>,
+) -> anyhow::Result<RunResult> {
     let mut command = Command::new(&runner.program);
-    command.args([JSON_MESSAGES, "test", "--json", "--resolved", &config.to_toml()]);
+    command.args([JSON_MESSAGES, "test", "--json", "--resolved", campaign]);
     if let Some(experiment) = experiment {
         command.args(["--experiment", &serde_json::to_string(experiment)?]);
     }

@@ -9,6 +9,7 @@
 
 mod child;
 pub mod files;
+pub mod fix;
 pub mod gate;
 mod parallel;
 mod result;

@@ -22,7 +22,7 @@ pub struct RunResult {
     /// The verdict; `None` if the run failed with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validity: Option<Validity>,
-    /// The checker that decided the verdict, and its reason. Empty for valid runs.
+    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show a fix.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The run's distinct violations: [`Failure::all`].
@@ -55,7 +55,7 @@ impl RunResult {
     /// Returns the result of a run that has a verdict.
     pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
         let decides =
-            |check: &&CheckVerdict| check.validity == verdict.validity && check.validity != Validity::Valid;
+            |check: &&CheckVerdict| check.validity == verdict.validity && (check.validity != Validity::Valid || check.checker == crate::fix::CHECKER);
         let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
         let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
         RunResult {
@@ -95,7 +95,8 @@ impl fmt::Display for RunResult {
         match (&self.error, self.validity) {
             (Some(error), _) => write!(formatter, "failed: {error}"),
             (None, None) => formatter.write_str("no verdict"),
-            (None, Some(Validity::Valid)) => formatter.write_str("valid"),
+            (None, Some(Validity::Valid)) if self.reason.is_empty() => formatter.write_str("valid"),
+(None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
             (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
             (None, Some(Validity::Invalid)) => {
                 let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));

@@ -11,6 +11,7 @@ mod checks;
 mod commands;
 mod concurrency;
 mod disk;
+mod failure;
 mod faults;
 mod secrets;
 mod testbed;
@@ -32,6 +33,7 @@ use thiserror::Error;
 
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
+pub use self::failure::RecordedFailure;
 pub use self::faults::{ClockControl, InboundCut};
 pub use self::testbed::TestbedKind;
 
@@ -90,6 +92,10 @@ macro_rules! options {
             /// options keep fixed defaults [default: true; false with a campaign file]
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
+            /// The failure that this simulated run once had, as `labrys shrink` records it. If the run passes, its faults are tried with
+            /// enough other seeds to show that the failure is fixed. A gate runs such a campaign once, with its own seed
+            #[arg(skip)]
+            pub failure: Option<RecordedFailure>,
         }
 
         /// A complete test configuration.
@@ -113,7 +119,7 @@ macro_rules! options {
                 let swarm = self.swarm.or(other.swarm);
                 let secret = merge_options(self.secret.clone(), other.secret.clone());
                 let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
-                TestOptions { option, secret, swarm, ..rest }
+                TestOptions { option, secret, swarm, failure: self.failure.or(other.failure), ..rest }
             }
 
             /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To
@@ -234,6 +240,8 @@ options! {
     ///
     /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A run's test.toml records it
     @skip date: String = |_| String::new();
+    /// Any number but 0 gives the clients other operations, while the faults and the slow points stay those of the seed
+    @skip variation: u32 = |_| 0;
     /// Number of keys in use at a time; at most the number of clients
     [value_name = "N"] key_count: usize = |_| 5;
     /// Number of operations on a key before the clients move on to a new key
@@ -423,7 +431,7 @@ impl TestConfig {
             values: if self.unique_values { WrittenValues::Unique } else { defaults.values },
             time_limit_ms: milliseconds(self.time_limit),
             failover_ms: milliseconds(self.failover_time),
-            seed: self.seed.fork("workload"),
+            seed: Seed(self.seed.0 ^ (u64::from(self.variation) << 32)).fork("workload"),
             nodes: self.nodes,
             recovery_ms: milliseconds(self.recovery_timeout),
             model: self.model.clone(),
@@ -498,7 +506,7 @@ fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let key = text.get(span.clone())?;
     let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;
-    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm"]).collect();
+    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm", "failure"]).collect();
     if known.contains(&key) || !text.parse::<toml::Table>().ok()?.contains_key(key) {
         return None;
     }

@@ -98,6 +98,9 @@ fn in_sandbox(config: &Config, body: impl FnOnce() -> Result<Summary, Error>) ->
     let outside = path_of(&directory);
     rustix::process::setsid().doing("starting a session")?;
     sys::unshare(libc::CLONE_NEWNS).doing("creating a mount namespace")?;
+    for (substitute, file) in &config.probes.substitutes {
+        mount_bind_recursive(substitute, file).doing(&format!("replacing {}", file.display()))?;
+    }
     mount_file_systems(config).doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestOptions, TestbedKind};
+use labrys_harness::config::{RecordedFailure, TestOptions, TestbedKind};
 use labrys_harness::interrupt;
 use labrys_seed::Seed;
 
@@ -47,6 +47,11 @@ impl Campaign {
         let (options, directory) = (&gate.campaigns[name], out.join(name));
         labrys_sanitize::fs::create_dir(&directory).with_context(|| directory.display().to_string())?;
         write_file(&directory.join("campaign.toml"), options.to_toml())?;
+        let seeds = match (&options.failure, options.seed) {
+            // A regression test is one replay, which makes as many further runs as it needs.
+            (Some(_), Some(seed)) => Seeds::repeated(seed.0, 1),
+            _ => seeds,
+        };
         Ok(Campaign {
             name: name.to_owned(),
             spent: Duration::ZERO,
@@ -126,7 +131,12 @@ impl Campaign {
         let mut reproductions = BTreeMap::new();
         for violation in new {
             let file = self.directory.join(format!("{}.toml", violation.id.to_string().replace('/', "-")));
-            write_file(&file, config.to_toml())?;
+            let mut campaign = config.to_toml();
+            if config.is_simulated() {
+                let failure = self.options.failure.clone().unwrap_or_else(|| RecordedFailure::of(&violation.id));
+                campaign = failure.added_to(&campaign);
+            }
+            write_file(&file, campaign)?;
             let is_same =
                 |repetition: &&RunResult| repetition.violates.iter().any(|other| other.id == violation.id);
             let (repetitions, failed) =

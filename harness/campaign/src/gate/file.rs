@@ -27,7 +27,7 @@ pub struct GateFile {
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
     pub(super) repetitions: u64,
     pub(super) findings: Findings,
-    /// The campaigns by name. Their seeds are ignored.
+    /// The campaigns by name. Their seeds are ignored, except in those that record a failure.
     pub(super) campaigns: BTreeMap<String, TestOptions>,
 }
 

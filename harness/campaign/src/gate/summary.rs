@@ -7,6 +7,8 @@ use std::path::Path;
 use anyhow::bail;
 use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestbedKind;
+use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
 use serde::Serialize;
@@ -330,9 +332,14 @@ impl FailureKind<'_> {
         });
         let page = self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
         let report = page.map(|page| format!("  report  {page}\n"));
-        let repeat = self
-            .reproduction
-            .map(|again| format!("  repeat  {} {}\n", again.testbed.command(), from_here(&again.file)));
+        let repeat = self.reproduction.map(|again| {
+            // Only the run's own file has the record beside it with which a replay is compared.
+            let file = match self.run_directory.map(RunDirectory::open) {
+                Some(Ok(run)) if again.testbed == TestbedKind::Sim => run.config(),
+                _ => again.file.clone(),
+            };
+            format!("  repeat  {} {}\n", again.testbed.command(), from_here(file))
+        });
         [repeated, report, repeat].into_iter().flatten().collect()
     }
 }

@@ -25,6 +25,8 @@ const SEEDS: u64 = 6;
 /// What a supervised run does besides being a run. Such a run is repeated only for a story.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Experiment {
+    /// The directory in which an earlier run has kept its programs. They run in place of the present ones.
+    pub programs: Option<std::path::PathBuf>,
     /// Where it leaves the execution of its seed.
     pub continuation: Option<Continuation>,
     /// The failure whose story it tells.

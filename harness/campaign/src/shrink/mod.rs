@@ -22,6 +22,7 @@ use labrys_nemesis::{FaultList, TimedFault};
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use shrinker::with_faults_of;
 pub use shrinker::{Explained, Reproduced, Shrinker};
 
 /// Limits on the effort of shrinking.

@@ -316,7 +316,7 @@ impl<'a> Shrinker<'a> {
         let run = match &original {
             Some(original) if start.is_original => original.clone(),
             Some(_) | None => {
-                let experiment = Experiment { continuation: None, story: Some(failure.id.clone()) };
+                let experiment = Experiment { story: Some(failure.id.clone()), ..Experiment::default() };
                 let run = keep(&self.start(&config, Some(&experiment))?, kept, &config)?;
                 self.tell_story(&run, &failure);
                 run
@@ -384,7 +384,7 @@ impl<'a> Shrinker<'a> {
             if !self.may_start() {
                 return None;
             }
-            let experiment = Experiment { continuation: Some(continuation.clone()), story: None };
+            let experiment = Experiment { continuation: Some(continuation.clone()), ..Experiment::default() };
             let failures = self.with_run(config, Some(&experiment), |run| failures(config, run));
             if self.is_stopped() {
                 return None;
@@ -399,7 +399,7 @@ impl<'a> Shrinker<'a> {
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
         let (mut failed, mut runs) = (0, 0);
         while runs < repeats && !self.is_stopped() {
-            let failures = self.execute(&attempted(config, "reproduction", runs));
+            let failures = self.execute(&attempted(config, "reproduction", runs + 1));
             if !self.is_stopped() {
                 runs += 1;
                 failed += u64::from(failures.is_ok_and(|failures| self.choose(failures).is_some()));
@@ -629,6 +629,11 @@ fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
     let mut faults: Vec<Scheduled> = faults.collect();
     faults.sort_by_key(|fault| fault.id);
     with_faults(config, faults.into_iter().map(TimedFault::from).collect())
+}
+
+/// Returns `config` with faults that no longer depend on its seed: those that it lists, or else those of `run`.
+pub(crate) fn with_faults_of(config: &TestConfig, run: &RunDirectory) -> anyhow::Result<TestConfig> {
+    Ok(if config.faults.0.is_empty() { explicit(config, schedule(run)?) } else { config.clone() })
 }
 
 fn is_relative_to_leader(planned: &Scheduled) -> bool {

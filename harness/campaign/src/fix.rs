@@ -1,0 +1,268 @@
+//! Decides whether a change has fixed a simulated failure.
+//!
+//! A replay that passes shows little, because any change can move the schedule. So the same faults are tried in *variations*:
+//!
+//! - One in three keeps the seed, and with it the slow points, and has other operations. These are the most likely to fail again.
+//! - The others have other seeds. Only these count as evidence, because a program that is compiled again has its slow points elsewhere.
+//!
+//! The rarer the failure was with other seeds before the change, the more variations must pass: see [`variations_needed`].
+
+use std::ops::{ControlFlow, Range};
+use std::path::PathBuf;
+
+use anyhow::Result;
+use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_harness::config::{RecordedFailure, TestConfig};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+
+use crate::shrink::cause::Experiment;
+use crate::shrink::{reseeded, with_faults_of};
+use crate::{RunResult, Runner, child, in_parallel, job_count};
+
+/// The name of the check that a replay of a failure gets if it passes.
+pub const CHECKER: &str = "fixed";
+
+/// The greatest accepted probability that a failure which is as frequent as before shows in no variation.
+const SIGNIFICANCE: f64 = 0.001;
+/// One variation in so many keeps the slow points.
+const PERIOD: u64 = 3;
+/// These come before the old system is measured, because they expose most changes that fix nothing.
+const FIRST_VARIATIONS: u64 = 6;
+/// Fewer would settle a failure that always came, but would miss that a change has only made it rarer.
+const FEWEST_VARIATIONS: u64 = 30;
+const MOST_VARIATIONS: u64 = 450;
+/// The old system is measured until it has failed so often, or has had [`MOST_RUNS_BEFORE`].
+const ENOUGH_FAILURES: u64 = 8;
+const MOST_RUNS_BEFORE: u64 = 100;
+
+/// Returns how many variations must pass if `failed` of `runs` with other seeds have failed before, or `None` if that is too many.
+///
+/// This is Fisher's exact test: if the change made no difference, how likely is it that all failures fall on the runs before it?
+pub fn variations_needed(failed: u64, runs: u64) -> Option<u64> {
+    (FEWEST_VARIATIONS..=MOST_VARIATIONS).find(|variations| {
+        let other_seeds = (variations - variations.div_ceil(PERIOD)) as f64;
+        let places_before = (1..=runs).rev().take(failed.min(MOST_RUNS_BEFORE) as usize);
+        let chances = places_before.map(|places| places as f64 / (places as f64 + other_seeds));
+        chances.product::<f64>() <= SIGNIFICANCE
+    })
+}
+
+/// The system as it was when it failed.
+pub struct Before {
+    /// The failing run.
+    pub config: TestConfig,
+    /// The copies of its programs, if it has kept any.
+    pub programs: Option<PathBuf>,
+}
+
+/// What the variations have shown. Each case has a sentence with the numbers.
+pub enum Conclusion {
+    /// Enough of them have passed.
+    Fixed(String),
+    /// None has failed, but that may be luck.
+    Undecided(String),
+    /// This one has failed.
+    Failed(String, Box<TestConfig>),
+}
+
+impl Conclusion {
+    /// Returns the check for the verdict of the replay, whose own history has no violation.
+    pub fn check(&self) -> CheckVerdict {
+        let (validity, reason) = match self {
+            Conclusion::Fixed(numbers) => (Validity::Valid, numbers.clone()),
+            Conclusion::Undecided(why) => (Validity::Unknown, format!("not shown to be fixed: {why}")),
+            Conclusion::Failed(what, _) => (Validity::Unknown, what.clone()),
+        };
+        CheckVerdict::new(CHECKER, validity, reason, Vec::new())
+    }
+}
+
+/// The variations of a replay that has passed.
+pub struct Variations<'a> {
+    runner: &'a Runner,
+    config: &'a TestConfig,
+    replay: &'a RunDirectory,
+    failure: &'a mut RecordedFailure,
+    runs: u64,
+    /// The first variation that is invalid, or else the first that is not valid.
+    worst: Option<(TestConfig, RunResult)>,
+}
+
+impl<'a> Variations<'a> {
+    /// Prepares to vary `replay`, a run of `config`.
+    pub fn new(
+        runner: &'a Runner,
+        config: &'a TestConfig,
+        replay: &'a RunDirectory,
+        failure: &'a mut RecordedFailure,
+    ) -> Variations<'a> {
+        Variations { runner, config, replay, failure, runs: 0, worst: None }
+    }
+
+    /// Performs the variations, on all cores. If too little is known about the rate of the failure, measures it with the system `before`.
+    ///
+    /// # Errors
+    /// Fails if the directory of the replay cannot be read or written.
+    pub fn conclude(mut self, before: Option<&Before>) -> Result<Conclusion> {
+        self.extend_to(FIRST_VARIATIONS)?;
+        if let Some(before) = before
+            && self.worst.is_none()
+            && self.needed().is_none()
+        {
+            self.measure(before)?;
+        }
+        self.extend_to(self.needed().unwrap_or(FEWEST_VARIATIONS))?;
+        Ok(self.conclusion())
+    }
+
+    fn needed(&self) -> Option<u64> {
+        variations_needed(self.failure.failed, self.failure.runs)
+    }
+
+    fn has_recurred(&self, result: &RunResult) -> bool {
+        result.violates.iter().any(|violation| self.failure.is_alike(&violation.id))
+    }
+
+    /// Performs further variations, until there are `count` or one is invalid.
+    fn extend_to(&mut self, count: u64) -> Result<()> {
+        if self.worst.as_ref().is_some_and(|(_, result)| result.is(Validity::Invalid)) {
+            return Ok(());
+        }
+        let (same, listed) = (lenient(self.config.clone()), lenient(with_faults_of(self.config, self.replay)?));
+        let variation = |number: u64| {
+            if number.is_multiple_of(PERIOD) {
+                TestConfig { variation: same.variation.wrapping_add(number as u32 + 1), ..same.clone() }
+            } else {
+                reseeded(&listed, "reproduction", number - number / PERIOD)
+            }
+        };
+        self.perform(self.runs..count, variation, &Experiment::default(), |this, config, result| {
+            this.runs += 1;
+            (this.runner.log)(&format!("  now, run {}: {result}", this.runs));
+            if result.is(Validity::Invalid) {
+                this.worst = Some((config, result));
+                return ControlFlow::Break(());
+            }
+            if !result.is(Validity::Valid) {
+                this.worst.get_or_insert((config, result));
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Counts how often the old system fails with other seeds, provided that it still fails with its own.
+    fn measure(&mut self, before: &Before) -> Result<()> {
+        let experiment = Experiment { programs: before.programs.clone(), ..Experiment::default() };
+        if !self.has_recurred(&self.run(&before.config, &experiment)?) {
+            return Ok(());
+        }
+        (self.failure.failed, self.failure.runs) = (0, 0);
+        let listed = lenient(with_faults_of(&before.config, self.replay)?);
+        let variation = |number| reseeded(&listed, "reproduction", number + 1);
+        self.perform(0..MOST_RUNS_BEFORE, variation, &experiment, |this, _, result| {
+            this.failure.runs += 1;
+            this.failure.failed += u64::from(this.has_recurred(&result));
+            let RecordedFailure { failed, runs, .. } = *this.failure;
+            (this.runner.log)(&format!("  before the change: {failed} of {runs} failed"));
+            if failed < ENOUGH_FAILURES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })
+    }
+
+    /// Passes the results of runs to `note` in order, so that the conclusion does not depend on the number of cores.
+    fn perform(
+        &mut self,
+        mut numbers: Range<u64>,
+        variation: impl Fn(u64) -> TestConfig,
+        experiment: &Experiment,
+        note: impl Fn(&mut Self, TestConfig, RunResult) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let jobs = job_count(None, FEWEST_VARIATIONS);
+        while !numbers.is_empty() && interrupt::received().is_none() {
+            let batch: Vec<TestConfig> = numbers.by_ref().take(jobs as usize).map(&variation).collect();
+            let results = in_parallel(batch.iter(), jobs, |config| self.run(config, experiment));
+            for (config, result) in batch.into_iter().zip(results) {
+                if interrupt::received().is_some() || note(self, config, result?).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn run(&self, config: &TestConfig, experiment: &Experiment) -> Result<RunResult> {
+        let out = tempfile::tempdir_in(self.replay.path())?;
+        child::run(self.runner, &TestConfig { out: out.path().to_owned(), ..config.clone() }, Some(experiment))
+    }
+
+    fn conclusion(&self) -> Conclusion {
+        let numbers = |now: u64| match *self.failure {
+            RecordedFailure { runs: 0, .. } => format!("failed in {now} of {} runs now", self.runs),
+            RecordedFailure { failed, runs, .. } => {
+                format!("failed in {failed} of {runs} runs before; in {now} of {} now", self.runs)
+            }
+        };
+        let doubt = match &self.worst {
+            Some((config, result)) if result.is(Validity::Invalid) => {
+                let what = if self.has_recurred(result) {
+                    format!("not fixed: {}", numbers(1))
+                } else {
+                    format!("run {} with the same faults has failed in another way", self.runs)
+                };
+                let (name, out) = (self.config.name.clone(), self.config.out.clone());
+                return Conclusion::Failed(what, Box::new(TestConfig { name, out, ..config.clone() }));
+            }
+            Some((_, result)) => format!("not all of these were valid. The first other one: {result}"),
+            None if self.needed().is_some_and(|needed| self.runs >= needed) => {
+                return Conclusion::Fixed(numbers(0));
+            }
+            None if interrupt::received().is_some() => "the runs were interrupted".to_owned(),
+            None if self.failure.runs == 0 => "the old system is not at hand to compare with. \
+                Undo the change, run `labrys shrink`, and replay its shrunk.toml with the change"
+                .to_owned(),
+            None => "so rare a failure may stay away by luck. Make it more frequent first, \
+                with `labrys shrink`, a higher --rate or a longer --time-limit"
+                .to_owned(),
+        };
+        Conclusion::Undecided(format!("{}, but {doubt}", numbers(0)))
+    }
+}
+
+/// The replay has shown that the faults take effect. In a variation one of them may miss, as it may have before the change.
+fn lenient(config: TestConfig) -> TestConfig {
+    TestConfig { require_effect: vec!["none".to_owned()], ..config }
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    #[test]
+    fn a_rarer_failure_needs_more_runs() {
+        assert_eq!(variations_needed(14, 20), Some(FEWEST_VARIATIONS));
+        assert!(variations_needed(8, 80) > Some(150));
+        for (failed, runs) in [(0, 0), (0, 100), (1, 1), (2, 100), (u64::MAX, 0)] {
+            assert_eq!(variations_needed(failed, runs), None, "{failed} of {runs}");
+        }
+    }
+
+    #[test]
+    fn a_failure_that_is_as_frequent_as_before_is_hardly_ever_called_fixed() {
+        for percent in [1, 3, 10, 30] {
+            let is_called_fixed = |trial: &u64| {
+                let fails = |run: u64| Seed(*trial).fork_index(run).0 % 100 < percent;
+                let (mut failed, mut runs) = (0, 0);
+                while failed < ENOUGH_FAILURES && runs < MOST_RUNS_BEFORE {
+                    failed += u64::from(fails(runs));
+                    runs += 1;
+                }
+                let passes = |number: u64| number.is_multiple_of(PERIOD) || !fails(runs + number);
+                variations_needed(failed, runs).is_some_and(|needed| (0..needed).all(passes))
+            };
+            let wrong = (0..2_000).filter(is_called_fixed).count();
+            assert!(wrong <= 6, "{percent} %: {wrong}");
+        }
+    }
+}

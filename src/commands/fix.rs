@@ -1,0 +1,115 @@
+//! The replay of a recorded failure. If it passes, it is valid only once [`Variations`] have shown that the failure is gone.
+
+use std::path::Path;
+
+use labrys_campaign::configure;
+use labrys_campaign::files::write_file;
+use labrys_campaign::fix::{Before, Conclusion, Variations};
+use labrys_checker::failure::Failure as Violation;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::system::System;
+use labrys_reports::cause::Rate;
+use labrys_campaign::shrink::Shrunk;
+
+use super::supervised;
+use crate::exit::Failure;
+
+/// A failure that is being replayed.
+pub struct Replayed {
+    failure: RecordedFailure,
+    before: Option<Before>,
+    /// Whether the command line changes at most the system. A weaker test would pass without a fix.
+    is_same_test: bool,
+}
+
+impl Replayed {
+    /// Returns the failure that a run replays, if any. Its `options` are merged from the command line, `given`, and from `file`. Call this
+    /// before the run begins, because `file` may be below `latest`.
+    pub fn find(options: &TestOptions, given: &TestOptions, file: Option<&Path>) -> Option<Replayed> {
+        // A pipe cannot be read again.
+        let Some(file) = file.and_then(|file| file.canonicalize().ok()).filter(|file| file.is_file()) else {
+            let is_same_test = is_same_test(&TestOptions::default(), given);
+            return Some(Replayed { failure: options.failure.clone()?, before: None, is_same_test });
+        };
+        let recorded = TestOptions::read(&file).ok()?;
+        if recorded.seed != options.seed || recorded.testbed != Some(TestbedKind::Sim) {
+            return None;
+        }
+        let run = RunDirectory::open(file.parent()?).ok();
+        let of_verdict = || {
+            let verdict = run.as_ref().filter(|run| run.config() == file)?.read_verdict().ok()?;
+            Some(RecordedFailure::of(&Violation::all(&verdict).first()?.id))
+        };
+        let failure = recorded.failure.clone().or_else(of_verdict)?;
+        let programs = run.map(|run| run.programs());
+        let before = configure(&recorded, recorded.seed?).ok().map(|(config, _)| Before { config, programs });
+        Some(Replayed { failure, before, is_same_test: is_same_test(&recorded, given) })
+    }
+
+    /// Returns the run to report: a variation that fails, or else `replay`, whose verdict then says whether the failure is fixed.
+    pub fn verify(
+        mut self,
+        config: &TestConfig,
+        system: &System,
+        replay: RunDirectory,
+    ) -> Result<(TestConfig, RunDirectory), Failure> {
+        let verdict = replay.read_verdict()?;
+        if verdict.validity != Validity::Valid {
+            return Ok((config.clone(), replay));
+        }
+        if !self.is_same_test {
+            let why = "the replay passes, but the command line has changed the test. \
+                Change only the system, or add another --seed for an ordinary run";
+            write_verdict(&replay, &verdict, &Conclusion::Undecided(why.to_owned()))?;
+            return Ok((config.clone(), replay));
+        }
+        // This stands if the process is killed.
+        write_verdict(&replay, &verdict, &Conclusion::Undecided("only the replay has passed".to_owned()))?;
+        eprintln!("the replay passes, which may be luck: trying the same faults in other runs");
+        let (runner, campaign) = (super::runner()?, std::fs::read_to_string(replay.config())?);
+        let conclusion =
+            Variations::new(&runner, config, &replay, &mut self.failure).conclude(self.before.as_ref())?;
+        write_verdict(&replay, &verdict, &conclusion)?;
+        write_file(&replay.config(), self.failure.added_to(&campaign))?;
+        let Conclusion::Failed(what, variation) = conclusion else { return Ok((config.clone(), replay)) };
+        eprintln!("{what}");
+        let failing = supervised::record(&variation, system, None, None)?;
+        // A system that does not replay may pass this time.
+        if failing.read_verdict()?.validity != Validity::Invalid {
+            return Ok((config.clone(), replay));
+        }
+        Ok((*variation, failing))
+    }
+}
+
+/// Returns the campaign file of a shrunk run that has failed at this `rate`. That of a simulated run is a regression test.
+pub fn campaign_of(shrunk: &Shrunk, Rate { failed, runs }: Rate) -> String {
+    if !shrunk.config.is_simulated() {
+        return shrunk.to_toml();
+    }
+    RecordedFailure { failed, runs, ..RecordedFailure::of(&shrunk.failure.id) }.added_to(&shrunk.to_toml())
+}
+
+fn is_same_test(recorded: &TestOptions, given: &TestOptions) -> bool {
+    let of_test = TestOptions {
+        system: None,
+        option: None,
+        defect: None,
+        secret: None,
+        name: None,
+        out: None,
+        swarm: None,
+        ..given.clone()
+    };
+    of_test.or(recorded.clone()) == *recorded
+}
+
+/// Writes the verdict of a replay that has `passed` all other checks.
+fn write_verdict(replay: &RunDirectory, passed: &Verdict, conclusion: &Conclusion) -> anyhow::Result<()> {
+    let check = conclusion.check();
+    let mut verdict = Verdict { validity: check.validity, ..passed.clone() };
+    verdict.checks.push(check);
+    replay.write_verdict(&verdict)
+}

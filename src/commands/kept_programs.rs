@@ -1,0 +1,56 @@
+//! Copies of the user's own programs in the directory of a failing run. They let a later replay compare a fix with the old system, so that
+//! no run has to measure in advance how often it fails.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::system::System;
+use walkdir::WalkDir;
+
+/// The most that the copies of one run take together.
+const MOST_BYTES: u64 = 32 << 20;
+
+/// Returns the directories whose programs are kept, each with its place below `kept`.
+fn places(system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let named = [(system.directory.as_path(), "system"), (Path::new("."), "working-directory")];
+    let found = named.into_iter().filter_map(|(path, name)| Some((path.canonicalize().ok()?, kept.join(name))));
+    found.filter(|(directory, _)| directory != Path::new("/")).collect()
+}
+
+/// Copies the description and those of `programs` that are the user's own, as far as they fit.
+pub fn keep(programs: &BTreeSet<PathBuf>, system: &System, run: &RunDirectory) -> anyhow::Result<()> {
+    let (places, labrys) = (places(system, &run.programs()), std::env::current_exe()?);
+    let description = system.directory.join("system.toml").canonicalize().ok();
+    let sized = |program: &PathBuf| Some((fs::metadata(program).ok()?.len(), program.clone()));
+    let others = programs.iter().chain(&description).filter(|program| **program != labrys);
+    let smallest_first: BTreeSet<(u64, PathBuf)> = others.filter_map(sized).collect();
+    let mut left_bytes = MOST_BYTES;
+    for (bytes, program) in smallest_first {
+        let copy = places.iter().find_map(|(own, kept)| Some(kept.join(program.strip_prefix(own).ok()?)));
+        if let Some(copy) = copy
+            && bytes <= left_bytes
+        {
+            left_bytes -= bytes;
+            fs::create_dir_all(copy.with_file_name(""))?;
+            fs::copy(&program, &copy)?;
+            run.mask_secrets(&copy)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns each copy below `kept`, with the file that has taken its place.
+pub fn substitutes(system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let mut pairs = Vec::new();
+    for (own, kept) in places(system, kept) {
+        for copy in WalkDir::new(&kept).into_iter().flatten().filter(|entry| entry.file_type().is_file()) {
+            let current = own.join(copy.path().strip_prefix(&kept).expect("the walk begins there"));
+            if current.is_file() {
+                pairs.push((copy.into_path(), current));
+            }
+        }
+    }
+    pairs
+}

@@ -1,0 +1,79 @@
+//! Replaying a recorded failure with a changed system.
+#![cfg(target_arch = "x86_64")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use labrys_prerequisites::requires;
+
+use crate::common::{INVALID, UNKNOWN, finish, run};
+
+/// Registers that a restart empties, unless `DURABLE` holds.
+const NODE: &str = r#"
+#include <arpa/inet.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+int main(void) {
+    unsigned lot, yes = 1, key;
+    getrandom(&lot, sizeof lot, 0);
+    dprintf(2, "lot %u\n", lot);
+    int file = open("values", O_RDWR | O_CREAT | (DURABLE ? 0 : O_TRUNC), 0600), server = socket(AF_INET, SOCK_STREAM, 0);
+    setsockopt(server, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
+    bind(server, (void *)&(struct sockaddr_in){AF_INET, htons(8080)}, sizeof(struct sockaddr_in)), listen(server, 9);
+    for (int client; (client = accept(server, 0, 0)) >= 0; close(client)) {
+        char request[999] = "", value[16] = "";
+        for (int length = 0, more = 1; more > 0 && !strstr(request, "\r\n\r\n"); length += more)
+            more = read(client, request + length, 998 - length);
+        if (sscanf(request, "PUT /%u/%15s", &key, value) == 2) pwrite(file, value, 16, 16 * key);
+        if (sscanf(request, "GET /%u", &key) == 1) pread(file, value, 16, 16 * key);
+        dprintf(client, "HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n%s", *value ? 200 : 404, strlen(value), value);
+    }
+}"#;
+
+const DESCRIPTION: &str = "summary = 'registers in a file'
+port = 8080
+start = ['{system}/node']
+client.http = { read = 'GET /{key}', write = 'PUT /{key}/{value}' }";
+
+const CAMPAIGN: &str = "system = '.'
+nodes = 1
+concurrency = 2
+rate = 100.0
+time-limit = '400ms'
+faults = [{ at-ms = 300, duration-ms = 100, kind = 'kill', target = 'n1' }]";
+
+fn compile(home: &Path, durable: &str) {
+    fs::write(home.join("node.c"), NODE.replace("DURABLE", durable)).unwrap();
+    finish(Command::new("cc").args(["-o", "node", "node.c"]).current_dir(home)).expect_code(0);
+}
+
+#[test]
+#[requires("cc")]
+fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    fs::write(home.join("system.toml"), DESCRIPTION).unwrap();
+    fs::write(home.join("kill.toml"), CAMPAIGN).unwrap();
+    compile(home, "0");
+    run(home, "sim kill.toml --test-count 20 --jobs 1").expect_code(INVALID);
+    fs::rename(home.join("labrys-runs/latest").canonicalize().unwrap(), home.join("failed")).unwrap();
+
+    // This hides the bug from the one seed, as a change of the schedule can.
+    let log = fs::read_to_string(home.join("failed/nodes/n1/system.log")).unwrap();
+    let lucky = format!("lot == {}u", log.rsplit("lot ").next().unwrap().trim());
+    compile(home, &lucky);
+    run(home, "sim failed/test.toml").expect_code(INVALID).expect_words(&["not fixed: failed in 1 of"]);
+
+    compile(home, "1");
+    run(home, "sim failed/test.toml --rate 90").expect_code(UNKNOWN).expect_words(&["has changed the test"]);
+    run(home, "sim failed/test.toml").expect_code(0).expect_words(&["failed in 8 of", "before; in 0 of"]);
+
+    fs::copy(home.join("labrys-runs/latest/test.toml"), home.join("lost.toml")).unwrap();
+    compile(home, &lucky);
+    let gate = run(home, "gate lost.toml --test-count 5 --json").expect_code(INVALID).json();
+    assert_eq!(gate["summary"]["campaigns"]["lost"]["runs"], 1, "{gate}");
+}
