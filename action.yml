@@ -14,7 +14,7 @@ inputs:
     description: Name of the artifact
     default: labrys-runs
   namespaces:
-    description: Whether to allow namespaces, which `labrys check` does not need
+    description: Whether to allow namespaces. `labrys test`, `labrys sim` and `labrys gate` need them; `labrys check` does not
     default: "true"
 runs:
   using: composite

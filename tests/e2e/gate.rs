@@ -10,7 +10,7 @@ use labrys_seed::Seed;
 use serde_json::Value;
 use tokio_stream::StreamExt as _;
 
-use crate::common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, run};
+use crate::common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, root, run};
 
 /// Two campaigns that differ only in a limit, which every run exceeds.
 const GATE: &str = r#"
@@ -244,4 +244,38 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
     assert_eq!(status.code(), Some(0), "{}", fs::read_to_string(&submit_log).unwrap());
     assert!(worker.0.try_wait().unwrap().is_none() && !directory.join("escaped").exists());
+}
+
+#[requires("nats-server", "python3")]
+#[test]
+fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
+    const CAMPAIGN: &str = "system = './shop'\nworkload = 'shop/inventory.py'\ntestbed = 'sim'\nnodes = 1\nconcurrency = 1
+        rate = 40.0\ntime-limit = '1s'\nfaults = [{ at-ms = 500, duration-ms = 100, kind = 'kill', target = 'n1' }]";
+    let directory = tempfile::tempdir().unwrap();
+    let [worker, submitter] = ["worker", "another/checkout"].map(|name| {
+        let checkout = directory.path().join(name);
+        fs::create_dir_all(checkout.join("shop")).unwrap();
+        for file in ["client.py", "inventory.py", "server.py", "system.toml"] {
+            fs::copy(root().join("docs/examples/inventory").join(file), checkout.join("shop").join(file)).unwrap();
+        }
+        checkout
+    });
+    fs::write(submitter.join("kills.toml"), CAMPAIGN).unwrap();
+    let port = free_port();
+    let _server = start_nats(directory.path(), port);
+    let queue = format!("--queue nats://127.0.0.1:{port}");
+    let working = start(&worker, &format!("gate worker {queue} --out elsewhere"), &worker.join("log"));
+
+    // The server keeps its orders in memory, so the kill loses them.
+    let gate = run(&submitter, &format!("gate submit kills.toml --test-count 1 --seed 1 {queue}")).expect_code(INVALID);
+    let repeat = gate.stdout.lines().find_map(|line| line.strip_prefix("  repeat  labrys sim ")).unwrap();
+    let history = |run: &Path| fs::read_to_string(run.join("history.jsonl")).unwrap();
+    let found = history(&worker.join("elsewhere/latest"));
+    assert!(found == history(submitter.join(repeat).parent().unwrap()), "the copy differs");
+    drop(working);
+    fs::remove_dir_all(&worker).unwrap();
+
+    let mut replay = labrys(&submitter, &format!("sim {repeat}"));
+    finish(&mut replay).expect_code(INVALID).expect_words(&["Lost order"]);
+    assert!(!submitter.join("elsewhere").exists());
 }

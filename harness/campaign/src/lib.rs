@@ -7,6 +7,7 @@
 //!
 //! This crate prints nothing itself: see [`Runner::log`].
 
+pub mod archive;
 mod child;
 pub mod files;
 pub mod fix;

@@ -7,6 +7,8 @@ mod findings;
 mod queue;
 mod results;
 mod summary;
+#[cfg(feature = "queue")]
+mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -126,7 +128,7 @@ impl Gate {
         // All campaigns use the same seeds, so this interleaves them.
         runs.sort_by_key(|run| run.seed);
         log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
-        let submitted = queue::submit(server, &runs, self.budget, log, on_result);
+        let submitted = queue::submit(server, &runs, &self.out, self.budget, log, on_result);
         let results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
         if results.len() < runs.len() {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
@@ -217,8 +219,7 @@ fn prepare_directory(out: &Path) -> anyhow::Result<PathBuf> {
 pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, runner: Runner) -> anyhow::Result<()> {
     let log = runner.log;
     let execute = move |run: &QueuedRun| {
-        let result = execute_queued(run, &out, &runner);
-        with_host(result.unwrap_or_else(|error| RunResult::failed(run.seed, &error)))
+execute_queued(run, &out, &runner).unwrap_or_else(|error| RunResult::failed(run.seed, &error))
     };
     tokio::runtime::Runtime::new()?.block_on(queue::serve(server, log, execute))
 }
@@ -227,17 +228,6 @@ fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Resul
     let options = TestOptions::parse(&run.options, Path::new("the queue"))?;
     let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
     run_and_prune(&options, Seeds::repeated(run.seed, 1), None, runner).pop().context("the run has no result")
-}
-
-/// Prefixes the error and the run directory with this machine's name, as `scp` would: `HOST:PATH`.
-fn with_host(run: RunResult) -> RunResult {
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let host = host.trim();
-    RunResult {
-        run_directory: run.run_directory.map(|path| format!("{host}:{}", path.display()).into()),
-        error: run.error.map(|error| format!("{host}: {error}")),
-        ..run
-    }
 }
 
 #[cfg(test)]

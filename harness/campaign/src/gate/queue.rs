@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, bail};
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};
 use tokio_stream::StreamExt;
 
-use super::{QueuedResults, QueuedRun};
+use super::{QueuedResults, QueuedRun, transfer};
 use crate::RunResult;
 
 /// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and `labrys.GATE.rejected`.
@@ -47,6 +48,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 struct QueuedResult {
     campaign: String,
     run: RunResult,
+    /// The number under which the run's directory is [stored](transfer::send), if it is.
+    archive: Option<u64>,
 }
 
 struct Queue {
@@ -56,10 +59,11 @@ struct Queue {
 }
 
 /// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with the
-/// first result of each run.
+/// first result of each run. The directories of runs that are not valid arrive below `out`.
 pub async fn submit(
     server: &ServerAddr,
     runs: &[QueuedRun],
+    out: &Path,
     budget: Duration,
     log: fn(&str),
     on_result: impl Fn(&RunResult),
@@ -79,7 +83,7 @@ pub async fn submit(
     let all = async {
         tokio::try_join!(
             queue.store_runs(&gate, runs),
-            queue.collect(&gate, &consumer, runs, &mut results, on_result)
+            queue.collect(&gate, &consumer, runs, out, &mut results, on_result)
         )
     };
     let outcome = tokio::select! {
@@ -113,12 +117,17 @@ pub async fn serve(
         };
         let gate = gate_of(&message);
         if queue.is_awaited(gate).await {
-            let mut result = execute_with_heartbeats(&message, &run, execute.clone()).await;
+            let (result, archive) = with_heartbeats(&message, async {
+                let result = execute_in_background(&message, &run, execute.clone()).await;
+                let archive = queue.send_directory(gate, &result).await;
+                (result, archive)
+            }).await;
+            let mut result = with_host(result);
             // Shorten the error, which can quote the whole message. The server refuses a result above its size limit, and the worker
             // would retry forever.
             result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
             let line = format!("{} seed {}: {result}", run.campaign, run.seed);
-            let result = as_message(&QueuedResult { campaign: run.campaign, run: result })?;
+            let result = as_message(&QueuedResult { campaign: run.campaign, run: result, archive })?;
             let subject = format!("{STREAM}.{gate}.result");
             retry(log, || queue.store(&subject, result.clone())).await;
             log(&line);
@@ -130,6 +139,17 @@ pub async fn serve(
                 "labrys: warning: the queue did not acknowledge a finished run, so it may run again: {error}"
             ));
         }
+    }
+}
+
+/// Prefixes the error and the run directory with this machine's name, as `scp` would: `HOST:PATH`.
+fn with_host(run: RunResult) -> RunResult {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = host.trim();
+    RunResult {
+        run_directory: run.run_directory.map(|path| format!("{host}:{}", path.display()).into()),
+        error: run.error.map(|error| format!("{host}: {error}")),
+        ..run
     }
 }
 
@@ -152,8 +172,8 @@ fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> Result<Queu
     Ok(result)
 }
 
-/// Executes a run on another thread, and sends heartbeats until it finishes.
-async fn execute_with_heartbeats(
+/// Executes a run on another thread.
+async fn execute_in_background(
     message: &Message,
     run: &QueuedRun,
     execute: impl Fn(&QueuedRun) -> RunResult + Send + 'static,
@@ -165,13 +185,17 @@ async fn execute_with_heartbeats(
             &anyhow!("{MAX_DELIVERIES} workers started this run, and none finished it"),
         );
     }
-    let mut running = tokio::task::spawn_blocking(move || execute(&run));
+    let outcome = tokio::task::spawn_blocking(move || execute(&run)).await;
+    outcome.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into()))
+}
+
+/// Sends heartbeats for `message` until `work` is done.
+async fn with_heartbeats<T>(message: &Message, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
     let mut heartbeats = interval(HEARTBEAT_TIMEOUT / 4);
     loop {
         tokio::select! {
-            outcome = &mut running => {
-                return outcome.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into()));
-            }
+            outcome = &mut work => return outcome,
             _ = heartbeats.tick() => {
                 // A lost heartbeat is harmless, because the next one follows soon.
                 let _ = message.ack_with(AckKind::Progress).await;
@@ -255,6 +279,7 @@ impl Queue {
         gate: &str,
         consumer: &PullConsumer,
         runs: &[QueuedRun],
+        out: &Path,
         results: &mut QueuedResults,
         on_result: impl Fn(&RunResult),
     ) -> anyhow::Result<()> {
@@ -273,7 +298,7 @@ impl Queue {
                     );
                 }
             };
-            let QueuedResult { campaign, run } = match parse_result(&message.payload, &expected) {
+            let QueuedResult { campaign, run, archive } = match parse_result(&message.payload, &expected) {
                 Ok(result) => result,
                 Err(problem) => {
                     self.reject(&message, &problem).await;
@@ -281,16 +306,37 @@ impl Queue {
                 }
             };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
-            let known = results.entry((campaign, run.seed)).or_insert_with(|| {
-                on_result(&run);
-                run.clone()
-            });
-            // If a run has two results, the worse one counts.
-            if run.validity > known.validity {
-                *known = run;
+            let key = (campaign, run.seed);
+            match results.get(&key) {
+                None => on_result(&run),
+                // If a run has two results, the worse one counts.
+                Some(known) if run.validity > known.validity => {}
+                Some(_) => continue,
+            }
+            // The result counts even if the budget ends during the transfer.
+            results.insert(key.clone(), run.clone());
+            let Some(number) = archive else { continue };
+            let packed = transfer::fetch(&self.server, gate, number).await;
+            match packed.and_then(|packed| transfer::unpack(&packed, out, &key.0, run.seed)) {
+                Ok(directory) => { results.insert(key, RunResult { run_directory: Some(directory), ..run }); }
+                Err(error) => self.warn_of_transfer(&run, &error),
             }
         }
         Ok(())
+    }
+
+    /// Stores the directory of `run`, if it has one, and returns the number of its archive.
+    async fn send_directory(&self, gate: &str, run: &RunResult) -> Option<u64> {
+        let directory = run.run_directory.clone()?;
+        // The server may be restarting.
+        retry(self.log, || self.server.query_account()).await;
+        let sent = transfer::send(&self.server, gate, directory).await;
+        sent.inspect_err(|error| self.warn_of_transfer(run, error)).ok()
+    }
+
+    fn warn_of_transfer(&self, run: &RunResult, error: &anyhow::Error) {
+        let why = text::line(format!("{error:#}"));
+        (self.log)(&format!("labrys: warning: the directory of seed {} stays on the worker: {why}", run.seed));
     }
 
     /// Returns whether a submitter is waiting for the results of this gate.

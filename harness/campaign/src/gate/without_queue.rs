@@ -25,6 +25,7 @@ impl FromStr for ServerAddr {
 pub async fn submit(
     _server: &ServerAddr,
     _runs: &[QueuedRun],
+    _out: &std::path::Path,
     _budget: Duration,
     _log: fn(&str),
     _on_result: impl Fn(&RunResult),

@@ -1,13 +1,9 @@
 //! The responses that the server generates from run directories.
 
-use std::io::{self, Read, Write};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use labrys_checker::Budget;
 use labrys_checker::is_path;
 use labrys_checker::verdict::Verdict;
@@ -17,7 +13,6 @@ use labrys_harness::verdict::check_run;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::runs::{self as render, Links};
 use labrys_reports::{Inputs, RunDescription};
-use walkdir::WalkDir;
 
 use super::Root;
 use super::response::{self, HttpError};
@@ -43,28 +38,8 @@ pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let directory = open(root, path)?;
     let name = runs::title(directory.path()).replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let disposition = [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
-    let body = response::stream("application/gzip", move |out| write_archive(directory.path(), &name, out));
+    let body = response::stream("application/gzip", move |out| crate::archive::write(directory.path(), &name, |_| true, out));
     Ok((disposition, body).into_response())
-}
-
-/// Writes the regular files below `directory` as a compressed archive, in a folder called `name`.
-fn write_archive(directory: &Path, name: &str, out: &mut dyn Write) -> io::Result<()> {
-    let mut archive = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
-    let entries = WalkDir::new(directory).sort_by_file_name().into_iter().flatten();
-    for entry in entries.filter(|entry| entry.file_type().is_file()) {
-        let file = match std::fs::File::open(entry.path()) {
-            // A run in progress deletes files.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            file => file?,
-        };
-        let (mut header, metadata) = (tar::Header::new_gnu(), file.metadata()?);
-        header.set_metadata(&metadata);
-        // Pad or truncate the contents to the size in the header, in case the file changes while it is read.
-        let contents = file.chain(io::repeat(0)).take(metadata.len());
-        let relative = entry.path().strip_prefix(directory).unwrap_or(entry.path());
-        archive.append_data(&mut header, Path::new(name).join(relative), contents)?;
-    }
-    archive.into_inner()?.finish().map(drop)
 }
 
 /// Opens a run directory. Refuses it if its configuration, history or verdict exists but is not a regular file below the root.
