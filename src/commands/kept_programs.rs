@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use labrys_harness::run_directory::RunDirectory;
@@ -11,6 +12,17 @@ use walkdir::WalkDir;
 
 /// The most that the copies of one run take together.
 const MOST_BYTES: u64 = 32 << 20;
+
+/// The extensions of programs that need not be executable.
+const CODE: [&str; 15] = ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pl", "php", "sh", "jar", "class", "beam", "so"];
+
+/// Returns whether a file is a program. Others that a run has read, such as `.env` or a key, may hold secrets that nobody has declared.
+fn is_code(file: &Path) -> bool {
+    let mut start = [0; 4];
+    let is_read = fs::File::open(file).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+    let has_extension = file.extension().is_some_and(|extension| CODE.iter().any(|code| extension == *code));
+    is_read && (has_extension || start == *b"\x7fELF" || start.starts_with(b"#!"))
+}
 
 /// Returns the directories whose programs are kept, each with its place below `kept`.
 fn places(system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
@@ -24,7 +36,7 @@ pub fn keep(programs: &BTreeSet<PathBuf>, system: &System, run: &RunDirectory) -
     let (places, labrys) = (places(system, &run.programs()), std::env::current_exe()?);
     let description = system.directory.join("system.toml").canonicalize().ok();
     let sized = |program: &PathBuf| Some((fs::metadata(program).ok()?.len(), program.clone()));
-    let others = programs.iter().chain(&description).filter(|program| **program != labrys);
+    let others = programs.iter().filter(|program| **program != labrys && is_code(program)).chain(&description);
     let smallest_first: BTreeSet<(u64, PathBuf)> = others.filter_map(sized).collect();
     let mut left_bytes = MOST_BYTES;
     for (bytes, program) in smallest_first {
