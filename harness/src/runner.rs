@@ -415,6 +415,7 @@ impl ActiveRun {
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
+            .noting(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
             .within(OutageBudget::of(config))
             .asking(is_supervised.then_some(kept_faults));
         let skipped_faults = steps.skipped_faults();

@@ -67,6 +67,24 @@ fn simulator_commands_hide_and_reject_options_for_real_nodes() {
     }
 }
 
+#[test]
+fn listing_the_faults_of_a_run_gives_the_same_run() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let history = |faults: &str| {
+        let options = "--seed 3 --swarm false --nodes 3 --concurrency 2 --rate 40 --time-limit 2s --out runs";
+        run(directory, &format!("sim {options} --require-effect none {faults}")).expect_code(0);
+        // One event says how the faults were asked for.
+        let history = latest(directory, "history.jsonl");
+        Vec::from_iter(history.lines().filter(|line| !line.contains(r#""f":"planned""#)).map(str::to_owned))
+    };
+    let planned = history("--nemesis partition:one,kill:leader --nemesis-interval 300ms");
+    assert!(injected(directory).len() > 2);
+    let listed = history("--faults runs/latest/schedule.jsonl");
+    assert_eq!(planned.iter().zip(&listed).find(|(planned, listed)| planned != listed), None);
+    assert_eq!(planned.len(), listed.len());
+}
+
 /// Returns the faults that the latest run recorded.
 fn injected(directory: &Path) -> Vec<Value> {
     let text = latest(directory, "schedule.jsonl");

@@ -20,6 +20,7 @@ use labrys_workloads::Op;
 use labrys_workloads::generator::Threads;
 use serde::{Deserialize, Serialize};
 
+use super::due::DueTimes;
 use super::generator::{Action, operation, step_of};
 use super::io_points::IoPoints;
 use super::link::EXIT_TIMEOUT;
@@ -116,6 +117,7 @@ pub struct FaultDriver {
     leaders: Leaders,
     io_points: Option<Arc<IoPoints>>,
     clock: Arc<dyn Clock>,
+    pub(crate) due_times: DueTimes,
     /// Descriptions of the active faults, by ID.
     active: Arc<Mutex<BTreeMap<u64, String>>>,
 }
@@ -150,6 +152,7 @@ impl FaultDriver {
             view: Arc::new(view),
             leaders,
             io_points: None,
+due_times: DueTimes::default(),
             clock,
             active: Arc::default(),
         })
@@ -228,6 +231,7 @@ impl FaultDriver {
             resolved: resolved.clone(),
             applied_at_ms,
             undone_at_ms: None,
+due_ms: None,
             took_effect: report.evidence.took_effect,
             evidence: report.evidence,
             errors: response.as_ref().err().map(ToString::to_string).into_iter().collect(),
@@ -265,6 +269,7 @@ impl FaultDriver {
         end: Result<Option<&FaultReport>, String>,
     ) -> Result<()> {
         let Some(mut injected) = state.injected.remove(&id) else { return Ok(()) };
+        injected.due_ms = self.due_times.of(id);
         match end {
             Ok(report) => {
                 injected.undone_at_ms = Some(self.now_ms());

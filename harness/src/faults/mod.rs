@@ -6,6 +6,7 @@
 
 mod budget;
 mod driver;
+mod due;
 mod generator;
 mod io_points;
 mod kept;

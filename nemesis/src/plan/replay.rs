@@ -99,23 +99,23 @@ impl FaultList {
         Ok(file.faults)
     }
 
-    /// Converts recorded faults, with their actual times and nodes. Skips those that were never applied. Those that had no effect are
-    /// optional.
-    fn from_record(faults: Vec<InjectedFault>) -> FaultList {
+    /// Converts recorded faults, with the nodes that they hit and the times at which they were due. Skips those that were never
+    /// applied. Those that had no effect are optional.
+    fn from_record(mut faults: Vec<InjectedFault>) -> FaultList {
+// `schedule.jsonl` is ordered by end time, but a list numbers its faults by position.
+faults.sort_by_key(|fault| fault.id);
         let timed = faults.into_iter().filter_map(|fault| {
-            let at_ms = fault.applied_at_ms?;
+            let applied_ms = fault.applied_at_ms?;
             let planned_ms = fault.planned.as_ref().map_or(1, |planned| planned.duration_ms);
-            let duration_ms =
-                fault.undone_at_ms.map_or(planned_ms, |undone_ms| undone_ms.saturating_sub(at_ms));
+            let undone_ms = fault.undone_at_ms.unwrap_or(applied_ms.saturating_add(planned_ms));
+            let (at_ms, end_ms) = fault.due_ms.unwrap_or((applied_ms, undone_ms));
+            let duration_ms = end_ms.saturating_sub(at_ms);
             Some(TimedFault {
                 optional: !fault.took_effect,
                 ..TimedFault::at(at_ms, duration_ms, fault.resolved.into())
             })
         });
-        // `schedule.jsonl` is ordered by end time, so sort by start time.
-        let mut timed: Vec<TimedFault> = timed.collect();
-        timed.sort_by_key(|timed| timed.at_ms);
-        FaultList(timed)
+FaultList(timed.collect())
     }
 
     /// Returns a message for the first invalid fault, with its position and field.
@@ -286,6 +286,7 @@ drift-percent = -50
         let injected = |applied_at_ms| InjectedFault {
             id: 3,
             planned: None,
+due_ms: None,
             resolved: Fault::Kill { target: vec!["n1".to_owned()] },
             applied_at_ms,
             undone_at_ms: Some(907),

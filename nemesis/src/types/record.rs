@@ -23,6 +23,9 @@ pub struct InjectedFault {
     pub planned: Option<Scheduled>,
     /// The fault, with its target resolved to nodes or links.
     pub resolved: Fault<Nodes>,
+    /// When its first step and its last were due, in milliseconds since the start of the run. The steps themselves take time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due_ms: Option<(u64, u64)>,
     /// When it was verified to be applied, in milliseconds since the start of the run; `None` if never.
     pub applied_at_ms: Option<u64>,
     /// When it was verified to be undone; `None` if never.
@@ -74,6 +77,7 @@ mod tests {
         InjectedFault {
             id,
             planned: None,
+due_ms: None,
             resolved: Fault::Kill { target: vec!["n1".to_owned()] },
             applied_at_ms: Some(1_000),
             undone_at_ms: None,

@@ -15,6 +15,7 @@ use labrys_workloads::generator::{
 };
 
 use super::budget::OutageBudget;
+use super::due::DueTimes;
 use crate::system::ClusterSignals;
 
 /// The effect of a nemesis operation on its fault.
@@ -67,6 +68,7 @@ pub struct PlannedFaults {
     signals: Signals,
     tally: Arc<Mutex<Tally>>,
     skipped_faults: SkippedFaults,
+    due_times: DueTimes,
     checks_at_ns: u64,
     ends_ns: u64,
     /// The time of the last planned step, if spacing is preserved.
@@ -168,6 +170,7 @@ impl PlannedFaults {
             signals,
             tally: Arc::default(),
             skipped_faults: SkippedFaults(Arc::new(Mutex::new(skipped_faults))),
+due_times: DueTimes::default(),
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
             last_step_ns: None,
@@ -193,9 +196,16 @@ impl PlannedFaults {
     fn postpone(&mut self, now_ns: u64) {
         let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
         let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else { return };
+        // A list of faults has whole milliseconds.
+        let by_ns = by_ns - by_ns % NANOSECONDS_PER_MILLISECOND;
         for (at_ns, _) in self.steps.iter_mut().take_while(|(at_ns, _)| *at_ns < last_ns) {
             *at_ns = at_ns.saturating_add(by_ns).min(last_ns);
         }
+    }
+
+    /// Sets where to note when each step was due.
+    pub(crate) fn noting(self, due_times: DueTimes) -> PlannedFaults {
+        PlannedFaults { due_times, ..self }
     }
 
     /// Sets the outage budget. While it is spent, active faults are undone early and due faults are skipped.
@@ -253,7 +263,8 @@ impl PlannedFaults {
             return Some(asks_at_ns);
         }
         let Some(kept) = ask() else {
-            let next_ns = now_ns.saturating_add(POLL_INTERVAL_NS);
+            // These times include those of the budget, so a run wakes equally often with a plan and with a list.
+            let next_ns = (now_ns + 1).next_multiple_of(POLL_INTERVAL_NS);
             self.asks = Some((ask, next_ns));
             return Some(next_ns);
         };
@@ -490,7 +501,8 @@ impl Generator for PlannedFaults {
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let step = self.next_step(context).and_then(|position| self.steps.remove(position));
-        let (_, op) = step.expect("take follows a successful peek");
+        let (due_ns, op) = step.expect("take follows a successful peek");
+self.due_times.note(&op.value, due_ns / NANOSECONDS_PER_MILLISECOND);
         let thread =
             durations::free_nemeses(context).next().expect("a step is chosen only if a thread is free");
         self.begun += 1;
