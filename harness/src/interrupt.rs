@@ -62,11 +62,13 @@ pub fn received() -> Option<Interrupted> {
 
 /// Waits until this process has received a signal.
 pub async fn wait() -> Interrupted {
+    // Under the supervisor every poll costs real time, while waiting costs none.
+    let interval = if labrys_simulator::control::is_inside() { 10 * POLL_INTERVAL } else { POLL_INTERVAL };
     loop {
         if let Some(interrupted) = received() {
             return interrupted;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(interval).await;
     }
 }
 

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
-use super::{ContainerOptions, LogPatterns, Role};
+use super::{Question, ContainerOptions, LogPatterns, Role};
 use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
@@ -86,12 +86,12 @@ pub struct Description {
     /// Whether each node is prepared and started only after the previous one is up.
     #[serde(default)]
     pub one_by_one: bool,
-    /// Command on each node that succeeds when the node is ready for clients. Without it, a node is ready once a client can read through
+    /// A command, or requests, that succeed when a node is ready for clients. Without this, a node is ready once a client can read through
     /// it.
-    pub ready: Option<Vec<String>>,
-    /// Command that succeeds only on the leader. Without it, faults can target the leader only if the protocol reports
+    pub ready: Option<Question>,
+    /// A command, or requests, that succeed only on the leader. Without this, faults can target the leader only if the protocol reports
     /// one.
-    pub leads: Option<Vec<String>>,
+    pub leads: Option<Question>,
     /// Command that prints a node's own copy of the data, or a digest of it, without asking other nodes. At the end of a run, all
     /// nodes of a group must come to print the same.
     pub digest: Option<Vec<String>>,
@@ -467,9 +467,10 @@ impl Description {
         of_container.try_for_each(|word| check_variables("container", word, &known))?;
         self.start.iter().try_for_each(|word| check_variables("start", word, &known))?;
         self.host_names.iter().try_for_each(|name| check_variables("host-names", name, &known))?;
+        self.check_requests(&known)?;
         let lines = [
-            ("ready", self.ready.as_ref()),
-            ("leads", self.leads.as_ref()),
+            ("ready", self.ready.as_ref().and_then(Question::command)),
+            ("leads", self.leads.as_ref().and_then(Question::command)),
             ("digest", self.digest.as_ref()),
             ("other-client", self.other_client.as_ref()),
         ];
@@ -491,6 +492,22 @@ impl Description {
         let known: BTreeSet<String> =
             known.into_iter().chain(OPERATION_VARIABLES.map(str::to_owned)).collect();
         strings_in(settings).into_iter().try_for_each(|text| check_variables("client", text, &known))
+    }
+
+    fn check_requests(&self, known: &BTreeSet<String>) -> Result<(), String> {
+        for (field, question) in [("ready", &self.ready), ("leads", &self.leads)] {
+            let Some(Question::Requests(requests)) = question else { continue };
+            for request in requests {
+                check_variables(field, &request.send, known)?;
+                regex::bytes::Regex::new(&request.expect).map_err(|error| format!("`{field}`: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the commands among `ready`, `leads` and `digest`.
+    pub(super) fn asking_commands(&self) -> impl Iterator<Item = &Vec<String>> {
+        self.ready.iter().chain(&self.leads).filter_map(Question::command).chain(&self.digest)
     }
 
     /// Returns the failover time under these options (`NAME=VALUE`), or `None` if the description does not state one.
@@ -523,9 +540,7 @@ impl Description {
     }
 
     fn uses_own_files(&self) -> bool {
-        let single = [Some(&self.start), self.ready.as_ref(), self.leads.as_ref(), self.digest.as_ref()]
-            .into_iter()
-            .flatten();
+let single = self.asking_commands().chain([&self.start]);
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.clock_arguments.iter().flatten();
         let mut words =

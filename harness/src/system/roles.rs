@@ -9,7 +9,7 @@ use labrys_nemesis::{Group, is_reserved};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{ContainerOptions, Description};
+use super::{Question, ContainerOptions, Description};
 
 /// A kind of node. A missing field inherits its value from the top level of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -41,9 +41,9 @@ pub struct Role {
     /// Replaces [`Description::port`] for this role. A role without clients needs none.
     pub port: Option<u16>,
     /// Replaces [`Description::ready`] for this role.
-    pub ready: Option<Vec<String>>,
+    pub ready: Option<Question>,
     /// Replaces [`Description::leads`] for this role.
-    pub leads: Option<Vec<String>>,
+    pub leads: Option<Question>,
     /// Replaces [`Description::digest`] for this role.
     pub digest: Option<Vec<String>>,
     /// Replaces [`Description::prepare`] for this role.

@@ -80,6 +80,10 @@ impl Follower {
         Follower { patterns, commands, position: None, signals: BTreeMap::new() }
     }
 
+    pub fn has_commands(&self) -> bool {
+        !self.commands.is_empty()
+    }
+
     /// Reads the new log lines and runs each state's command once. Blocks. Returns the states, and the number of lines in the log. A log
     /// that cannot be read is tried again at the next poll.
     pub fn poll(&mut self, host: &dyn Host, log_file: &Path) -> (BTreeMap<String, StateSignal>, u64) {

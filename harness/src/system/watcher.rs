@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use labrys_host::ProcessIdentity;
 use labrys_testbed::process::lock;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use super::offset::ClockOffset;
 use super::processes::last_lines;
@@ -140,12 +140,13 @@ impl Watcher {
         self.tasks.spawn(async move {
             loop {
                 let (began, processes) = (Instant::now(), Arc::clone(&processes));
+                let is_instant = processes.nodes[node].host.is_supervised() && !follower.has_commands();
                 let poll = move || {
                     let process = &processes.nodes[node];
                     (follower.poll(process.host.as_ref(), &process.spec.log_file), follower)
                 };
                 // An error means that the runtime is shutting down.
-                let Ok((result, returned)) = tokio::task::spawn_blocking(poll).await else { return };
+                let Ok((result, returned)) = run_poll(is_instant, poll).await else { return };
                 follower = returned;
                 lock(&shared.followed)[node].update(result, began);
                 // Sleep longer after a slow poll, such as one of a remote machine, so that polling takes at most a fifth of the time.
@@ -186,6 +187,12 @@ impl Watcher {
     pub(super) fn primaries(&self, names: &[String]) -> Vec<String> {
         primaries_among(&lock(&self.shared.views), names, Instant::now())
     }
+}
+
+/// Runs `poll` on another thread, unless it `is_instant`. Under the supervisor, reading files takes no time, and handing them to a thread
+/// takes more calls than reading them.
+async fn run_poll<T: Send + 'static>(is_instant: bool, poll: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+    if is_instant { Ok(poll()) } else { tokio::task::spawn_blocking(poll).await }
 }
 
 /// Computes trigger signals from the nodes that responded to their last poll. If a follower's log ends before the leader's log begins,
@@ -256,7 +263,7 @@ impl Watch {
             let node = self.node;
             // Read the assertions on every poll, so that a violation gets its place on the timeline.
             let poll = move || Ok((exits_with_log(&processes, node)?, processes.assertions(node)?));
-            let found = tokio::task::spawn_blocking(poll).await;
+            let found = run_poll(self.processes.nodes[node].host.is_supervised(), poll).await;
             match found {
                 Ok(Ok((exits, assertions))) => {
                     self.shared.record_exits(self.node, exits);

@@ -1,16 +1,17 @@
 //! Runs the commands of a system description.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use async_trait::async_trait;
 use labrys_host::{Host, HostError};
 
 use super::Cluster;
 use super::health::CHECK_TIMEOUT;
-use crate::system::{NodeStatus, StatusSource};
+use crate::system::{NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy};
 
 /// Timeout for the commands that prepare a node.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -40,6 +41,19 @@ impl Cluster {
             words: variables.fill_line(line),
             directory: variables.fill("{system}"),
             programs: if directories.is_empty() { directories } else { directories + ":" },
+        }
+    }
+
+    /// Expands a question for `node`.
+    pub(super) fn asker(&self, node: usize, question: &Question) -> Asker {
+        let fill = |request: &Request| Request { send: self.variables[node].fill(&request.send), ..request.clone() };
+        match question {
+            Question::Command(line) => Asker::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line)),
+            Question::Requests(requests) => Asker::Requests {
+                address: self.addresses[node].clone(),
+                from: self.observer_address,
+                requests: requests.iter().map(fill).collect(),
+            },
         }
     }
 
@@ -86,9 +100,40 @@ pub(super) fn is_missing(error: &HostError) -> bool {
     MISSING.iter().any(|words| detail.contains(words))
 }
 
-pub(super) struct LeadsCommand {
-    pub host: Arc<dyn Host>,
-    pub line: CommandLine,
+/// A [`Question`], expanded for one node.
+#[derive(Clone)]
+pub(super) enum Asker {
+    Command(Arc<dyn Host>, CommandLine),
+    Requests { address: String, from: Option<IpAddr>, requests: Vec<Request> },
+}
+
+impl Asker {
+    /// Returns the answer. Fails if the program of a command is missing.
+    pub async fn ask(self, within: Duration) -> Result<Readiness> {
+        match self {
+            Asker::Command(host, line) => match tokio::task::spawn_blocking(move || line.run(host.as_ref(), within)).await? {
+                Err(error) if is_missing(&error) => {
+                    Err(Unhealthy(format!("{error}. Change this command in the description")).into())
+                }
+                outcome => Ok(outcome.map_err(|error| error.to_string())),
+            },
+            Asker::Requests { address, from, requests } => {
+                for request in requests {
+                    let outcome = tokio::time::timeout(within, request.perform(&address, from)).await;
+                    if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("no reply"))) {
+                        let sent = request.send.lines().next().unwrap_or_default();
+                        return Ok(Err(format!("the node at {address} was asked `{sent}`: {error}")));
+                    }
+                }
+                Ok(Ok(()))
+            }
+        }
+    }
+}
+
+/// The status of a node according to `leads`.
+pub(super) struct Leads {
+    pub asker: Asker,
     pub last: Option<(Instant, NodeStatus)>,
     /// The duration of its fastest run so far, which tells a slow command from one that hangs.
     pub fastest: Option<Duration>,
@@ -100,19 +145,17 @@ const CACHE_TTL: Duration = Duration::from_millis(500);
 const FIRST_LEADS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait]
-impl StatusSource for LeadsCommand {
+impl StatusSource for Leads {
     async fn status(&mut self, _digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
         if let Some((at, status)) = &self.last
             && at.elapsed() < CACHE_TTL
         {
             return Ok(status.clone());
         }
-        let (host, line) = (Arc::clone(&self.host), self.line.clone());
         // On a busy machine, a script's interpreter may not even start within the protocol timeout.
         let patience = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
         let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(patience), Instant::now());
-        let run = move || line.run(host.as_ref(), limit).is_ok();
-        let leads = tokio::task::spawn_blocking(run).await.map_err(|error| error.to_string())?;
+let leads = matches!(self.asker.clone().ask(limit).await, Ok(Ok(())));
         self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
         // A leader that is paused has not stepped down.
         if !leads && began.elapsed() >= limit && self.last.as_ref().is_some_and(|(_, last)| last.leads()) {
@@ -139,15 +182,16 @@ mod tests {
     async fn a_leader_that_hangs_has_not_stepped_down() {
         let root = tempfile::tempdir().expect("a directory");
         let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
-        let line = |script: &str| {
+let host = Arc::new(host);
+        let asker = |script: &str| {
             let words = ["sh", "-c", script].map(str::to_owned).into();
-            CommandLine { words, directory: "/".to_owned(), programs: String::new() }
+            Asker::Command(host.clone(), CommandLine { words, directory: "/".to_owned(), programs: String::new() })
         };
         let leader = NodeStatus { member: 1, leader: Some(1), ..NodeStatus::default() };
         let (last, fastest) = (Some((Instant::now() - CACHE_TTL, leader)), Some(Duration::ZERO));
-        let mut source = LeadsCommand { host: Arc::new(host), line: line("exec sleep 999"), last, fastest };
+        let mut source = Leads { asker: asker("exec sleep 999"), last, fastest };
         assert!(source.status(None, Duration::ZERO).await.is_err());
-        source.line = line("exit 1");
+        source.asker = asker("exit 1");
         assert!(!source.status(None, Duration::from_secs(60)).await.expect("an answer").leads());
     }
 

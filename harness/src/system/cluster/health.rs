@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,12 +10,12 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::Cluster;
-use super::commands::{CommandLine, LeadsCommand, is_missing};
+use super::commands::Leads;
 use crate::system::oracles::Circumstances;
 use crate::system::roles::Member;
 use crate::system::states::{self, Follower, StateSignal};
 use crate::system::watcher::{self, Watcher};
-use crate::system::{NodeStatus, Observation, Processes, StatusSource, Unhealthy, agreement};
+use crate::system::{NodeStatus, Observation, Processes, StatusSource, agreement};
 
 /// Least timeout for a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -223,7 +222,7 @@ impl Cluster {
     pub(crate) async fn is_up(&self, node: usize, timeout: Duration) -> Result<Readiness> {
         self.ensure_not_crashed().await?;
         match &self.members[node].description.ready {
-            Some(ready) => self.succeeds(node..node + 1, ready, timeout).await,
+            Some(ready) => self.asker(node, ready).ask(timeout).await,
             None => self.accepts_connections(node..node + 1).await,
         }
     }
@@ -261,7 +260,7 @@ impl Cluster {
             let Some(leads) = description.leads.as_ref() else { continue };
             let mut leaders = Vec::new();
             for &(node, _) in group {
-                if self.succeeds(node..node + 1, leads, timeout).await?.is_ok() {
+                if self.asker(node, leads).ask(timeout).await?.is_ok() {
                     leaders.push(names[node].as_str());
                 }
             }
@@ -278,24 +277,6 @@ impl Cluster {
             }
         }
         Ok(Ok(()))
-    }
-
-    /// Checks that a command succeeds on each of `nodes`. Fails if its program is missing.
-    async fn succeeds(&self, nodes: Range<usize>, line: &[String], timeout: Duration) -> Result<Readiness> {
-        let lines: Vec<(usize, CommandLine)> = nodes.map(|node| (node, self.line(node, line))).collect();
-        self.blocking(move |processes| {
-            let run = |(node, line): &(usize, CommandLine)| {
-                line.run(processes.nodes[*node].host.as_ref(), timeout).err()
-            };
-            match lines.iter().find_map(run) {
-                None => Ok(Ok(())),
-                Some(error) if is_missing(&error) => {
-                    Err(Unhealthy(format!("{error}. Change this command in the description")).into())
-                }
-                Some(error) => Ok(Err(error.to_string())),
-            }
-        })
-        .await
     }
 
     fn with_watcher<T>(&self, ask: impl FnOnce(&Watcher) -> T) -> T {
@@ -318,9 +299,8 @@ impl Cluster {
     /// Returns the node's status source, if it has one.
     fn source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         self.protocol_source(node).or_else(|| {
-            let line = self.line(node, self.members[node].description.leads.as_ref()?);
-            let host = Arc::clone(&self.processes.nodes[node].host);
-            Some(Box::new(LeadsCommand { host, line, last: None, fastest: None }))
+            let asker = self.asker(node, self.members[node].description.leads.as_ref()?);
+            Some(Box::new(Leads { asker, last: None, fastest: None }))
         })
     }
 
