@@ -5,13 +5,13 @@ use std::path::Path;
 use labrys_campaign::configure;
 use labrys_campaign::files::write_file;
 use labrys_campaign::fix::{Before, Conclusion, Variations};
+use labrys_campaign::shrink::Shrunk;
 use labrys_checker::failure::Failure as Violation;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::system::System;
 use labrys_reports::cause::Rate;
-use labrys_campaign::shrink::Shrunk;
 
 use super::supervised;
 use crate::exit::Failure;

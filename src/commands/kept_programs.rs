@@ -14,7 +14,8 @@ use walkdir::WalkDir;
 const MOST_BYTES: u64 = 32 << 20;
 
 /// The extensions of programs that need not be executable.
-const CODE: [&str; 15] = ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pl", "php", "sh", "jar", "class", "beam", "so"];
+const CODE: [&str; 15] =
+    ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pl", "php", "sh", "jar", "class", "beam", "so"];
 
 /// Returns whether a file is a program. Others that a run has read, such as `.env` or a key, may hold secrets that nobody has declared.
 fn is_code(file: &Path) -> bool {
@@ -27,7 +28,8 @@ fn is_code(file: &Path) -> bool {
 /// Returns the directories whose programs are kept, each with its place below `kept`.
 fn places(system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
     let named = [(system.directory.as_path(), "system"), (Path::new("."), "working-directory")];
-    let found = named.into_iter().filter_map(|(path, name)| Some((path.canonicalize().ok()?, kept.join(name))));
+    let found =
+        named.into_iter().filter_map(|(path, name)| Some((path.canonicalize().ok()?, kept.join(name))));
     found.filter(|(directory, _)| directory != Path::new("/")).collect()
 }
 
@@ -36,7 +38,8 @@ pub fn keep(programs: &BTreeSet<PathBuf>, system: &System, run: &RunDirectory) -
     let (places, labrys) = (places(system, &run.programs()), std::env::current_exe()?);
     let description = system.directory.join("system.toml").canonicalize().ok();
     let sized = |program: &PathBuf| Some((fs::metadata(program).ok()?.len(), program.clone()));
-    let others = programs.iter().filter(|program| **program != labrys && is_code(program)).chain(&description);
+    let others =
+        programs.iter().filter(|program| **program != labrys && is_code(program)).chain(&description);
     let smallest_first: BTreeSet<(u64, PathBuf)> = others.filter_map(sized).collect();
     let mut left_bytes = MOST_BYTES;
     for (bytes, program) in smallest_first {

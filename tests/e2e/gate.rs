@@ -256,7 +256,8 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
         let checkout = directory.path().join(name);
         fs::create_dir_all(checkout.join("shop")).unwrap();
         for file in ["client.py", "inventory.py", "server.py", "system.toml"] {
-            fs::copy(root().join("docs/examples/inventory").join(file), checkout.join("shop").join(file)).unwrap();
+            fs::copy(root().join("docs/examples/inventory").join(file), checkout.join("shop").join(file))
+                .unwrap();
         }
         checkout
     });
@@ -267,7 +268,8 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
     let working = start(&worker, &format!("gate worker {queue} --out elsewhere"), &worker.join("log"));
 
     // The server keeps its orders in memory, so the kill loses them.
-    let gate = run(&submitter, &format!("gate submit kills.toml --test-count 1 --seed 1 {queue}")).expect_code(INVALID);
+    let gate = run(&submitter, &format!("gate submit kills.toml --test-count 1 --seed 1 --budget 3m {queue}"))
+        .expect_code(INVALID);
     let repeat = gate.stdout.lines().find_map(|line| line.strip_prefix("  repeat  labrys sim ")).unwrap();
     let history = |run: &Path| fs::read_to_string(run.join("history.jsonl")).unwrap();
     let found = history(&worker.join("elsewhere/latest"));

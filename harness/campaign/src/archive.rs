@@ -16,7 +16,12 @@ use walkdir::{DirEntry, WalkDir};
 const ENTRY_BYTES: u64 = 4096;
 
 /// Writes the regular files below `directory` as a compressed archive, in a folder called `name`.
-pub(crate) fn write(directory: &Path, name: &str, is_wanted: impl FnMut(&DirEntry) -> bool, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(
+    directory: &Path,
+    name: &str,
+    is_wanted: impl FnMut(&DirEntry) -> bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let entries = WalkDir::new(directory).sort_by_file_name().into_iter().filter_entry(is_wanted).flatten();
     for entry in entries.filter(|entry| entry.file_type().is_file()) {
@@ -55,8 +60,10 @@ impl Extractor<'_> {
             let (kind, name) = (entry.header().entry_type(), entry.path()?.into_owned());
             if kind.is_file() || kind.is_gnu_sparse() {
                 let is_executable = entry.header().mode().is_ok_and(|mode| mode & 0o100 != 0);
-let path = self.write(&name, entry)?;
-if is_executable { std::fs::set_permissions(path, Permissions::from_mode(0o755))?; }
+                let path = self.write(&name, entry)?;
+                if is_executable {
+                    std::fs::set_permissions(path, Permissions::from_mode(0o755))?;
+                }
             }
         }
         Ok(())

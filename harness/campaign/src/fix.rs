@@ -129,7 +129,8 @@ impl<'a> Variations<'a> {
         if self.worst.as_ref().is_some_and(|(_, result)| result.is(Validity::Invalid)) {
             return Ok(());
         }
-        let (same, listed) = (lenient(self.config.clone()), lenient(with_faults_of(self.config, self.replay)?));
+        let (same, listed) =
+            (lenient(self.config.clone()), lenient(with_faults_of(self.config, self.replay)?));
         let variation = |number: u64| {
             if number.is_multiple_of(PERIOD) {
                 TestConfig { variation: same.variation.wrapping_add(number as u32 + 1), ..same.clone() }
@@ -192,7 +193,11 @@ impl<'a> Variations<'a> {
 
     fn run(&self, config: &TestConfig, experiment: &Experiment) -> Result<RunResult> {
         let out = tempfile::tempdir_in(self.replay.path())?;
-        child::run(self.runner, &TestConfig { out: out.path().to_owned(), ..config.clone() }, Some(experiment))
+        child::run(
+            self.runner,
+            &TestConfig { out: out.path().to_owned(), ..config.clone() },
+            Some(experiment),
+        )
     }
 
     fn conclusion(&self) -> Conclusion {

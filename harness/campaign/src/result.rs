@@ -54,8 +54,10 @@ pub struct RunResult {
 impl RunResult {
     /// Returns the result of a run that has a verdict.
     pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
-        let decides =
-            |check: &&CheckVerdict| check.validity == verdict.validity && (check.validity != Validity::Valid || check.checker == crate::fix::CHECKER);
+        let decides = |check: &&CheckVerdict| {
+            check.validity == verdict.validity
+                && (check.validity != Validity::Valid || check.checker == crate::fix::CHECKER)
+        };
         let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
         let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
         RunResult {
@@ -96,7 +98,7 @@ impl fmt::Display for RunResult {
             (Some(error), _) => write!(formatter, "failed: {error}"),
             (None, None) => formatter.write_str("no verdict"),
             (None, Some(Validity::Valid)) if self.reason.is_empty() => formatter.write_str("valid"),
-(None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
+            (None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
             (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
             (None, Some(Validity::Invalid)) => {
                 let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
-use super::{Question, ContainerOptions, LogPatterns, Role};
+use super::{ContainerOptions, LogPatterns, Question, Role};
 use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
@@ -540,7 +540,7 @@ impl Description {
     }
 
     fn uses_own_files(&self) -> bool {
-let single = self.asking_commands().chain([&self.start]);
+        let single = self.asking_commands().chain([&self.start]);
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.clock_arguments.iter().flatten();
         let mut words =

@@ -16,8 +16,11 @@ const SILENCE: Duration = Duration::from_millis(200);
 const MAX_REPLY_BYTES: u64 = 1 << 20;
 
 /// A question to a node, whose answer is yes or no.
-#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected a command such as [\"my-ctl\", \"status\"], or requests: [{ send = \"…\", expect = \"…\" }]")]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    expecting = "expected a command such as [\"my-ctl\", \"status\"], or requests: [{ send = \"…\", expect = \"…\" }]"
+)]
 pub enum Question {
     /// A command that must succeed on the node.
     Command(Vec<String>),
@@ -26,7 +29,7 @@ pub enum Question {
 }
 
 /// A request to a node over TCP.
-#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
     /// The port. Default: the one for clients.

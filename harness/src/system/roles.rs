@@ -9,7 +9,7 @@ use labrys_nemesis::{Group, is_reserved};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Question, ContainerOptions, Description};
+use super::{ContainerOptions, Description, Question};
 
 /// A kind of node. A missing field inherits its value from the top level of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]

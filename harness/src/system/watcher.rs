@@ -191,7 +191,10 @@ impl Watcher {
 
 /// Runs `poll` on another thread, unless it `is_instant`. Under the supervisor, reading files takes no time, and handing them to a thread
 /// takes more calls than reading them.
-async fn run_poll<T: Send + 'static>(is_instant: bool, poll: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+async fn run_poll<T: Send + 'static>(
+    is_instant: bool,
+    poll: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
     if is_instant { Ok(poll()) } else { tokio::task::spawn_blocking(poll).await }
 }
 

@@ -102,8 +102,8 @@ impl FaultList {
     /// Converts recorded faults, with the nodes that they hit and the times at which they were due. Skips those that were never
     /// applied. Those that had no effect are optional.
     fn from_record(mut faults: Vec<InjectedFault>) -> FaultList {
-// `schedule.jsonl` is ordered by end time, but a list numbers its faults by position.
-faults.sort_by_key(|fault| fault.id);
+        // `schedule.jsonl` is ordered by end time, but a list numbers its faults by position.
+        faults.sort_by_key(|fault| fault.id);
         let timed = faults.into_iter().filter_map(|fault| {
             let applied_ms = fault.applied_at_ms?;
             let planned_ms = fault.planned.as_ref().map_or(1, |planned| planned.duration_ms);
@@ -115,7 +115,7 @@ faults.sort_by_key(|fault| fault.id);
                 ..TimedFault::at(at_ms, duration_ms, fault.resolved.into())
             })
         });
-FaultList(timed.collect())
+        FaultList(timed.collect())
     }
 
     /// Returns a message for the first invalid fault, with its position and field.
@@ -286,7 +286,7 @@ drift-percent = -50
         let injected = |applied_at_ms| InjectedFault {
             id: 3,
             planned: None,
-due_ms: None,
+            due_ms: None,
             resolved: Fault::Kill { target: vec!["n1".to_owned()] },
             applied_at_ms,
             undone_at_ms: Some(907),

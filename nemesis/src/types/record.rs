@@ -77,7 +77,7 @@ mod tests {
         InjectedFault {
             id,
             planned: None,
-due_ms: None,
+            due_ms: None,
             resolved: Fault::Kill { target: vec!["n1".to_owned()] },
             applied_at_ms: Some(1_000),
             undone_at_ms: None,

@@ -184,7 +184,7 @@ impl World {
         let view = View { nodes, leaders, ..View::default() };
         let resolved = self.nemesis.resolver.resolve(&planned, view);
         let injected = InjectedFault {
-due_ms: None,
+            due_ms: None,
             id,
             planned: Some(planned),
             resolved: resolved.clone(),

@@ -133,7 +133,8 @@ impl Campaign {
             let file = self.directory.join(format!("{}.toml", violation.id.to_string().replace('/', "-")));
             let mut campaign = config.to_toml();
             if config.is_simulated() {
-                let failure = self.options.failure.clone().unwrap_or_else(|| RecordedFailure::of(&violation.id));
+                let failure =
+                    self.options.failure.clone().unwrap_or_else(|| RecordedFailure::of(&violation.id));
                 campaign = failure.added_to(&campaign);
             }
             write_file(&file, campaign)?;

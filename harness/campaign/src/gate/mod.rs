@@ -219,7 +219,7 @@ fn prepare_directory(out: &Path) -> anyhow::Result<PathBuf> {
 pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, runner: Runner) -> anyhow::Result<()> {
     let log = runner.log;
     let execute = move |run: &QueuedRun| {
-execute_queued(run, &out, &runner).unwrap_or_else(|error| RunResult::failed(run.seed, &error))
+        execute_queued(run, &out, &runner).unwrap_or_else(|error| RunResult::failed(run.seed, &error))
     };
     tokio::runtime::Runtime::new()?.block_on(queue::serve(server, log, execute))
 }

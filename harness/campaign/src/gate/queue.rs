@@ -121,7 +121,8 @@ pub async fn serve(
                 let result = execute_in_background(&message, &run, execute.clone()).await;
                 let archive = queue.send_directory(gate, &result).await;
                 (result, archive)
-            }).await;
+            })
+            .await;
             let mut result = with_host(result);
             // Shorten the error, which can quote the whole message. The server refuses a result above its size limit, and the worker
             // would retry forever.
@@ -318,7 +319,9 @@ impl Queue {
             let Some(number) = archive else { continue };
             let packed = transfer::fetch(&self.server, gate, number).await;
             match packed.and_then(|packed| transfer::unpack(&packed, out, &key.0, run.seed)) {
-                Ok(directory) => { results.insert(key, RunResult { run_directory: Some(directory), ..run }); }
+                Ok(directory) => {
+                    results.insert(key, RunResult { run_directory: Some(directory), ..run });
+                }
                 Err(error) => self.warn_of_transfer(&run, &error),
             }
         }
@@ -329,14 +332,17 @@ impl Queue {
     async fn send_directory(&self, gate: &str, run: &RunResult) -> Option<u64> {
         let directory = run.run_directory.clone()?;
         // The server may be restarting.
-        retry(self.log, || self.server.query_account()).await;
+        retry(self.log, || self.server.get_stream(STREAM)).await;
         let sent = transfer::send(&self.server, gate, directory).await;
         sent.inspect_err(|error| self.warn_of_transfer(run, error)).ok()
     }
 
     fn warn_of_transfer(&self, run: &RunResult, error: &anyhow::Error) {
         let why = text::line(format!("{error:#}"));
-        (self.log)(&format!("labrys: warning: the directory of seed {} stays on the worker: {why}", run.seed));
+        (self.log)(&format!(
+            "labrys: warning: the directory of seed {} stays on the worker: {why}",
+            run.seed
+        ));
     }
 
     /// Returns whether a submitter is waiting for the results of this gate.

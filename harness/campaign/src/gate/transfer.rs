@@ -65,7 +65,8 @@ pub fn unpack(packed: &[u8], out: &Path, campaign: &str, seed: u64) -> Result<Pa
     GzDecoder::new(packed).take(MAX_UNPACKED_BYTES + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= MAX_UNPACKED_BYTES, TOO_LARGE);
     let temporary = tempfile::tempdir_in(out)?;
-    Extractor { directory: temporary.path(), left_bytes: MAX_UNPACKED_BYTES, too_large: TOO_LARGE }.write_tar(&bytes)?;
+    Extractor { directory: temporary.path(), left_bytes: MAX_UNPACKED_BYTES, too_large: TOO_LARGE }
+        .write_tar(&bytes)?;
 
     // A replay must not write to the worker's output directory.
     let file = RunDirectory::open(temporary.path()).ok().context("the archive has no test.toml")?.config();

@@ -38,7 +38,9 @@ pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let directory = open(root, path)?;
     let name = runs::title(directory.path()).replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let disposition = [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
-    let body = response::stream("application/gzip", move |out| crate::archive::write(directory.path(), &name, |_| true, out));
+    let body = response::stream("application/gzip", move |out| {
+        crate::archive::write(directory.path(), &name, |_| true, out)
+    });
     Ok((disposition, body).into_response())
 }
 

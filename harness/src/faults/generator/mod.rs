@@ -170,7 +170,7 @@ impl PlannedFaults {
             signals,
             tally: Arc::default(),
             skipped_faults: SkippedFaults(Arc::new(Mutex::new(skipped_faults))),
-due_times: DueTimes::default(),
+            due_times: DueTimes::default(),
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
             last_step_ns: None,
@@ -502,7 +502,7 @@ impl Generator for PlannedFaults {
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let step = self.next_step(context).and_then(|position| self.steps.remove(position));
         let (due_ns, op) = step.expect("take follows a successful peek");
-self.due_times.note(&op.value, due_ns / NANOSECONDS_PER_MILLISECOND);
+        self.due_times.note(&op.value, due_ns / NANOSECONDS_PER_MILLISECOND);
         let thread =
             durations::free_nemeses(context).next().expect("a step is chosen only if a thread is free");
         self.begun += 1;

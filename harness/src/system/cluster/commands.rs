@@ -46,9 +46,12 @@ impl Cluster {
 
     /// Expands a question for `node`.
     pub(super) fn asker(&self, node: usize, question: &Question) -> Asker {
-        let fill = |request: &Request| Request { send: self.variables[node].fill(&request.send), ..request.clone() };
+        let fill =
+            |request: &Request| Request { send: self.variables[node].fill(&request.send), ..request.clone() };
         match question {
-            Question::Command(line) => Asker::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line)),
+            Question::Command(line) => {
+                Asker::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line))
+            }
             Question::Requests(requests) => Asker::Requests {
                 address: self.addresses[node].clone(),
                 from: self.observer_address,
@@ -111,12 +114,14 @@ impl Asker {
     /// Returns the answer. Fails if the program of a command is missing.
     pub async fn ask(self, within: Duration) -> Result<Readiness> {
         match self {
-            Asker::Command(host, line) => match tokio::task::spawn_blocking(move || line.run(host.as_ref(), within)).await? {
-                Err(error) if is_missing(&error) => {
-                    Err(Unhealthy(format!("{error}. Change this command in the description")).into())
+            Asker::Command(host, line) => {
+                match tokio::task::spawn_blocking(move || line.run(host.as_ref(), within)).await? {
+                    Err(error) if is_missing(&error) => {
+                        Err(Unhealthy(format!("{error}. Change this command in the description")).into())
+                    }
+                    outcome => Ok(outcome.map_err(|error| error.to_string())),
                 }
-                outcome => Ok(outcome.map_err(|error| error.to_string())),
-            },
+            }
             Asker::Requests { address, from, requests } => {
                 for request in requests {
                     let outcome = tokio::time::timeout(within, request.perform(&address, from)).await;
@@ -155,7 +160,7 @@ impl StatusSource for Leads {
         // On a busy machine, a script's interpreter may not even start within the protocol timeout.
         let patience = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
         let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(patience), Instant::now());
-let leads = matches!(self.asker.clone().ask(limit).await, Ok(Ok(())));
+        let leads = matches!(self.asker.clone().ask(limit).await, Ok(Ok(())));
         self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
         // A leader that is paused has not stepped down.
         if !leads && began.elapsed() >= limit && self.last.as_ref().is_some_and(|(_, last)| last.leads()) {
@@ -182,10 +187,13 @@ mod tests {
     async fn a_leader_that_hangs_has_not_stepped_down() {
         let root = tempfile::tempdir().expect("a directory");
         let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
-let host = Arc::new(host);
+        let host = Arc::new(host);
         let asker = |script: &str| {
             let words = ["sh", "-c", script].map(str::to_owned).into();
-            Asker::Command(host.clone(), CommandLine { words, directory: "/".to_owned(), programs: String::new() })
+            Asker::Command(
+                host.clone(),
+                CommandLine { words, directory: "/".to_owned(), programs: String::new() },
+            )
         };
         let leader = NodeStatus { member: 1, leader: Some(1), ..NodeStatus::default() };
         let (last, fastest) = (Some((Instant::now() - CACHE_TTL, leader)), Some(Duration::ZERO));
