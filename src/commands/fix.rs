@@ -10,10 +10,9 @@ use labrys_checker::failure::Failure as Violation;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::system::System;
 use labrys_reports::cause::Rate;
 
-use super::supervised;
+use super::setting;
 use crate::exit::Failure;
 
 /// A failure that is being replayed.
@@ -33,7 +32,7 @@ impl Replayed {
             let is_same_test = is_same_test(&TestOptions::default(), given);
             return Some(Replayed { failure: options.failure.clone()?, before: None, is_same_test });
         };
-        let recorded = TestOptions::read(&file).ok()?;
+        let recorded = setting::adopt(&file).ok()?;
         if recorded.seed != options.seed || recorded.testbed != Some(TestbedKind::Sim) {
             return None;
         }
@@ -52,7 +51,6 @@ impl Replayed {
     pub fn verify(
         mut self,
         config: &TestConfig,
-        system: &System,
         replay: RunDirectory,
     ) -> Result<(TestConfig, RunDirectory), Failure> {
         let verdict = replay.read_verdict()?;
@@ -75,12 +73,13 @@ impl Replayed {
         write_file(&replay.config(), self.failure.added_to(&campaign))?;
         let Conclusion::Failed(what, variation) = conclusion else { return Ok((config.clone(), replay)) };
         eprintln!("{what}");
-        let failing = supervised::record(&variation, system, None, None)?;
-        // A system that does not replay may pass this time.
-        if failing.read_verdict()?.validity != Validity::Invalid {
-            return Ok((config.clone(), replay));
+        let options = TestOptions::parse(&variation.to_toml(), Path::new("a variation"))?;
+        let again = runner.run_recorded(&options, variation.seed.0);
+        match &again.run_directory {
+            Some(failing) if again.is(Validity::Invalid) => Ok((*variation, RunDirectory::open(failing)?)),
+            // A system that does not replay may pass this time.
+            Some(_) | None => Ok((config.clone(), replay)),
         }
-        Ok((*variation, failing))
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::system::System;
+use labrys_simulator::Config;
 use walkdir::WalkDir;
 
 /// The most that the copies of one run take together.
@@ -26,20 +27,29 @@ fn is_code(file: &Path) -> bool {
 }
 
 /// Returns the directories whose programs are kept, each with its place below `kept`.
-fn places(system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
-    let named = [(system.directory.as_path(), "system"), (Path::new("."), "working-directory")];
+fn places(supervision: &Config, system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let here = supervision.here.as_deref().unwrap_or(Path::new("."));
+    let named = [(system.directory.as_path(), "system"), (here, "working-directory")];
     let found =
         named.into_iter().filter_map(|(path, name)| Some((path.canonicalize().ok()?, kept.join(name))));
     found.filter(|(directory, _)| directory != Path::new("/")).collect()
 }
 
 /// Copies the description and those of `programs` that are the user's own, as far as they fit.
-pub fn keep(programs: &BTreeSet<PathBuf>, system: &System, run: &RunDirectory) -> anyhow::Result<()> {
-    let (places, labrys) = (places(system, &run.programs()), std::env::current_exe()?);
+pub fn keep(
+    supervision: &Config,
+    programs: &BTreeSet<PathBuf>,
+    system: &System,
+    run: &RunDirectory,
+) -> anyhow::Result<()> {
+    let places = places(supervision, system, &run.programs());
     let description = system.directory.join("system.toml").canonicalize().ok();
-    let sized = |program: &PathBuf| Some((fs::metadata(program).ok()?.len(), program.clone()));
+    let sized = |program: PathBuf| Some((fs::metadata(&program).ok()?.len(), program));
+    // Labrys itself and its cache are among the moved files.
     let others =
-        programs.iter().filter(|program| **program != labrys && is_code(program)).chain(&description);
+        programs.iter().filter(|program| !supervision.moved.keys().any(|moved| program.starts_with(moved)));
+    let others =
+        others.map(|program| supervision.outside(program)).filter(|file| is_code(file)).chain(description);
     let smallest_first: BTreeSet<(u64, PathBuf)> = others.filter_map(sized).collect();
     let mut left_bytes = MOST_BYTES;
     for (bytes, program) in smallest_first {
@@ -57,9 +67,9 @@ pub fn keep(programs: &BTreeSet<PathBuf>, system: &System, run: &RunDirectory) -
 }
 
 /// Returns each copy below `kept`, with the file that has taken its place.
-pub fn substitutes(system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
+pub fn substitutes(supervision: &Config, system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
     let mut pairs = Vec::new();
-    for (own, kept) in places(system, kept) {
+    for (own, kept) in places(supervision, system, kept) {
         for copy in WalkDir::new(&kept).into_iter().flatten().filter(|entry| entry.file_type().is_file()) {
             let current = own.join(copy.path().strip_prefix(&kept).expect("the walk begins there"));
             if current.is_file() {

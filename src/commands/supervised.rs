@@ -34,8 +34,8 @@ use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::setting;
 use super::{kept_programs, run_output, steps};
+use crate::commands::setting;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::sanitized;
 use crate::progress;
@@ -96,7 +96,7 @@ pub fn record(
     executions.first.probes =
         experiment.map(|experiment| probes(experiment, config.seed)).unwrap_or_default();
     if let Some(kept) = experiment.and_then(|experiment| experiment.programs.as_ref()) {
-        executions.first.probes.substitutes = kept_programs::substitutes(system, kept);
+        executions.first.probes.substitutes = kept_programs::substitutes(&executions.first, system, kept);
     }
     // After an error, the harness inside has had no chance to mask the logs.
     let summary = supervise(&executions.first).or_else(|failure| {
@@ -109,7 +109,7 @@ pub fn record(
     super::test::print_warnings(&outcome);
     if outcome.verdict.validity == Validity::Invalid
         && experiment.is_none()
-        && let Err(error) = kept_programs::keep(&summary.programs, system, &directory)
+        && let Err(error) = kept_programs::keep(&executions.first, &summary.programs, system, &directory)
     {
         warning!("the programs of this run could not be kept: {error:#}");
     }

@@ -150,7 +150,7 @@ pub(super) fn execute(
             let replayed = Replayed::find(options, &arguments.options, file);
             let directory = supervised::record(&config, &system, file, arguments.experiment.as_ref())?;
             let (config, directory) = match replayed {
-                Some(replayed) => replayed.verify(&config, &system, directory)?,
+                Some(replayed) => replayed.verify(&config, directory)?,
                 None => (config.clone(), directory),
             };
             report(&config, &directory, json, pipeline)?

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -10,7 +11,9 @@ use labrys_seed::Seed;
 use serde_json::Value;
 use tokio_stream::StreamExt as _;
 
-use crate::common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, root, run};
+use crate::common::{
+    ENVIRONMENT, INVALID, Process, binary, command, eventually, finish, free_port, labrys, root, run,
+};
 
 /// Two campaigns that differ only in a limit, which every run exceeds.
 const GATE: &str = r#"
@@ -268,8 +271,9 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
     let working = start(&worker, &format!("gate worker {queue} --out elsewhere"), &worker.join("log"));
 
     // The server keeps its orders in memory, so the kill loses them.
-    let gate = run(&submitter, &format!("gate submit kills.toml --test-count 1 --seed 1 --budget 3m {queue}"))
-        .expect_code(INVALID);
+    let gate =
+        run(&submitter, &format!("gate submit kills.toml --test-count 1 --seed 1 --budget 3m {queue}"))
+            .expect_code(INVALID);
     let repeat = gate.stdout.lines().find_map(|line| line.strip_prefix("  repeat  labrys sim ")).unwrap();
     let history = |run: &Path| fs::read_to_string(run.join("history.jsonl")).unwrap();
     let found = history(&worker.join("elsewhere/latest"));
@@ -277,7 +281,24 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
     drop(working);
     fs::remove_dir_all(&worker).unwrap();
 
-    let mut replay = labrys(&submitter, &format!("sim {repeat}"));
-    finish(&mut replay).expect_code(INVALID).expect_words(&["Lost order"]);
+    // A colleague has Labrys at another path, and another environment.
+    let installed = directory.path().join("labrys");
+    fs::copy(binary("labrys"), &installed).unwrap();
+    let mut replay = command(installed.to_str().unwrap(), &submitter, &format!("sim {repeat}"));
+    let path = format!("/opt/colleague/bin:{}", std::env::var("PATH").unwrap());
+    replay.envs([
+        ("PATH", path.as_str()),
+        ("HOME", "/home/colleague"),
+        ("LANG", "de_DE.UTF-8"),
+        ("TZ", "CET-1"),
+    ]);
+    if rustix::process::geteuid().is_root() {
+        const NOBODY: u32 = 65_534;
+        finish(Command::new("chown").args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(directory.path()))
+            .expect_code(0);
+        replay.uid(NOBODY).gid(NOBODY);
+    }
+    finish(&mut replay).expect_code(INVALID).expect_words(&["replayed: identical", "Lost order"]);
+    assert!(found == history(&submitter.join("labrys-runs/latest")), "the replay differs");
     assert!(!submitter.join("elsewhere").exists());
 }

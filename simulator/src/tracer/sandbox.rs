@@ -16,7 +16,7 @@ use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{CWD, FileType, Mode, SeekFrom, fstat, seek};
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, move_mount, open_tree};
+use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, mount_bind, move_mount, open_tree};
 use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use walkdir::WalkDir;
@@ -99,7 +99,7 @@ fn in_sandbox(config: &Config, body: impl FnOnce() -> Result<Summary, Error>) ->
     rustix::process::setsid().doing("starting a session")?;
     sys::unshare(libc::CLONE_NEWNS).doing("creating a mount namespace")?;
     for (substitute, file) in &config.probes.substitutes {
-        mount_bind_recursive(substitute, file).doing(&format!("replacing {}", file.display()))?;
+        mount_bind(substitute, file).doing(&format!("replacing {}", file.display()))?;
     }
     mount_file_systems(config).doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     set_limits().doing("setting resource limits")?;

@@ -83,7 +83,8 @@ impl fmt::Display for LeftOut {
 /// Plans the faults of a run. There are none if there are no kinds, no nodes, or no time between the fault-free periods.
 pub fn plan(seed: Seed, config: &PlanConfig) -> Plan {
     let (mut faults, mut kinds) = (Vec::new(), Vec::new());
-    for ((position, fault), id) in plan_kinds(seed, config).into_iter().zip(0..) {
+    // A list of the same faults has the same numbers.
+    for ((position, fault), id) in plan_kinds(seed, config).into_iter().zip(1..) {
         faults.push(Scheduled { id, ..fault });
         kinds.push(config.kinds[position].clone());
     }

@@ -249,7 +249,7 @@ proptest! {
         let schedule = schedule_of(Seed(seed), &config);
         prop_assert_eq!(&schedule, &schedule_of(Seed(seed), &config));
         for (position, fault) in schedule.faults.iter().enumerate() {
-            prop_assert_eq!(fault.id, position as u64);
+            prop_assert_eq!(fault.id, position as u64 + 1);
             prop_assert!(position == 0 || schedule.faults[position - 1].at_ms <= fault.at_ms);
             prop_assert!(fault.duration_ms > 0);
             prop_assert!(is_in_fault_period(&config, fault.at_ms), "{fault:?}");
