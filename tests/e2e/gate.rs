@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -292,7 +293,7 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
         ("LANG", "de_DE.UTF-8"),
         ("TZ", "CET-1"),
     ]);
-    if rustix::process::geteuid().is_root() {
+    if fs::metadata(&installed).unwrap().uid() == 0 {
         const NOBODY: u32 = 65_534;
         finish(Command::new("chown").args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(directory.path()))
             .expect_code(0);

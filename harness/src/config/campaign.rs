@@ -38,7 +38,9 @@ impl TestConfig {
     /// Returns the options that cannot be omitted without changing the run.
     fn essential_options(&self, resolve: Resolve) -> toml::Table {
         let mut options: toml::Table = self.to_toml().parse().unwrap_or_default();
-        let names: Vec<String> = options.keys().cloned().collect();
+        // The default date is another one tomorrow.
+        let names: Vec<String> =
+            options.keys().filter(|name| *name != "date" || self.date.is_empty()).cloned().collect();
         for name in names {
             if let Some(value) = options.remove(&name)
                 && !self.is_resolved_from(&options, resolve)

@@ -300,7 +300,7 @@ impl TestConfig {
 
     fn check_faults_on_machines(&self) -> Result<(), ConfigError> {
         let not_for_agents = self.faults.0.iter().any(|timed| match &timed.fault {
-            Fault::Partition(PlannedCut { shape }) => shape.cuts_client_links(),
+            Fault::Partition(PlannedCut { shape, .. }) => shape.cuts_client_links(),
             Fault::Membership { .. } => true,
             _ => false,
         });

@@ -110,10 +110,11 @@ impl FaultList {
             let undone_ms = fault.undone_at_ms.unwrap_or(applied_ms.saturating_add(planned_ms));
             let (at_ms, end_ms) = fault.due_ms.unwrap_or((applied_ms, undone_ms));
             let duration_ms = end_ms.saturating_sub(at_ms);
-            Some(TimedFault {
-                optional: !fault.took_effect,
-                ..TimedFault::at(at_ms, duration_ms, fault.resolved.into())
-            })
+            let mut listed: Fault = fault.resolved.clone().into();
+            if let (Fault::Partition(listed), Fault::Partition(cut)) = (&mut listed, fault.resolved) {
+                listed.description = Some(cut.description);
+            }
+            Some(TimedFault { optional: !fault.took_effect, ..TimedFault::at(at_ms, duration_ms, listed) })
         });
         FaultList(timed.collect())
     }

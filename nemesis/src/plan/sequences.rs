@@ -387,7 +387,7 @@ mod tests {
         ) {
             let parts = swizzle(&mut Seed(seed).rng(), Window { node_count, duration_ms: 10_000 });
             let node = |part: &SequenceStep| match &part.fault {
-                Fault::Partition(PlannedCut { shape: PartitionShape::Apart(Target::Numbers(numbers)) }) => numbers.clone(),
+                Fault::Partition(PlannedCut { shape: PartitionShape::Apart(Target::Numbers(numbers)), .. }) => numbers.clone(),
                 other => panic!("{other:?}"),
             };
             let cut: Vec<_> = parts.iter().map(node).collect();

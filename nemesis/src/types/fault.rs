@@ -250,7 +250,7 @@ impl<On: Stage> Fault<On> {
 impl Fault {
     /// Creates a partition of this shape.
     pub fn partition(shape: PartitionShape) -> Fault {
-        Fault::Partition(PlannedCut { shape })
+        Fault::Partition(PlannedCut { shape, description: None })
     }
 
     /// Returns the target; `None` for a partition whose shape has no target.

@@ -63,6 +63,9 @@ pub struct Link {
 pub struct PlannedCut {
     /// The topology.
     pub shape: PartitionShape,
+    /// What the history calls it, e.g. `n1 | n2 n3`. By default, that follows from the shape.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
 }
 
 /// A resolved partition: the links that drop packets.

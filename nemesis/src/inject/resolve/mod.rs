@@ -111,7 +111,11 @@ impl Resolver {
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
     let mut resolved = match fault.clone().map_target(|target| chosen_nodes(&target, view, rng)) {
         Ok(resolved) => resolved,
-        Err(PlannedCut { shape }) => return Fault::Partition(partition::cut(&shape, view, rng)),
+        Err(PlannedCut { shape, description }) => {
+            let mut cut = partition::cut(&shape, view, rng);
+            cut.description = description.unwrap_or(cut.description);
+            return Fault::Partition(cut);
+        }
     };
     let loses_data = !resolved.corrupted_nodes().is_empty();
     match &mut resolved {
