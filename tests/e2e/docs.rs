@@ -159,6 +159,7 @@ fn the_guide_works_as_written() {
         "replayed: identical to the recorded run",
         "It became inevitable",
         ".xlog",
+        "valid, fixed: failed in ",
     ]);
     let junit = fs::read_to_string(home.path().join("tarantool-test/labrys.xml")).unwrap();
     assert!(junit.contains("power-cuts") && !junit.contains("<failure"), "{junit}");

@@ -76,7 +76,9 @@ fn listing_the_faults_of_a_run_gives_the_same_run() {
         run(directory, &format!("sim {options} --require-effect none {faults}")).expect_code(0);
         // One event says how the faults were asked for.
         let history = latest(directory, "history.jsonl");
-        Vec::from_iter(history.lines().filter(|line| !line.contains(r#""f":"planned""#)).map(str::to_owned))
+        // The last events may move by microseconds, when the harness's own threads contend for a lock.
+        let until_recovery = history.lines().take_while(|line| !line.contains(r#""f":"recovery""#));
+        Vec::from_iter(until_recovery.filter(|line| !line.contains(r#""f":"planned""#)).map(str::to_owned))
     };
     let planned = history("--nemesis partition:one,kill:leader --nemesis-interval 300ms");
     assert!(injected(directory).len() > 2);
