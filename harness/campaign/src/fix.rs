@@ -40,7 +40,9 @@ const MOST_RUNS_BEFORE: u64 = 100;
 ///
 /// This is Fisher's exact test: if the change made no difference, how likely is it that all failures fall on the runs before it?
 pub fn variations_needed(failed: u64, runs: u64) -> Option<u64> {
-    (FEWEST_VARIATIONS..=MOST_VARIATIONS).find(|variations| {
+    // A failure that hangs on timing is easily made several times rarer by a change that fixes nothing.
+    let fewest = if failed < runs { 2 * FEWEST_VARIATIONS } else { FEWEST_VARIATIONS };
+    (fewest..=MOST_VARIATIONS).find(|variations| {
         let other_seeds = (variations - variations.div_ceil(PERIOD)) as f64;
         let places_before = (1..=runs).rev().take(failed.min(MOST_RUNS_BEFORE) as usize);
         let chances = places_before.map(|places| places as f64 / (places as f64 + other_seeds));
@@ -246,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_rarer_failure_needs_more_runs() {
-        assert_eq!(variations_needed(14, 20), Some(FEWEST_VARIATIONS));
+        assert_eq!([variations_needed(20, 20), variations_needed(14, 20)], [Some(30), Some(60)]);
         assert!(variations_needed(8, 80) > Some(150));
         for (failed, runs) in [(0, 0), (0, 100), (1, 1), (2, 100), (u64::MAX, 0)] {
             assert_eq!(variations_needed(failed, runs), None, "{failed} of {runs}");
