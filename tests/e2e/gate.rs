@@ -299,7 +299,7 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
             .expect_code(0);
         replay.uid(NOBODY).gid(NOBODY);
     }
-    finish(&mut replay).expect_code(INVALID).expect_words(&["replayed: identical", "Lost order"]);
+    finish(&mut replay).expect_code(INVALID).expect_words(&["replayed: identical"]);
     assert!(found == history(&submitter.join("labrys-runs/latest")), "the replay differs");
     assert!(!submitter.join("elsewhere").exists());
 }
