@@ -199,6 +199,7 @@ impl<'a> Variations<'a> {
             self.runner,
             &TestConfig { out: out.path().to_owned(), ..config.clone() },
             Some(experiment),
+            None,
         )
     }
 
