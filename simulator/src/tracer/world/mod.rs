@@ -3,6 +3,8 @@
 //! Between two steps of the scheduler, every thread is in a ptrace stop. Whatever the kernel does in the background, such as ending a
 //! killed process, is awaited here before any other thread runs.
 
+mod thread;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
@@ -11,10 +13,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
-use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
+pub use self::thread::{FutexKey, Pending, Queued, Role, SinceCall, State, Thread, Wait, Watch};
 use super::clock::{Clock, Deadline, Scale};
 use super::devices::Devices;
 use super::memory::Memory;
@@ -110,152 +112,6 @@ pub enum Expiry {
     },
     /// The file becomes readable. It was last seen as this descriptor of this process.
     File(Tid, i32),
-}
-
-pub struct Thread {
-    pub process: Tid,
-    pub machine: Ipv4Addr,
-    pub state: State,
-    /// The call at whose entry it is stopped, until that call has been carried out.
-    pub call: Option<Pending>,
-    /// Whether a signal may be pending for it. Finding out is slow, so that happens only if this is set.
-    pub may_have_signal: bool,
-    /// How many times in a row it has polled in vain or yielded.
-    pub idle_calls: u32,
-    /// The weight of the stops that have taken no time since it last waited in a call.
-    pub free_stops: u32,
-    /// The record of the call that the kernel is about to carry out, which still lacks the result.
-    pub passed: Option<trace::Record>,
-    pub random: Streams,
-    /// Of the threads that are ready, the one with the least rank runs. It draws a new rank for each turn.
-    pub rank: u32,
-    /// Those that are set.
-    pub breakpoints: Breakpoints,
-    /// The patience of the [survey](super::slow_points) that begins when it is resumed.
-    pub survey: Option<u32>,
-    pub since_call: SinceCall,
-    pub watch: Watch,
-    /// Its watched call that no longer waits: the position in [`World::effects`], and the result once that is known. A device may still hold
-    /// the thread before it sees the result.
-    pub effect: Option<(usize, Option<i64>)>,
-}
-
-/// What a thread has done since its last call.
-#[derive(Default)]
-pub struct SinceCall {
-    /// The number of times that it has hit a breakpoint and gone on: at a slow point, and in a spin loop.
-    pub hits: u32,
-    pub spin_hits: u32,
-    /// The number of times that it was found spinning.
-    pub spins: u32,
-    /// Its states at the breakpoints in spin loops.
-    pub states: Vec<u64>,
-    /// The patience of a survey that has stopped at a call. It goes on if that is no [`Role::Step`].
-    pub survey: Option<u32>,
-}
-
-/// What the [watchdog](super::watchdog) knows about a thread.
-#[derive(Default)]
-pub struct Watch {
-    /// The true time and the thread's CPU time at the tick from which the watchdog measures.
-    pub start: Option<(i64, Duration)>,
-    /// Whether it has exceeded the limit, so that its computing takes virtual time.
-    pub is_metered: bool,
-    /// The number of times that the watchdog has found it spinning.
-    pub spins: usize,
-    /// Whether it has spun in a loop that cannot have a breakpoint.
-    pub is_suspect: bool,
-    /// Whether a SIGSTOP of the watchdog is pending.
-    pub has_stray_stop: bool,
-}
-
-pub enum State {
-    Runnable,
-    Blocked(Wait),
-    /// A device has made its last call take until this true time.
-    Held(i64),
-    /// It waits until this child of vfork(2) executes a program or ends.
-    Vforked(Tid),
-    /// It is the first thread of its process, and has exited before the others.
-    Exited,
-}
-
-/// What a call means for the schedule.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// It takes time, and another thread may run first.
-    Step,
-    /// It writes a line of a log, whose first words have this hash. It takes no time and draws nothing, but may be a slow point.
-    LogLine(u64),
-    /// No node can notice it, such as a lookup in a search path. It takes no time, draws nothing and is not traced.
-    Aside,
-}
-
-/// A call that has not been carried out yet. Its emulation is tried again whenever the thread is woken.
-pub struct Pending {
-    pub registers: Registers,
-    pub role: Role,
-    pub is_first_attempt: bool,
-    /// When it times out. Computed in the first attempt.
-    pub deadline: Option<Deadline>,
-    pub futex: Queued,
-    /// The reading end of the FIFO that it opens.
-    pub fifo: Option<OwnedFd>,
-    /// The bytes that it writes, or those that it has received so far.
-    pub bytes: Vec<u8>,
-    /// How many of them have been written.
-    pub written: usize,
-    /// Its position in [`World::effects`], if it is watched.
-    pub effect: Option<usize>,
-}
-
-impl Pending {
-    pub fn new(registers: Registers, role: Role) -> Pending {
-        Pending {
-            registers,
-            role,
-            is_first_attempt: true,
-            deadline: None,
-            futex: Queued::No,
-            fifo: None,
-            bytes: Vec::new(),
-            written: 0,
-            effect: None,
-        }
-    }
-}
-
-/// A thread's place in the queue of a futex.
-#[derive(Clone, Copy)]
-pub enum Queued {
-    No,
-    /// `address` and `value` are what the thread has waited on. Smaller tickets are woken first.
-    Waiting {
-        key: FutexKey,
-        bits: u32,
-        ticket: u64,
-        address: u64,
-        value: u32,
-    },
-    Woken,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum FutexKey {
-    Private { process: Tid, address: u64 },
-    Shared { device: (u64, u64), inode: u64, offset: u64 },
-}
-
-/// What wakes a blocked thread, besides a signal or a futex.
-#[derive(Default)]
-pub struct Wait {
-    pub deadline: Option<Deadline>,
-    /// Copies of the thread's descriptors.
-    pub descriptors: Vec<(OwnedFd, PollFlags)>,
-    /// Whether the end of any process wakes it.
-    pub for_child: bool,
-    /// Whether it is a stretched sleep of Go's monitor thread, which [`World::end_naps`] ends.
-    pub is_nap: bool,
 }
 
 pub struct World {
