@@ -70,6 +70,24 @@ fn assertions_of_the_antithesis_sdks_are_honoured() {
 
 #[requires("python3")]
 #[test]
+fn an_assertion_of_a_client_is_honoured() {
+    let home = tempfile::tempdir().unwrap();
+    run(home.path(), "system new db").expect_code(0);
+    let path = home.path().join("db/client.py");
+    let client = fs::read_to_string(&path).unwrap();
+    for (condition, code) in [(false, INVALID), (true, 0)] {
+        let fields = serde_json::json!({ "assert_type": "always", "message": "m", "hit": true, "must_hit": true, "condition": condition });
+        let record = serde_json::json!({ "antithesis_assert": fields });
+        let asserts =
+            format!("import os\nopen(os.environ['ANTITHESIS_SDK_LOCAL_OUTPUT'], 'w').write('{record}')\n");
+        fs::write(&path, asserts + &client).unwrap();
+        let finished = run(home.path(), &format!("{TEST} --nemesis none --time-limit 1s")).expect_code(code);
+        assert_eq!(finished.printed().contains("a client says: the assertion `m` failed"), !condition);
+    }
+}
+
+#[requires("python3")]
+#[test]
 fn an_assertion_is_not_lost_when_the_next_process_truncates_its_file() {
     let directory = example("start = ['./v1', '{address}', '{data}']");
     let record = r#"{"antithesis_assert":{"assert_type":"always","message":"no gap","hit":true,"must_hit":true,"condition":false}}"#;

@@ -15,6 +15,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -61,6 +62,8 @@ pub struct Programs {
     late_failure: LateFailure,
     /// Additional environment variables.
     pub environment: Vec<(&'static str, OsString)>,
+    /// A variable that names a file for the program's own output, and the directory of these files. Each program gets a new one.
+    pub own_file: Option<(&'static str, PathBuf)>,
     /// Determines the result of an `ok` reply that has no value. If set, the result is the operation's argument, as the built-in
     /// workloads expect. Otherwise it is nil.
     pub echoes_arguments: bool,
@@ -133,6 +136,7 @@ impl Programs {
             directory,
             log_file,
             environment: Vec::new(),
+            own_file: None,
             echoes_arguments: true,
         }
     }
@@ -169,6 +173,12 @@ impl Programs {
             .envs(self.environment.iter().cloned())
             .current_dir(&self.directory)
             .kill_on_drop(true);
+        if let Some((variable, directory)) = &self.own_file {
+            static STARTED: AtomicU64 = AtomicU64::new(0);
+            std::fs::create_dir_all(directory)?;
+            command
+                .env(variable, directory.join(format!("{}.jsonl", STARTED.fetch_add(1, Ordering::Relaxed))));
+        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         let (starting, started) = oneshot::channel();
         tokio::spawn(async move {

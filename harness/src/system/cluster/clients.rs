@@ -1,7 +1,7 @@
 //! The clients of a cluster.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::{Cluster, Readiness, join_existing};
 use crate::config::{ConfigError, invalid};
-use crate::system::{ClientKind, ClusterSettings, Endpoints, System, Variables};
+use crate::system::{ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles};
 
 impl Cluster {
     /// Returns whether the clients lack a function although the description's `lacks` does not say so.
@@ -50,6 +50,26 @@ impl Cluster {
         started.join_all().await;
     }
 
+    /// Returns what the assertions of the client programs have found.
+    pub(super) fn assertions_of_clients(&self) -> std::io::Result<Vec<Observation>> {
+        let Some(directory) = assertions_directory(&self.settings.clients_log).filter(|it| it.exists())
+        else {
+            return Ok(Vec::new());
+        };
+        let mut files = std::fs::read_dir(&directory)?
+            .map(|entry| Ok(entry?.path()))
+            .collect::<std::io::Result<Vec<_>>>()?;
+        files.sort();
+        if files.is_empty() {
+            std::fs::remove_dir(directory)?;
+        }
+        let mut found = Vec::new();
+        for file in files {
+            found.extend(oracles::assertions("a client", &String::from_utf8_lossy(&std::fs::read(file)?)));
+        }
+        Ok(found)
+    }
+
     /// Performs the probe through each node.
     pub(super) async fn probe_each_node(&self, probe: &Op, timeout: Duration) -> Readiness {
         for (node, (name, address)) in self.client_nodes().iter().enumerate() {
@@ -68,6 +88,12 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+/// Returns the directory for the output of the clients' Antithesis SDKs, unless their log is thrown away.
+fn assertions_directory(clients_log: &Path) -> Option<PathBuf> {
+    clients_log.extension()?;
+    std::path::absolute(clients_log.with_file_name("client-assertions")).ok()
 }
 
 /// Writes the Python package `labrys` beside `clients_log`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
@@ -137,6 +163,8 @@ fn described_clients(
                 Programs::new(commands, system.directory.clone(), settings.clients_log.clone());
             programs.environment.push((crate::system::node::NO_BYTECODE, "1".into()));
             programs.environment.extend(python_path(&settings.clients_log).map(|path| ("PYTHONPATH", path)));
+            programs.own_file = assertions_directory(&settings.clients_log)
+                .map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
             programs.echoes_arguments = !settings.has_own_workload;
             Ok(Arc::new(programs))
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use labrys_testbed::process::lock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -161,7 +161,7 @@ impl Cluster {
             };
             (0..processes.nodes.len()).map(exits_of).collect::<Result<Vec<_>>>()
         });
-        let mut found = Vec::new();
+        let mut found = self.assertions_of_clients().context("reading the assertions of the clients")?;
         for (node, (from_log, exits)) in pending.await?.into_iter().enumerate() {
             found.extend(from_log);
             self.with_watcher(|watcher| watcher.record_exits(node, exits));
