@@ -1,15 +1,16 @@
 //! The replay of a recorded failure. If it passes, it is valid only once [`Variations`] have shown that the failure is gone.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use labrys_campaign::configure;
 use labrys_campaign::files::write_file;
 use labrys_campaign::fix::{Before, Conclusion, Variations};
 use labrys_campaign::shrink::Shrunk;
-use labrys_checker::failure::Failure as Violation;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
+use labrys_history::{EventKind, ReadOptions, read_history};
 use labrys_reports::cause::Rate;
 
 use super::setting;
@@ -21,6 +22,10 @@ pub struct Replayed {
     before: Option<Before>,
     /// Whether the command line changes at most the system. A weaker test would pass without a fix.
     is_same_test: bool,
+    /// Whether the system is not here, and was taken from where the run was made.
+    is_elsewhere: bool,
+    /// How often the failing run has invoked each function, if its history is at hand.
+    invocations: BTreeMap<String, usize>,
 }
 
 impl Replayed {
@@ -30,21 +35,51 @@ impl Replayed {
         // A pipe cannot be read again.
         let Some(file) = file.and_then(|file| file.canonicalize().ok()).filter(|file| file.is_file()) else {
             let is_same_test = is_same_test(&TestOptions::default(), given);
-            return Some(Replayed { failure: options.failure.clone()?, before: None, is_same_test });
+            return Some(Replayed {
+                failure: options.failure.clone()?,
+                before: None,
+                is_same_test,
+                is_elsewhere: false,
+                invocations: BTreeMap::new(),
+            });
         };
         let recorded = setting::adopt(&file).ok()?;
         if recorded.seed != options.seed || recorded.testbed != Some(TestbedKind::Sim) {
             return None;
         }
         let run = RunDirectory::open(file.parent()?).ok();
-        let of_verdict = || {
-            let verdict = run.as_ref().filter(|run| run.config() == file)?.read_verdict().ok()?;
-            Some(RecordedFailure::of(&Violation::all(&verdict).first()?.id))
-        };
-        let failure = recorded.failure.clone().or_else(of_verdict)?;
+        let failure = recorded.failure.clone()?;
+        let invocations = run.iter().filter(|run| run.config() == file).flat_map(invocations).collect();
+        let is_elsewhere = given.system.is_none() && TestOptions::read(&file).ok()?.system != recorded.system;
         let programs = run.map(|run| run.programs());
         let before = configure(&recorded, recorded.seed?).ok().map(|(config, _)| Before { config, programs });
-        Some(Replayed { failure, before, is_same_test: is_same_test(&recorded, given) })
+        Some(Replayed {
+            failure,
+            before,
+            is_same_test: is_same_test(&recorded, given),
+            is_elsewhere,
+            invocations,
+        })
+    }
+
+    /// Returns why it would show nothing about the user's change if `replay` and its variations passed.
+    fn doubt(&self, config: &TestConfig, replay: &RunDirectory) -> Option<String> {
+        // A rarer function could be missing by chance.
+        const COMMON: usize = 5;
+        if !self.is_same_test {
+            let fix = "Change only the system, or add another --seed for an ordinary run";
+            return Some(format!("the command line has changed the test. {fix}"));
+        }
+        if self.is_elsewhere {
+            return Some(format!(
+                "with {}, which may not be the system that you mean. Name it with --system",
+                config.system
+            ));
+        }
+        let now = invocations(replay);
+        let (function, _) =
+            self.invocations.iter().find(|(f, count)| **count >= COMMON && !now.contains_key(*f))?;
+        Some(format!("it has no `{function}`, which the failing run had"))
     }
 
     /// Returns the run to report: a variation that fails, or else `replay`, whose verdict then says whether the failure is fixed.
@@ -57,10 +92,12 @@ impl Replayed {
         if verdict.validity != Validity::Valid {
             return Ok((config.clone(), replay));
         }
-        if !self.is_same_test {
-            let why = "the replay passes, but the command line has changed the test. \
-                Change only the system, or add another --seed for an ordinary run";
-            write_verdict(&replay, &verdict, &Conclusion::Undecided(why.to_owned()))?;
+        if let Some(why) = self.doubt(config, &replay) {
+            write_verdict(
+                &replay,
+                &verdict,
+                &Conclusion::Undecided(format!("the replay passes, but {why}")),
+            )?;
             return Ok((config.clone(), replay));
         }
         // This stands if the process is killed.
@@ -89,6 +126,20 @@ pub fn campaign_of(shrunk: &Shrunk, Rate { failed, runs }: Rate) -> String {
         return shrunk.to_toml();
     }
     RecordedFailure { failed, runs, ..RecordedFailure::of(&shrunk.failure.id) }.added_to(&shrunk.to_toml())
+}
+
+fn invocations(run: &RunDirectory) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    let Ok(read) = read_history(run.history(), &ReadOptions::default()) else { return counts };
+    for event in read
+        .history
+        .events()
+        .iter()
+        .filter(|event| event.kind == EventKind::Invoke && event.process.is_client())
+    {
+        *counts.entry(event.f.to_string()).or_default() += 1;
+    }
+    counts
 }
 
 fn is_same_test(recorded: &TestOptions, given: &TestOptions) -> bool {

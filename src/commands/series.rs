@@ -61,7 +61,7 @@ impl SeriesArguments {
                 [("--jobs", jobs.is_some()), ("--shard", shard.is_some()), ("--keep-going", self.keep_going)];
             return match unused.iter().find(|(_, is_given)| *is_given) {
                 Some((option, _)) => {
-                    Err(anyhow!("{option} needs several runs. Add --test-count or --budget"))
+                    Err(anyhow!("{option} needs several runs. Add --test-count or --budget, or remove it"))
                 }
                 None => Ok(None),
             };

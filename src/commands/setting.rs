@@ -57,14 +57,21 @@ pub fn adopt(file: &Path) -> Result<TestOptions, ConfigError> {
     let mut options = TestOptions::read(file)?;
     // `file` may be below `latest`, which is about to move.
     if let Some((setting, file)) = Setting::beside(file).zip(file.canonicalize().ok()) {
-        REPLAYED.get_or_init(|| file);
+        let is_first = REPLAYED.set(file).is_ok();
         for name in options.file_names() {
             let there = setting.directory.join(&name);
-            if !Path::new(name).exists()
-                && there.exists()
+            let is_usable = |path: &Path| path.is_file() || path.join(labrys_systems::DESCRIPTION).is_file();
+            if !is_usable(Path::new(name))
+                && is_usable(&there)
                 && !name.is_empty()
                 && !labrys_systems::is_built_in(name)
             {
+                if is_first {
+                    warning!(
+                        "{name} is not here, so it is taken from {}, where the run was made",
+                        setting.directory.display()
+                    );
+                }
                 *name = there.to_string_lossy().into_owned();
             }
         }
@@ -110,6 +117,10 @@ pub fn arrange(supervision: &mut Config, config: &TestConfig, system: &System) -
     let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
     visible.extend([here.join(&system.directory), here, labrys_systems::cache()]);
     visible.extend(directories(&environment).map(|directory| supervision.outside(&directory)));
+    // A program in `bin` usually has its libraries beside that.
+    let libraries =
+        visible.iter().filter(|path| path.ends_with("bin")).map(|path| path.with_file_name("lib"));
+    visible.extend(Vec::from_iter(libraries));
     supervision.visible = visible.iter().filter_map(|path| path.canonicalize().ok()).collect();
     supervision.visible.extend(
         visible.into_iter().filter(|path| path.is_absolute() && path.iter().all(|name| name != "..")),

@@ -19,7 +19,7 @@ use labrys_campaign::shrink::cause::{Continuation, Experiment};
 use labrys_campaign::{JSON_MESSAGES, Message, configure};
 use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{Concurrency, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::config::{Concurrency, RecordedFailure, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::faults::note_of_kept;
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
@@ -73,6 +73,7 @@ struct Replay {
     options_crc32c: u32,
     /// A hash of the system calls, with their arguments and results, and of the history.
     digest: String,
+    history_crc32c: u32,
     /// The first call at which a repetition differed, if one did.
     difference: Option<String>,
     /// The checksum of each executable, library and script, by its path, and of each inherited variable, as `$NAME`. The kernel and the processor have one too.
@@ -112,6 +113,10 @@ pub fn record(
         && let Err(error) = kept_programs::keep(&executions.first, &summary.programs, system, &directory)
     {
         warning!("the programs of this run could not be kept: {error:#}");
+    }
+    // The file then tests a fix, wherever it is copied to.
+    if let Some(violation) = labrys_checker::failure::Failure::all(&outcome.verdict).first() {
+        std::fs::write(directory.config(), RecordedFailure::of(&violation.id).added_to(&config.to_toml()))?;
     }
     // No seed repeats the moment of an interrupt.
     if interrupt::received().is_some() {
@@ -379,10 +384,21 @@ impl Replay {
         // A checksum would help to guess a secret.
         let secret: Vec<String> = secrets::environment().into_keys().collect();
         let variables = supervision.environment.iter().filter(|(name, _)| !secret.contains(name));
-        let variables = variables.map(|(name, value)| (format!("${name}"), crc32c::crc32c(value.as_bytes())));
+        let system = Path::new(&config.system);
+        let system =
+            supervision.here.as_ref().and_then(|here| system.strip_prefix(here).ok()).unwrap_or(system);
+        let system = PathBuf::from_iter(system.iter().filter(|name| *name != "."));
+        let place = (
+            "the path from the current directory to the system".to_owned(),
+            crc32c::crc32c(system.as_os_str().as_encoded_bytes()),
+        );
+        let variables = variables
+            .map(|(name, value)| (format!("${name}"), crc32c::crc32c(value.as_bytes())))
+            .chain([place]);
         Replay {
             options_crc32c: setting::options_crc32c(config),
             digest: format!("{digest:016x}{history:08x}"),
+            history_crc32c: history,
             difference: None,
             inputs_crc32c: programs.iter().filter_map(file).chain(variables).collect(),
         }
@@ -424,7 +440,9 @@ impl Replay {
             eprintln!("replayed: identical to the recorded run{although}");
             return Comparison::Identical;
         }
-        warning!("this run differs from the recorded one: {why}");
+        let history =
+            if self.history_crc32c == earlier.history_crc32c { ". Its history is the same" } else { "" };
+        warning!("this run differs from the recorded one: {why}{history}");
         if changed.is_empty() { Comparison::Unexplained } else { Comparison::OtherRun }
     }
 }

@@ -139,6 +139,11 @@ pub(super) fn execute(
     interrupt::install()?;
     let json = arguments.json;
     if let Some(series) = arguments.series.series(options).map_err(Failure::usage)? {
+        if options.failure.is_some() && options.testbed == Some(TestbedKind::Sim) {
+            warning!(
+                "a series does not decide whether this file's failure is fixed. For that, run it without --test-count, --repeat and --budget"
+            );
+        }
         return series::run(&TestOptions { failure: None, ..options.clone() }, &series, json, pipeline);
     }
     let (config, system) =

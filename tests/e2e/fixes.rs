@@ -66,9 +66,14 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
     let log = fs::read_to_string(home.join("failed/nodes/n1/system.log")).unwrap();
     let lucky = format!("lot == {}u", log.rsplit("lot ").next().unwrap().trim());
     compile(home, &lucky);
-    run(home, "sim failed/test.toml").expect_code(INVALID).expect_words(&["not fixed: failed in 1 of"]);
+    fs::copy(home.join("failed/test.toml"), home.join("alone.toml")).unwrap();
+    run(home, "sim alone.toml").expect_code(INVALID).expect_words(&["not fixed: failed in 1 of"]);
 
     compile(home, "1");
+    let elsewhere = tempfile::tempdir().unwrap();
+    run(elsewhere.path(), &format!("sim {}/failed/test.toml", home.display()))
+        .expect_code(UNKNOWN)
+        .expect_words(&["is not here", "Name it with --system"]);
     run(home, "sim failed/test.toml --rate 90").expect_code(UNKNOWN).expect_words(&["has changed the test"]);
     run(home, "sim failed/test.toml").expect_code(0).expect_words(&["failed in 8 of", "before; in 0 of"]);
 

@@ -27,8 +27,6 @@ pub const CHECKER: &str = "fixed";
 const SIGNIFICANCE: f64 = 0.001;
 /// One variation in so many keeps the slow points.
 const PERIOD: u64 = 3;
-/// These come before the old system is measured, because they expose most changes that fix nothing.
-const FIRST_VARIATIONS: u64 = 6;
 /// Fewer would settle a failure that always came, but would miss that a change has only made it rarer.
 const FEWEST_VARIATIONS: u64 = 30;
 const MOST_VARIATIONS: u64 = 450;
@@ -87,6 +85,8 @@ pub struct Variations<'a> {
     replay: &'a RunDirectory,
     failure: &'a mut RecordedFailure,
     runs: u64,
+    /// The variations whose faults have met no operation. They show nothing, and others take their places.
+    missed: u64,
     /// The first variation that is invalid, or else the first that is not valid.
     worst: Option<(TestConfig, RunResult)>,
 }
@@ -99,7 +99,7 @@ impl<'a> Variations<'a> {
         replay: &'a RunDirectory,
         failure: &'a mut RecordedFailure,
     ) -> Variations<'a> {
-        Variations { runner, config, replay, failure, runs: 0, worst: None }
+        Variations { runner, config, replay, failure, runs: 0, missed: 0, worst: None }
     }
 
     /// Performs the variations, on all cores. If too little is known about the rate of the failure, measures it with the system `before`.
@@ -107,7 +107,8 @@ impl<'a> Variations<'a> {
     /// # Errors
     /// Fails if the directory of the replay cannot be read or written.
     pub fn conclude(mut self, before: Option<&Before>) -> Result<Conclusion> {
-        self.extend_to(FIRST_VARIATIONS)?;
+        // These are needed in any case, and expose most changes that fix nothing.
+        self.extend_to(FEWEST_VARIATIONS)?;
         if let Some(before) = before
             && self.worst.is_none()
             && self.needed().is_none()
@@ -140,18 +141,29 @@ impl<'a> Variations<'a> {
                 reseeded(&listed, "reproduction", number - number / PERIOD)
             }
         };
-        self.perform(self.runs..count, variation, &Experiment::default(), |this, config, result| {
-            this.runs += 1;
-            (this.runner.log)(&format!("  now, run {}: {result}", this.runs));
-            if result.is(Validity::Invalid) {
-                this.worst = Some((config, result));
-                return ControlFlow::Break(());
-            }
-            if !result.is(Validity::Valid) {
-                this.worst.get_or_insert((config, result));
-            }
-            ControlFlow::Continue(())
-        })
+        let missed = self.missed;
+        self.perform(
+            self.runs + missed..count + missed,
+            variation,
+            &Experiment::default(),
+            |this, config, result| {
+                if result.has_missed_operations && this.missed < count {
+                    this.missed += 1;
+                    return ControlFlow::Continue(());
+                }
+                this.runs += 1;
+                (this.runner.log)(&format!("  now, run {} of {count}: {result}", this.runs));
+                if result.is(Validity::Invalid) {
+                    this.worst = Some((config, result));
+                    return ControlFlow::Break(());
+                }
+                if !result.is(Validity::Valid) {
+                    this.worst.get_or_insert((config, result));
+                }
+                ControlFlow::Continue(())
+            },
+        )?;
+        if self.missed > missed { self.extend_to(count) } else { Ok(()) }
     }
 
     /// Counts how often the old system fails with other seeds, provided that it still fails with its own.
@@ -160,6 +172,9 @@ impl<'a> Variations<'a> {
         if !self.has_recurred(&self.run(&before.config, &experiment)?) {
             return Ok(());
         }
+        (self.runner.log)(&format!(
+            "measuring the old system, until {ENOUGH_FAILURES} runs have failed or {MOST_RUNS_BEFORE} are done"
+        ));
         (self.failure.failed, self.failure.runs) = (0, 0);
         let listed = lenient(with_faults_of(&before.config, self.replay)?);
         let variation = |number| reseeded(&listed, "reproduction", number + 1);

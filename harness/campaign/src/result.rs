@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use labrys_checker::coverage::Gap;
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
 use labrys_harness::config::TestConfig;
@@ -49,6 +50,9 @@ pub struct RunResult {
     /// Whether the options caused `error`, rather than the environment.
     #[serde(skip)]
     pub is_usage_error: bool,
+    /// Whether the run is unknown only because its faults have met no operation.
+    #[serde(skip)]
+    pub has_missed_operations: bool,
 }
 
 impl RunResult {
@@ -60,7 +64,12 @@ impl RunResult {
         };
         let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
         let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
+        let gaps =
+            Vec::from_iter(verdict.coverage.iter().flat_map(|it| &it.gaps).filter(|gap| gap.is_decisive()));
+        let objections = verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
         RunResult {
+            has_missed_operations: objections == 1
+                && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
             undecided: undecided.map(Failure::from).collect(),
             seed: config.seed.0,
             validity: Some(verdict.validity),

@@ -93,7 +93,11 @@ fn mount(
                 *kind == DiskKind::Journaled,
                 Time::start(*is_supervised)?,
             );
-            let failed = |error: io::Error| format!("cannot mount a FUSE file system: {error}");
+            let failed = |error: io::Error| {
+                format!(
+                    "cannot mount a FUSE file system: {error}. Disk faults need the right to read and write /dev/fuse"
+                )
+            };
             Ok(Box::new(disk.map_err(|error| io::Error::other(failed(error)))?))
         }
         DiskKind::Ext4 => {
