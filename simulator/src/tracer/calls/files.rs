@@ -265,7 +265,13 @@ pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) ->
 }
 
 pub fn getdents(call: &mut Call<'_>, fd: Fd, entries: Address) -> Outcome {
-    let device = call.descriptor(fd)?.file_system;
+    let directory = call.descriptor(fd)?;
+    // The supervisor's descriptors differ from run to run.
+    if call.files.is_in_proc(&directory)? && directory.path().is_some_and(|path| path.starts_with("/proc/1"))
+    {
+        return Err(Errno::ACCESS.into());
+    }
+    let device = directory.file_system;
     call.execute_then(|call, length| {
         let mut bytes = call.memory.read(entries, length.cast_unsigned())?;
         let mut rest = &mut bytes[..];
