@@ -1,5 +1,7 @@
 //! Tables with a header, whose rows are [`crate::record`]s. Commas, semicolons or tabs separate the cells.
 
+use std::collections::BTreeMap;
+
 use csv::{ReaderBuilder, StringRecord, Trim};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -120,7 +122,7 @@ fn ambiguous_cells(
     roles: &[Option<Role>],
     options: &ReadOptions,
 ) -> FxHashSet<String> {
-    let mut cells: FxHashMap<String, bool> = FxHashMap::default();
+    let mut cells: BTreeMap<String, bool> = BTreeMap::new();
     for row in table.records().map_while(Result::ok) {
         for (cell, used) in row.iter().map(str::trim).zip(uses(&row, roles, options)) {
             if used != Use::Other && !cell.is_empty() {
