@@ -166,6 +166,7 @@ impl Interpreter {
         let is_known = matches!(
             (f, text.as_str()),
             ("dequeue" | "pop" | "remove" | "remove-min", "empty")
+                | ("add", "present")
                 | ("remove", "absent")
                 | ("acquire", "unavailable")
                 | (_, "lease-unknown")

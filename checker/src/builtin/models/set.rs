@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `add v` | `ok` | inserts `v` if absent |
 //! | `add v` | `ok true` | inserts `v`, which was absent |
-//! | `add v` | `ok false`; `fail` with the error `present` | `v` was present |
+//! | `add v` | `ok false`; `fail` with the error `present` or `precondition-failed` | `v` was present |
 //! | `remove v` | `ok` | removes `v` if present |
 //! | `remove v` | `ok true` | removes `v`, which was present |
 //! | `remove v` | `ok false`; `fail` with the error `absent` or `not-found` | `v` was absent |
@@ -184,6 +184,7 @@ impl Set {
         match operation.completion() {
             Completion::Fail { error, .. }
                 if shape::is_text(error, unchanged)
+                    || is_added && shape::is_text(error, super::register::PRECONDITION_FAILED)
                     || !is_added && shape::is_text(error, shape::NOT_FOUND) =>
             {
                 Meaning::Completed(SetCall::Contains(member, is_added))
