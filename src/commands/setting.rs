@@ -58,6 +58,10 @@ pub fn adopt(file: &Path) -> Result<TestOptions, ConfigError> {
     // `file` may be below `latest`, which is about to move.
     if let Some((setting, file)) = Setting::beside(file).zip(file.canonicalize().ok()) {
         let is_first = REPLAYED.set(file).is_ok();
+        // The output directory of a gate in CI is not the colleague's.
+        if std::env::current_dir().is_ok_and(|here| here != setting.directory) {
+            options.out.take_if(|out| out.is_absolute());
+        }
         for name in options.file_names() {
             let there = setting.directory.join(&name);
             let is_usable = |path: &Path| path.is_file() || path.join(labrys_systems::DESCRIPTION).is_file();

@@ -426,6 +426,11 @@ impl Replay {
         // Another execution can read other files, which says nothing about the cause.
         let has_changed = |name: &&String| match (now.get(*name), before.get(*name)) {
             (Some(now), Some(before)) => now != before,
+            (None, Some(_))
+                if name.starts_with('/') && !name.starts_with(places::MOVED) && !Path::new(name).exists() =>
+            {
+                true
+            }
             _ => name.starts_with('$') || name.ends_with(".pyc") && self.digest != earlier.digest,
         };
         let changed: BTreeSet<&String> = now.keys().chain(before.keys()).filter(has_changed).collect();

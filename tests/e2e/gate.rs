@@ -250,7 +250,7 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     assert!(worker.0.try_wait().unwrap().is_none() && !directory.join("escaped").exists());
 }
 
-#[requires("nats-server", "python3")]
+#[requires("nats-server", "/usr/bin/python3")]
 #[test]
 fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
     const CAMPAIGN: &str = "system = './shop'\nworkload = 'shop/inventory.py'\ntestbed = 'sim'\nnodes = 1\nconcurrency = 1
@@ -269,7 +269,9 @@ fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
     let port = free_port();
     let _server = start_nats(directory.path(), port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
-    let working = start(&worker, &format!("gate worker {queue} --out elsewhere"), &worker.join("log"));
+    // The colleague must have the same Python, and cannot read one in this user's home directory.
+    let mut working = labrys(&worker, &format!("gate worker {queue} --out elsewhere"));
+    let working = Process(working.env("PATH", "/usr/bin:/bin").spawn().unwrap());
 
     // The server keeps its orders in memory, so the kill loses them.
     let gate =

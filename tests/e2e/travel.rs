@@ -46,7 +46,7 @@ fn a_run_replays_for_another_user_with_other_paths_and_another_environment() {
     let curious = format!("{CURIOUS}class Handler");
     let first = simulate(
         &check_out(ci.path(), "a", "class Handler", &curious),
-        &format!("{OPTIONS} --seed 2 --time-limit 1s"),
+        &format!("{OPTIONS} --seed 2 --time-limit 1s --out {}/runs", ci.path().display()),
     );
     let config = first.run_directory().join("test.toml");
     simulate(laptop.path(), config.to_str().unwrap())
@@ -71,6 +71,7 @@ fn a_run_replays_for_another_user_with_other_paths_and_another_environment() {
         ("PYTHONPATH", "/opt"),
     ]);
     finish(&mut replay).expect_code(0).expect_words(&["replayed: identical"]);
+    assert!(checkout.join("labrys-runs/latest").exists());
 }
 
 #[test]
