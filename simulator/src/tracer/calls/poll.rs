@@ -125,7 +125,7 @@ fn epoll(
     timeout_ns: Option<i64>,
     mask: Mask,
 ) -> Outcome {
-    const MOST_EVENTS: i32 = 1024;
+    const MOST_EVENTS: i32 = 1 << 16;
     let file = call.copy_of(fd)?;
     let mut ready = Vec::with_capacity(most.clamp(0, MOST_EVENTS) as usize);
     if most <= 0 {
