@@ -84,7 +84,7 @@ fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
         let Some(name) = arg.get_long().map(str::to_owned) else { return arg };
         let is_in = |names: &str| names.split(' ').any(|listed| listed == name);
         let is_hidden = arg.is_hide_set() || is_in(hidden);
-        let default = if name == "seed" { None } else { defaults.get(&name) };
+        let default = if name == "seed" || name == "name" { None } else { defaults.get(&name) };
         with_default(arg.hide(is_hidden).hide_short_help(!is_in(common)), &name, default)
     })
 }

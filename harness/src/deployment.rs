@@ -63,7 +63,9 @@ impl Deployment {
     /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the testbed kills the nodes anyway.
     pub async fn tear_down(&mut self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (node, name) in self.cluster.node_names().into_iter().enumerate() {
+        self.cluster.begin_teardown();
+        // A node may not survive the end of those that started before it.
+        for (node, name) in self.cluster.node_names().into_iter().enumerate().rev() {
             warnings.extend(
                 self.cluster.tear_down(node).await.err().map(|error| format!("stopping {name}: {error}")),
             );
@@ -89,8 +91,8 @@ fn build_testbed(
             let inventory = config.hosts.first(config.nodes);
             Testbed::attached(&inventory, &directory.nodes(), &run, run_tag, config.has_faults()?)
         }
-        TestbedKind::Netns => Testbed::netns(namespaces, config.nodes, &directory.nodes()),
-        TestbedKind::Sim => Testbed::supervised(config.nodes, &directory.nodes()),
+        TestbedKind::Netns => Testbed::netns(namespaces, &config.node_names(), &directory.nodes()),
+        TestbedKind::Sim => Testbed::supervised(&config.node_names(), &directory.nodes()),
     }
 }
 

@@ -15,6 +15,9 @@ use crate::system::Description;
 
 const FILE: &str = ".reached.jsonl";
 
+/// If more states were reached, only the others get a line.
+const MOST_LISTED: usize = 6;
+
 #[derive(Serialize, Deserialize)]
 struct Line {
     system: String,
@@ -37,12 +40,14 @@ pub(crate) fn record(config: &TestConfig, states: BTreeMap<String, u64>, stateme
 
 /// Moves the records of a run that had the output directory `from` to the output directory `to`. An error is only logged.
 pub fn move_records(from: &Path, to: &Path) {
-    let moved = std::fs::read(from.join(FILE)).and_then(|lines| {
-        File::options().create(true).append(true).open(to.join(FILE))?.write_all(&lines)?;
-        std::fs::remove_file(from.join(FILE))
-    });
-    if let Err(error) = moved {
-        tracing::warn!("{FILE}: {error}; the states that this run reached will not be reported");
+    for name in [FILE, crate::faults::IO_POINTS_FILE].into_iter().filter(|name| from.join(name).exists()) {
+        let moved = std::fs::read(from.join(name)).and_then(|lines| {
+            File::options().create(true).append(true).open(to.join(name))?.write_all(&lines)?;
+            std::fs::remove_file(from.join(name))
+        });
+        if let Err(error) = moved {
+            tracing::warn!("{name}: {error}; what this run reached will not be reported");
+        }
     }
 }
 
@@ -73,7 +78,11 @@ pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
             _ => format!("reached: {name}, {total} × in {in_runs} of {} runs", lines.len()),
         }
     };
-    states.into_iter().map(describe_state).collect()
+    let reached = states.values().filter(|(total, _)| *total > 0).count();
+    let summary = (reached > MOST_LISTED)
+        .then(|| format!("reached: {reached} of {} states and assertions", states.len()));
+    states.retain(|_, (total, _)| summary.is_none() || *total == 0);
+    summary.into_iter().chain(states.into_iter().map(describe_state)).collect()
 }
 
 /// Describes how many distinct statements the runs have logged, and how many of them occur in only one run. Those rare ones suggest that

@@ -39,9 +39,11 @@ use crate::liveness::liveness;
 use crate::memory::memory_budget_bytes;
 use crate::progress::{Phase, Progress};
 use crate::run_directory::RunDirectory;
-use crate::system::{Cluster, Readiness, System, Unhealthy, set_up_and_start, wait_until_recovered};
+use crate::system::{
+    Cluster, Readiness, System, Unhealthy, set_up_and_start, wait_until_recovered, wait_until_stable,
+};
 use crate::verdict::check_run_with;
-use crate::workload::{Generators, Source, after, ensure_healthy};
+use crate::workload::{Commands, Generators, Source, after, ensure_healthy};
 
 /// Returns whether an error is due to invalid input rather than the environment.
 pub fn is_usage(error: &anyhow::Error) -> bool {
@@ -135,15 +137,21 @@ async fn run_unmasked(
     let unpacked = system.unpacked(&directory.system());
     let system = &unpacked.with_context(|| directory.system().display().to_string())?;
     let located = |name: &str| name.replace("{system}", &system.directory.to_string_lossy());
-    let workload = tokio::task::block_in_place(|| Source::load(&located(&config.workload)))?;
+    let mut workload = tokio::task::block_in_place(|| Source::load(&located(&config.workload)))?;
     let Model { name, checkers } =
         tokio::task::block_in_place(|| Model::load(&located(config.checked_by())))?;
     // A workload's file may name a built-in model.
-    let config = &TestConfig { model: name, ..config.clone() };
+    let config = &TestConfig {
+        model: if config.has_command() { config.model.clone() } else { name },
+        ..config.clone()
+    };
     let plan = planned(config)?;
     let mut deployment = tokio::task::block_in_place(|| {
         Deployment::build(config, system, &workload, &plan.schedule, namespaces, directory)
     })?;
+    if let Source::Program(program) = &mut workload {
+        program.environment = deployment.cluster.workload_environment()?;
+    }
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
     let test = Test { config, workload: &workload, plan: &plan, directory };
@@ -250,7 +258,16 @@ async fn run_on(
         () = stop.requested() => {}
     }
     let first_digests = deployment.cluster.first_digests(config.recovery_timeout).await?;
-    let mut active = ActiveRun::start(test, deployment, stop)?;
+    if config.is_simulated() {
+        deployment.cluster.log_messages()?;
+    }
+    let commands = config.has_command().then(|| Commands::find(config, &deployment.cluster)).transpose()?;
+    if let Some(commands) = &commands
+        && stop.unless_requested(commands.begin(&mut warnings)).await? == Some(false)
+    {
+        stop.request();
+    }
+    let mut active = ActiveRun::start(test, deployment, commands, stop)?;
     let client_nodes = deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
     active.record(announce(config, plan, client_nodes, start_time)?)?;
     if config.clock_by == ClockControl::Libfaketime {
@@ -349,10 +366,16 @@ struct ActiveRun {
     /// The task that records observations, and the token that stops it.
     observer: Option<(JoinHandle<Result<()>>, Stop)>,
     faults: Option<FaultDriver>,
+    commands: Option<Arc<Commands>>,
 }
 
 impl ActiveRun {
-    fn start(test: Test<'_>, deployment: &Deployment, stop: &Stop) -> Result<ActiveRun> {
+    fn start(
+        test: Test<'_>,
+        deployment: &Deployment,
+        commands: Option<Arc<Commands>>,
+        stop: &Stop,
+    ) -> Result<ActiveRun> {
         let Test { config, workload, plan: Plan { schedule, .. }, directory } = test;
         let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
         let options = WorkloadOptions {
@@ -374,6 +397,7 @@ impl ActiveRun {
         let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
         let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
         recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+        commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
         let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
             Some(driver) => Arc::new(driver.clone()),
@@ -391,7 +415,12 @@ impl ActiveRun {
             None => recorder.clone(),
         };
         let end = Stop::new();
-        let observer = tokio::spawn(observe(Arc::clone(&deployment.cluster), Arc::clone(&sink), end.clone()));
+        let observer = tokio::spawn(observe(
+            Arc::clone(&deployment.cluster),
+            faults.clone(),
+            Arc::clone(&sink),
+            end.clone(),
+        ));
         let components = Components {
             clients: deployment.cluster.clients(),
             nemesis: driver,
@@ -431,6 +460,7 @@ impl ActiveRun {
             final_generator,
             observer: Some((observer, end)),
             faults,
+            commands,
         })
     }
 
@@ -440,7 +470,11 @@ impl ActiveRun {
     }
 
     async fn run_clients(&mut self, stop: &Stop) -> Result<()> {
-        self.interpreter.run(&mut self.generator, stop).await?;
+        let driven = async {
+            let Some(commands) = &self.commands else { return Ok(None) };
+            stop.unless_requested(Arc::clone(commands).drive()).await
+        };
+        tokio::try_join!(self.interpreter.run(&mut self.generator, stop), driven)?;
         ensure_healthy(self.session.as_ref())?;
         self.faults.as_ref().and_then(FaultDriver::failure).map_or(Ok(()), Err)
     }
@@ -508,7 +542,7 @@ impl ActiveRun {
         let recovering = Instant::now();
         let health = match &healed {
             Ok(Err(missing)) => Err(missing.clone()),
-            _ => recovered(cluster, config.recovery_timeout).await?,
+            _ => readiness(wait_until_recovered(cluster, config.recovery_timeout).await)?,
         };
         Ok((health, recovering.elapsed(), healed.err()))
     }
@@ -539,6 +573,9 @@ impl ActiveRun {
                 Err(error) => nemesis_error = Some(error),
             }
         }
+        if health.is_ok() && !stop.is_requested() {
+            health = readiness(wait_until_stable(cluster, config.recovery_timeout).await)?;
+        }
         let has_recovered = health.is_ok();
         self.record(Observation::recovery(after.as_millis() as u64, health.err()))?;
         Ok((has_recovered, nemesis_error))
@@ -554,6 +591,11 @@ impl ActiveRun {
         self.record(Observation::FinalReads { is_custom: self.session.is_some() })?;
         // Signals do not cancel the final reads, without which lost writes would go unnoticed.
         self.interpreter.run(&mut reads, &Stop::new()).await?;
+        if let Some(commands) = &self.commands
+            && has_recovered
+        {
+            stop.unless_requested(commands.finish()).await?;
+        }
         if let Some(why) = self.session.as_ref().and_then(Session::incomplete_final_phase) {
             self.record(Observation::FinalPhaseAbandoned(why.to_owned()))?;
         }
@@ -592,9 +634,9 @@ impl ActiveRun {
     }
 }
 
-/// Waits for the system to recover. On a timeout, the inner error says what is missing.
-async fn recovered(cluster: &Cluster, timeout: Duration) -> Result<Readiness> {
-    match wait_until_recovered(cluster, timeout).await {
+/// Separates a wait that the system has failed, whose inner error says what is missing, from other errors.
+fn readiness(waited: Result<()>) -> Result<Readiness> {
+    match waited {
         // Keep only the first line of the error. The rest quotes the node's log, which the exit event already contains.
         Err(error) if error.is::<Unhealthy>() => {
             Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
@@ -603,7 +645,12 @@ async fn recovered(cluster: &Cluster, timeout: Duration) -> Result<Readiness> {
     }
 }
 
-async fn observe(cluster: Arc<Cluster>, sink: Arc<dyn EventSink>, end: Stop) -> Result<()> {
+async fn observe(
+    cluster: Arc<Cluster>,
+    faults: Option<FaultDriver>,
+    sink: Arc<dyn EventSink>,
+    end: Stop,
+) -> Result<()> {
     let mut ticker = tokio::time::interval(OBSERVE_EVERY);
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -611,6 +658,7 @@ async fn observe(cluster: Arc<Cluster>, sink: Arc<dyn EventSink>, end: Stop) -> 
             () = end.requested() => return Ok(()),
             _ = ticker.tick() => {}
         }
+        cluster.follow_policies(faults.iter().flat_map(FaultDriver::held_down).collect()).await?;
         for observation in cluster.observe().await? {
             sink.record(observation.draft())?;
         }

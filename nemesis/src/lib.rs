@@ -38,9 +38,9 @@ pub use cpu_limiter::limit_cpu;
 pub use disk::{DiskError, errors_file, points_file, run_disk, start_disk, stop_disk, with_syncs_reported};
 pub use inject::{
     BadRunTag, ClientError, Engine, Entry, Journal, JournalError, JournalState, MemoryLimitRecord,
-    NemesisClient, OTHER_VERSION, Programs, Resolver, RunTag, ServeConfig, SharedEngine, View, heal,
-    ignore_terminal_signals, may_have_run_out_of_memory, memory_limits_file, read_journal,
-    remove_control_groups, resolve, serve, start_high_priority_session, try_partition,
+    NemesisClient, OTHER_VERSION, Programs, Resolver, RunTag, ServeConfig, SharedEngine, View,
+    daemon_hit_at_message, heal, ignore_terminal_signals, may_have_run_out_of_memory, memory_limits_file,
+    read_journal, remove_control_groups, resolve, serve, start_high_priority_session, try_partition,
     why_unsupported_by_machine_clock,
 };
 pub use lines::FileError;
@@ -52,7 +52,7 @@ pub use poll::Timeouts;
 pub use types::{
     ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure, Family, Fault,
     FaultReport, Group, InjectedFault, Limit, LimitMechanism, Link, LinkFault, Lost, MembershipChange,
-    NodeFailure, Nodes, Observation, Outcome, PartitionShape, PlannedCut, PointAction, PowerLoss, Quantity,
-    Request, ResourceFault, RestartData, Schedule, ScheduleWriter, Scheduled, Step, Target, Trigger,
-    TriggerEvent, is_reserved, read_schedule,
+    MessageAction, MessagePoint, NodeFailure, Nodes, Observation, Outcome, PartitionShape, PlannedCut,
+    PointAction, PowerLoss, Quantity, Request, ResourceFault, RestartData, Schedule, ScheduleWriter,
+    Scheduled, Step, Target, Trigger, TriggerEvent, is_reserved, read_schedule,
 };

@@ -1,6 +1,9 @@
 //! Shows the verdict's account of what a run tested. [`crate::scope`] lists its gaps.
 
+use std::collections::BTreeMap;
+
 use labrys_checker::coverage::{Coverage, FaultCoverage, Tally};
+use labrys_checker::observer::{AssertionOutcome, CommandOutcome, Observation, observations};
 
 use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
@@ -41,7 +44,35 @@ fn faults_on_group(coverage: &Coverage, group: &str, nodes: &[String]) -> String
         coverage.faults.iter().filter(|(_, faults)| nodes.iter().any(|node| faults.nodes.contains(node)));
     let families: Vec<String> = families.map(|(family, _)| display_name(family)).collect();
     let families = if families.is_empty() { "none".to_owned() } else { families.join(", ") };
-    format!("faults on {} ({}): {families}", display_name(group), display_name(nodes.join(" ")))
+    format!("faults on {}: {families}", display_name(group))
+}
+
+/// Returns the name, the kind and the outcome of each command and each assertion.
+pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
+    let (mut commands, mut assertions) = (BTreeMap::<_, (u64, u64)>::new(), BTreeMap::new());
+    for (_, seen) in observations(facts.inputs.history) {
+        if let Observation::Command { name, outcome, .. } = seen {
+            let (passed, all) = commands.entry(name).or_default();
+            (*passed, *all) = (*passed + u64::from(outcome == CommandOutcome::Passed), *all + 1);
+        } else if let Observation::Assertion { name, kind, outcome } = seen {
+            assertions
+                .entry((name, kind))
+                .and_modify(|known| *known = outcome.max(*known))
+                .or_insert(outcome);
+        }
+    }
+    let text = |outcome| match outcome {
+        AssertionOutcome::NeverReached => "never reached",
+        AssertionOutcome::NeverTrue => "never true",
+        AssertionOutcome::Held => "held",
+        AssertionOutcome::Failed => "failed",
+    };
+    let commands = commands
+        .into_iter()
+        .map(|(name, (passed, all))| [name, "command".to_owned(), format!("{passed} of {all} passed")]);
+    commands
+        .chain(assertions.into_iter().map(|((name, kind), outcome)| [name, kind, text(outcome).to_owned()]))
+        .collect()
 }
 
 /// Returns the account of a family of faults, if the verdict has one.
@@ -49,12 +80,15 @@ pub(crate) fn of_family<'a>(facts: &Facts<'a>, family: &str) -> Option<&'a Fault
     facts.inputs.verdict.coverage.as_ref()?.faults.get(family)
 }
 
-/// `2 were skipped; 3,969 of 4,000 operations succeeded meanwhile`.
+/// `; 2 more skipped; 3,969 of 4,000 operations succeeded meanwhile`.
 pub(crate) fn family_text(faults: &FaultCoverage) -> String {
     let skipped =
-        if faults.skipped > 0 { format!("{} more skipped; ", count(faults.skipped)) } else { String::new() };
+        if faults.skipped > 0 { format!("; {} more skipped", count(faults.skipped)) } else { String::new() };
     let Tally { attempts, succeeded, .. } = faults.operations;
-    format!("{skipped}{} of {} succeeded meanwhile", count(succeeded), plural(attempts, "operation"))
+    if attempts == 0 {
+        return skipped;
+    }
+    format!("{skipped}; {} of {} succeeded meanwhile", count(succeeded), plural(attempts, "operation"))
 }
 
 /// `31 of 40, on n1 n2`.

@@ -172,9 +172,10 @@ pub(crate) fn shortened(text: &str, limit: usize) -> String {
     clean(&truncated(text, limit))
 }
 
-/// Returns the first `limit` characters of `text`, followed by the number of omitted characters, if any.
+/// Returns the first `limit` characters of `text`, followed by the number of omitted characters, unless that is no shorter.
 pub(crate) fn truncated(text: &str, limit: usize) -> String {
-    match text.char_indices().nth(limit) {
+    const NOTE_CHARS: usize = 20;
+    match text.char_indices().nth(limit).filter(|(end, _)| text[*end..].chars().nth(NOTE_CHARS).is_some()) {
         None => text.to_owned(),
         Some((end, _)) => format!("{}… ({} more characters)", &text[..end], text[end..].chars().count()),
     }

@@ -222,7 +222,10 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
             leaders.push(Leader { time_ns, node: display_name(node), term: None });
         } else if let Seen::Clock { node, offset_us } = seen {
             clocks.entry(node).or_default().push((time_ns, offset_us));
-        } else if !matches!(seen, Seen::Role { .. } | Seen::RunStarted { .. } | Seen::Planned(_)) {
+        } else if !matches!(
+            seen,
+            Seen::Role { .. } | Seen::RunStarted { .. } | Seen::Planned(_) | Seen::Assertion { .. }
+        ) {
             // Other parts of the report show the exceptions.
             let error = event.error().map(|error| format!(" ({})", unquoted(error))).unwrap_or_default();
             let detail = format!("{}{error}", unquoted(&event.value));

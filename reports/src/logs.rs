@@ -112,7 +112,12 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
     use Observation::*;
     let f = &event.f;
     Some(match seen {
-        Digest { .. } | Clock { .. } | RunStarted { .. } | Planned(_) | Role { leads: true, .. } => {
+        Digest { .. }
+        | Clock { .. }
+        | RunStarted { .. }
+        | Planned(_)
+        | Assertion { .. }
+        | Role { leads: true, .. } => {
             return None;
         }
         Role { node, leads: false, .. } => format!("{node} no longer reports that it leads"),
@@ -126,6 +131,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | StoppedEarly { what, .. } => format!("{f}: {what}"),
         Group { .. }
         | State { .. }
+        | Command { .. }
         | FinalPhaseAbandoned(_)
         | FaultNotInjected { .. }
         | MonotonicClocksSpared

@@ -131,7 +131,8 @@ impl Nodes {
         spans.sort_by_key(|span| span.from_ns.max(from_ns));
         let is_role =
             |span: &&Span| span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down);
-        let role = (!node.role.is_empty() && !spans.iter().any(is_role)).then(|| node.role.clone());
+        let role =
+            (!node.name.starts_with(&node.role) && !spans.iter().any(is_role)).then(|| node.role.clone());
         let label =
             |span: &&Span| format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label);
         let end = spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
@@ -272,7 +273,13 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
     let others =
         served.iter().map(|value| unquoted(value)).chain(in_faults).chain(leader_names).map(display_name);
     let others: BTreeSet<(usize, String)> = others.map(|name| (name.len(), name)).collect();
-    let all = sources.names.iter().map(display_name).chain(others.into_iter().map(|(_, name)| name));
+    // The options of a recorded run do not say what its roles are called.
+    let of_groups = Vec::from_iter(groups(sources.history).into_keys());
+    let are_known = of_groups.iter().all(|name| sources.names.contains(name));
+    let all = (if are_known { sources.names } else { &of_groups })
+        .iter()
+        .map(display_name)
+        .chain(others.into_iter().map(|(_, name)| name));
     let mut seen = BTreeSet::from([CLIENTS.to_owned()]);
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
 }

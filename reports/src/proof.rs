@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{
     CheckVerdict, Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Validity, Verdict,
 };
@@ -253,7 +254,14 @@ pub(crate) fn statements<'a>(
             let index = operations[shown.position].invoke_index();
             shown.transaction = names.iter().position(|(named, _)| *named == index).map(|rank| rank + 1);
         }
-        proof.from_ns = events.iter().filter_map(time_of).fold(proof.from_ns, u64::min);
+        let start_ns = |index: &u64| {
+            let event = history.event(*index)?;
+            let Ok(Observation::Command { took_ms, .. }) = Observation::of(event) else {
+                return time_of(index);
+            };
+            Some(event.time_ns.saturating_sub(took_ms.saturating_mul(1_000_000)))
+        };
+        proof.from_ns = events.iter().filter_map(start_ns).fold(proof.from_ns, u64::min);
         Some(Statement { check, evidence, what, events, is_violation: is_violation(check, evidence), proof })
     };
     all.into_iter().filter_map(statement).take(STATEMENTS_LIMIT).collect()

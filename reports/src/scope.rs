@@ -30,7 +30,11 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
     let gaps = verdict.coverage.iter().flat_map(|coverage| {
         coverage.gaps.iter().skip(usize::from(coverage.gaps.first().is_some_and(Gap::is_decisive)))
     });
-    let gaps: Vec<String> = gaps.map(Gap::to_string).collect();
+    // A violation may have ended the run before its faults.
+    let is_moot = |gap: &Gap| {
+        verdict.validity == Validity::Invalid && matches!(gap, Gap::Fault { is_required: false, .. })
+    };
+    let gaps: Vec<String> = gaps.filter(|gap| !is_moot(gap)).map(Gap::to_string).collect();
     for (label, sentences) in
         [("assumed", &verdict.assumptions), ("not covered", &gaps), ("not checked", &verdict.not_checked)]
     {

@@ -27,6 +27,8 @@ use crate::violations::{Violation, describe_location, faults_before, list_faults
 const ANOMALIES_SHOWN: usize = 5;
 /// Maximum number of transactions and dependencies listed per anomaly.
 const TRANSACTIONS_SHOWN: usize = 6;
+/// Maximum number of commands and assertions that get a line.
+const PROPERTIES_SHOWN: usize = 10;
 /// Maximum length of untrusted text, in characters.
 const TEXT_LIMIT: usize = 160;
 
@@ -64,6 +66,7 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     }
     if inputs.verdict.validity == Validity::Invalid
         && let Some(story) = &inputs.run.story
+        && !story.brief.is_empty()
     {
         let _ = write!(out, "\n{}", story.text());
     }
@@ -409,7 +412,15 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         }
         out.push('\n');
     }
-    if facts.functions.is_empty() {
+    let properties = crate::coverage::properties(facts);
+    for [name, kind, outcome] in properties.iter().take(PROPERTIES_SHOWN) {
+        let _ = writeln!(out, "  {outcome:<16} {}", one_line(&format!("{kind}: {name}")));
+    }
+    if properties.len() > PROPERTIES_SHOWN {
+        let _ =
+            writeln!(out, "  … and {} more properties, see the report", properties.len() - PROPERTIES_SHOWN);
+    }
+    if facts.functions.is_empty() && properties.is_empty() {
         out.push_str("  no operations\n");
     }
     for kind in &facts.fault_kinds {
@@ -420,7 +431,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
             let _ = write!(out, ": {effects}");
         }
         if let Some(coverage) = crate::coverage::of_family(facts, kind) {
-            let _ = write!(out, "; {}", crate::coverage::family_text(coverage));
+            out.push_str(&crate::coverage::family_text(coverage));
         }
         out.push('\n');
     }

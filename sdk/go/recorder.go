@@ -3,6 +3,7 @@ package labrys
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/big"
 	"os"
@@ -20,7 +21,7 @@ import (
 // What cannot be recorded causes a panic. It also marks the file as incomplete, in case the test recovers.
 type History struct {
 	mutex             sync.Mutex // Keeps lines in event order.
-	file              *os.File
+	file              io.Writer
 	start             time.Time
 	free              []int // Idle process IDs.
 	processes         int
@@ -32,6 +33,14 @@ func Create(path string) (*History, error) {
 	file, err := os.Create(path)
 	if err != nil {
 		return nil, err
+	}
+	// If Labrys runs this test, it checks the copy.
+	if directory := os.Getenv("LABRYS_HISTORIES"); directory != "" {
+		second, err := os.CreateTemp(directory, "history-*.jsonl")
+		if err != nil {
+			return nil, err
+		}
+		return &History{file: io.MultiWriter(file, second), start: time.Now()}, nil
 	}
 	return &History{file: file, start: time.Now()}, nil
 }

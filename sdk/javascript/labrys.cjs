@@ -11,14 +11,17 @@ const HALF_OF_A_PAIR = /\p{Surrogate}/gu;
 //
 // What cannot be recorded throws a TypeError. It also marks the file as incomplete, in case the test catches that error.
 class History {
-  #path;
+  #paths;
   #free = []; // Idle process IDs.
   #processes = 0;
   #hasNamedProcesses = false;
 
   constructor(path) {
     fs.writeFileSync(path, "");
-    this.#path = fs.realpathSync(path);
+    this.#paths = [fs.realpathSync(path)];
+    // If Labrys runs this test, it checks the copy.
+    const directory = process.env.LABRYS_HISTORIES;
+    if (directory) this.#paths.push(`${directory}/history-${require("node:crypto").randomUUID()}.jsonl`);
   }
 
   // Runs `body` as one operation, and returns what it returns. If `body` throws, the outcome is unknown.
@@ -66,7 +69,8 @@ class History {
   }
 
   #write(members) {
-    fs.appendFileSync(this.#path, `{"time_ns":${Math.round(performance.now() * 1e6)},${members}}\n`);
+    const line = `{"time_ns":${Math.round(performance.now() * 1e6)},${members}}\n`;
+    for (const path of this.#paths) fs.appendFileSync(path, line);
   }
 
   #checked(f, action) {

@@ -52,6 +52,45 @@ pub enum Request {
     /// Replies with the number at this position in the note of the run's [branch](crate::probe::Branch). Fails with `ENOENT` if there is
     /// none, as before the branch.
     Note(usize),
+    /// Replies with the machines to which a machine has connected or sent a datagram.
+    Peers(Ipv4Addr),
+    /// Says which role the machine with this address has. From now on, the kinds of messages that it sends to other roles are appended to
+    /// `log`, each at most once a second. A line is e.g. `app to db: COMMIT`.
+    Role { address: Ipv4Addr, role: String, log: Option<PathBuf> },
+    /// Arms a trap. Of those with the same name, only the first to be reached fires. `Repair` disarms them.
+    Arm(Trap),
+    /// Replies with the daemon on which a trap of this name has fired. Fails with `ENOENT` if none has.
+    Fired(String),
+    /// Fails with `ENOENT` unless a trap has killed this daemon.
+    KilledByTrap(i32),
+    /// Gives slow points to each process of a node as soon as it has threads. Otherwise only those that have run for a while get them.
+    SlowFromTheStart,
+}
+
+/// A fault that fires when a node sends a certain kind of message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trap {
+    /// The name by which requests refer to it.
+    pub name: String,
+    /// A file of JSON whose `pid` is the node's daemon. Only that process and its descendants are affected.
+    pub daemon_file: PathBuf,
+    /// A line of the log of [`Request::Role`].
+    pub message: String,
+    /// Whether the message is still sent.
+    pub is_after: bool,
+    /// What happens.
+    pub action: TrapAction,
+}
+
+/// What a [`Trap`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TrapAction {
+    /// The node's processes get SIGKILL.
+    Kill,
+    /// They get SIGSTOP.
+    Stop,
+    /// The connection is reset.
+    Reset,
 }
 
 /// What a rule does to segments.
@@ -106,6 +145,14 @@ pub fn request(request: &Request) -> io::Result<i64> {
 /// As for [`request`].
 pub fn missing() -> io::Result<Vec<String>> {
     reply_to(&Request::Missing)
+}
+
+/// Sends [`Request::Peers`].
+///
+/// # Errors
+/// As for [`request`].
+pub fn peers(machine: Ipv4Addr) -> io::Result<Vec<Ipv4Addr>> {
+    reply_to(&Request::Peers(machine))
 }
 
 fn reply_to<T: DeserializeOwned>(request: &Request) -> io::Result<T> {

@@ -8,6 +8,14 @@ pub const MOVED: &str = "/run/labrys-files";
 /// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content of its ancestors, so `..` works.
 pub const HERE: &str = "/run/labrys-files/_/_/_/_/here";
 
+/// A copy of [`HERE`] that programs can change. If the kernel cannot lay one over that directory, this is only a link to it.
+pub const COPY: &str = "/run/labrys-files/_/_/_/_/labrys-copy";
+
+/// Returns the file of the user's from which one below [`COPY`] was copied.
+pub(crate) fn original(path: &Path) -> Option<PathBuf> {
+    rebased(path, Path::new(COPY), Path::new(HERE)).filter(|original| original.exists())
+}
+
 /// A link to the real path of [`HERE`].
 pub(crate) const ORIGIN: &str = "/run/labrys-files/origin";
 

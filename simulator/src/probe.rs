@@ -75,6 +75,8 @@ pub enum Object {
         /// The receiver's.
         to: SocketAddrV4,
     },
+    /// A message at which this trap has fired.
+    Trap(crate::control::Trap),
     /// Nothing: the thread is held up.
     Stall {
         /// For how long.

@@ -12,6 +12,7 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
 use labrys_harness::system::System;
 use labrys_history::{History, ReadOptions, read_history};
+use labrys_nemesis::Fault;
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, summary};
 use schemars::JsonSchema;
@@ -60,8 +61,9 @@ pub fn print_defects(config: &TestConfig) {
 
 /// Prints the options that were randomized from the seed.
 pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
-    if let Some(given) = given_to_swarm(options, system) {
-        eprintln!("randomized from seed {}: {}", config.seed, swarm::describe_randomized(&given, config));
+    let drawn = given_to_swarm(options, system).map(|given| swarm::describe_randomized(&given, config));
+    if let Some(drawn) = drawn.filter(|drawn| !drawn.is_empty()) {
+        eprintln!("randomized from seed {}: {drawn}", config.seed);
     }
 }
 
@@ -75,7 +77,7 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
     }
 }
 
-/// Prints the coverage of runs: the states of the system that they reached, and the I/O points (file operations) that faults
+/// Prints the coverage of runs: the states of the system that they reached, and the I/O points (file operations and messages) that faults
 /// have targeted.
 pub fn print_reached(runs: &[TestConfig], system: &System) {
     labrys_harness::reached::describe(runs, &system.description).iter().for_each(|line| println!("{line}"));
@@ -83,7 +85,7 @@ pub fn print_reached(runs: &[TestConfig], system: &System) {
     let has_points = |run: &TestConfig| {
         let mut faults =
             labrys_harness::faults::planned(run).into_iter().flat_map(|plan| plan.schedule.faults);
-        faults.any(|planned| matches!(planned.fault, labrys_nemesis::Fault::IoPoint { .. }))
+        faults.any(|planned| matches!(planned.fault, Fault::IoPoint { .. } | Fault::Message { .. }))
     };
     if !io_points.is_empty() && runs.iter().any(has_points) {
         println!("I/O points so far: {}", io_points.join(", "));

@@ -58,7 +58,7 @@ impl SeriesArguments {
         let Limits { test_count, budget, jobs, shard } = self.limits;
         if test_count.is_none() && budget.is_none() && self.repeat.is_none() {
             let unused =
-                [("--jobs", jobs.is_some()), ("--shard", shard.is_some()), ("--keep-going", self.keep_going)];
+                [("--jobs", jobs > Some(1)), ("--shard", shard.is_some()), ("--keep-going", self.keep_going)];
             return match unused.iter().find(|(_, is_given)| *is_given) {
                 Some((option, _)) => {
                     Err(anyhow!("{option} needs several runs. Add --test-count or --budget, or remove it"))

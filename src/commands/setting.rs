@@ -119,11 +119,15 @@ pub fn arrange(supervision: &mut Config, config: &TestConfig, system: &System) -
     }
     let files = programs.into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
     let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
+    let named = config.command.iter().map(|word| here.join(word)).filter(|path| path.exists());
+    visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));
     visible.extend([here.join(&system.directory), here, labrys_systems::cache()]);
     visible.extend(directories(&environment).map(|directory| supervision.outside(&directory)));
     // A program in `bin` usually has its libraries beside that.
-    let libraries =
-        visible.iter().filter(|path| path.ends_with("bin")).map(|path| path.with_file_name("lib"));
+    let libraries = visible
+        .iter()
+        .filter(|path| path.ends_with("bin"))
+        .flat_map(|path| ["lib", "pyvenv.cfg"].map(|name| path.with_file_name(name)));
     visible.extend(Vec::from_iter(libraries));
     supervision.visible = visible.iter().filter_map(|path| path.canonicalize().ok()).collect();
     supervision.visible.extend(

@@ -14,10 +14,11 @@ Examples:
   labrys sim --system etcd --seed 7                      one deterministic run of etcd
   labrys sim --system my-db --test-count 20              twenty seeds of your own system
   labrys sim labrys-runs/latest/test.toml                replay the last run; after a change, test the fix
-  labrys sim --seed 42                                   one run of the reference store
-  labrys sim --seed 42 --defect follower-read            the same with a known bug";
+  labrys sim --system shop -- pytest tests/              run your own tests under faults";
 
 const MORE_EXAMPLES: &str = "
+  labrys sim --test-count 100 -- ./my-test               turn a flaky test into a seed
+  labrys sim --seed 42 --defect follower-read            the reference store with a known bug
   labrys sim --budget 10m --seed 5000 --keep-going       as many seeds as fit into ten minutes
   labrys sim --test-count 1000 --shard 3/10              the third of ten shards of the seeds
   labrys sim shrunk.toml                                 replay a run that `labrys shrink` wrote";

@@ -12,6 +12,7 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::story::{CLIENTS, Step, StepKind, Subject};
 use labrys_sanitize::secrets;
 use labrys_simulator::DIRECTORY;
+use labrys_simulator::control::TrapAction;
 use labrys_simulator::probe::{Effect, Frame, Object, Probes};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 
@@ -72,6 +73,15 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
             (StepKind::Message { to, client: end_at(HARNESS_ADDRESS) }, String::new())
         }
         Object::Files(paths) => on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?,
+        Object::Trap(trap) => {
+            let what = match trap.action {
+                TrapAction::Reset => "loses its connection",
+                TrapAction::Kill => "is killed",
+                TrapAction::Stop => "is paused",
+            };
+            let moment = if trap.is_after { "after" } else { "before" };
+            (StepKind::Fault(vec![node.to_owned()]), format!("{node} {what} just {moment} it sends"))
+        }
         Object::Stall { length, stack } => {
             let (length_ms, place) = (length.as_secs_f64() * 1e3, place(stack));
             let call = if effect.call.is_empty() {

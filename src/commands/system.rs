@@ -172,9 +172,7 @@ fn show(system: &System) -> Outcome {
         .map(|family| family.name())
         .collect();
     println!("faults in default runs: {} (see docs/faults.md)", families.join(", "));
-    let names: Vec<String> =
-        (1..=description.node_count().unwrap_or(0)).map(|number| format!("n{number}")).collect();
-    for group in description.groups(&names) {
+    for group in description.groups(&description.node_names(0)) {
         println!("group {}: {}", group.name, group.nodes.join(", "));
     }
     description.images().iter().for_each(|image| println!("image: {image}"));
@@ -317,7 +315,8 @@ fn check_inside(
 ) -> Outcome {
     let program = find_programs(system).and_then(|_| find_program(system))?;
     let nodes = arguments.nodes.map(usize::from).or(system.description.defaults.nodes).unwrap_or(3);
-    let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("nodes"))?;
+    let testbed =
+        NetnsTestbed::build(namespaces, &system.description.node_names(nodes), &directory.join("nodes"))?;
     let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
     let settings = ClusterSettings {
         options: arguments.option.clone(),

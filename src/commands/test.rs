@@ -39,6 +39,7 @@ Examples:
 const MORE_EXAMPLES: &str = "
   labrys test labrys-runs/latest/test.toml --repeat 5
   labrys test --swarm false --defect follower-read  enable a known bug: the verdict is invalid
+  labrys test --system shop -- pytest tests/        run your own tests under faults
   labrys test --budget 1h --jobs 2                  two runs at a time, for up to an hour
   labrys test --testbed ssh --hosts hosts.toml      run the nodes on other machines
   labrys test --attach hosts.toml --system etcd     test a cluster that is already running
@@ -85,12 +86,16 @@ pub struct RunArguments {
     experiment: Option<Experiment>,
     #[command(flatten)]
     pub outputs: PipelineFiles,
+    /// A command, or a directory of commands, to run as the workload; see docs/services.md
+    #[arg(last = true, value_name = "COMMAND")]
+    words: Vec<String>,
 }
 
 impl RunArguments {
     /// Returns the options of the command line, and those that reproduce the bug named by `--bug`.
     pub(super) fn given(&self) -> Result<TestOptions, ConfigError> {
         let mut given = self.options.clone();
+        given.command = (!self.words.is_empty()).then(|| self.words.clone());
         let Some(name) = &self.bug else { return Ok(given) };
         // The bug's options select the version of the system, unless the command line names a version or a path.
         let unversioned = given.system.take_if(|system| !system.contains(['@', '/'])).unwrap_or_default();
@@ -152,7 +157,7 @@ pub(super) fn execute(
     run_output::print_missing_faults(options, &config, &system);
     let exit_code = match config.testbed {
         TestbedKind::Sim => {
-            let replayed = Replayed::find(options, &arguments.options, file);
+            let replayed = Replayed::find(options, &arguments.given().map_err(Failure::usage)?, file);
             let directory = supervised::record(&config, &system, file, arguments.experiment.as_ref())?;
             let (config, directory) = match replayed {
                 Some(replayed) => replayed.verify(&config, directory)?,

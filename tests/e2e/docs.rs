@@ -139,6 +139,21 @@ fn the_tutorial_works_as_written() {
     assert!(junit.contains("partitions") && !junit.contains("<failure"), "{junit}");
 }
 
+#[requires("python3", "redis-server")]
+#[test]
+fn the_page_on_services_works_as_written() {
+    let home = tempfile::tempdir().unwrap();
+    for file in ["shipping.py", "test_shipping.py"] {
+        fs::copy(root().join("docs/examples/shipping").join(file), home.path().join(file)).unwrap();
+    }
+    let page = fs::read_to_string(root().join("docs/services.md")).unwrap();
+    execute(&page, home.path()).expect_words(&[
+        "was accepted, and never shipped",
+        "message-cut at ",
+        "no new failure",
+    ]);
+}
+
 /// Returns the chapters of the guide in order, as one text.
 pub fn guide() -> String {
     let mut chapters = Vec::new();

@@ -40,7 +40,7 @@ skopeo copy -q oci:layout:db oci-archive:db.tar
 const COMMON: &str = "summary = 'an image'\nport = 6379\nclient = 'redis'\n";
 const TEST: &str = "test --system . --swarm false --seed 1 --rate 100 --concurrency 4 --key-count 4";
 const POWER_CUT: &str =
-    "faults = [{ at-ms = 1000, duration-ms = 300, kind = 'power-cut', loss = 'everything', target = 'n1' }]";
+    "faults = [{ at-ms = 1000, duration-ms = 300, kind = 'power-cut', loss = 'everything', target = '#1' }]";
 
 /// A directory with an image, a description and a cache.
 struct Project(TempDir);
@@ -153,14 +153,13 @@ fn an_ordinary_user_can_pause_and_kill_an_image() {
 #[test]
 fn a_rolling_upgrade_to_an_image_that_ignores_the_old_data_loses_writes() {
     let project = Project::new();
-    let roles =
-        "[roles.primary]\nclients = true\n[roles.replica]\ncount = 2\nstart = ['--replicaof', 'n1', '6379']";
+    let roles = "[roles.primary]\nclients = true\n[roles.replica]\ncount = 2\nstart = ['--replicaof', 'primary', '6379']";
     project.write("system.toml", &format!("{COMMON}image = 'db.tar'\nupgrade-to = 'new.tar'\n{roles}"));
     // The steps of `--nemesis upgrade`. A plan would skip the last ones on a busy machine.
     let step = |node| {
         let at_ms = 500 * (5 - node);
         format!(
-            "[[faults]]\nat-ms = {at_ms}\nduration-ms = 200\nkind = 'restart'\ndata = 'other-version'\ntarget = 'n{node}'\n"
+            "[[faults]]\nat-ms = {at_ms}\nduration-ms = 200\nkind = 'restart'\ndata = 'other-version'\ntarget = '#{node}'\n"
         )
     };
     project.write("faults.toml", &[3, 2, 1].map(step).concat());
@@ -168,7 +167,7 @@ fn a_rolling_upgrade_to_an_image_that_ignores_the_old_data_loses_writes() {
         project.shell(&format!("umoci config --image layout:db --tag new --config.env DIR={directory}; skopeo copy -q oci:layout:new oci-archive:new.tar"));
         project.labrys(&format!("{TEST} --faults faults.toml --time-limit 2300ms")).expect_code(code);
         let schedule = project.read("labrys-runs/latest/schedule.jsonl");
-        for node in ["n1", "n2", "n3"] {
+        for node in ["primary", "replica-1", "replica-2"] {
             assert!(
                 schedule.contains(&format!("switched to /run/labrys-containers/{node}/other-image")),
                 "{schedule}"
@@ -320,8 +319,44 @@ services:
     project.labrys("system new db --from compose.yaml").expect_code(0).expect_words(&roles);
     let test = TEST.replace("--system .", "--system db") + " --faults faults.toml --time-limit 1500ms";
     project.labrys(&test).expect_code(0);
-    assert_eq!(project.read("labrys-runs/latest/nodes/n4/db.log"), "PONG\n");
+    assert_eq!(project.read("labrys-runs/latest/nodes/worker/db.log"), "PONG\n");
     project
         .labrys("system new other --from missing.yaml")
         .expect_one_clear_error(USAGE, &["missing.yaml: No such file"]);
+}
+
+#[requires("skopeo", "umoci", "redis-server")]
+#[test]
+fn a_template_in_an_image_runs_after_a_job_and_reads_the_volume_that_they_share() {
+    const COMPOSE: &str = r#"
+services:
+  db: { image: ../db.tar, expose: [6379] }
+  migrate: { image: ../db.tar, depends_on: [db], volumes: ["notes:/notes"], entrypoint: sh -c 'redis-cli -h db set schema 1 > /notes/migrated' }
+  client:
+    image: ../db.tar
+    depends_on: { migrate: { condition: service_completed_successfully } }
+    volumes: ["notes:/notes", "./main:/opt/antithesis/test/v1/main:ro"]
+    entrypoint: [sh, /opt/antithesis/test/v1/main/helper_entry]
+"#;
+    const ENTRY: &str = r#"sleep 1; echo up > /notes/client
+echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep 600"#;
+    const CHECK: &str = r#"#!/bin/sh
+[ "$(redis-cli -h db get schema)" = 1 ] && is=true || is=false
+echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema", "hit": true, "must_hit": true,
+  "condition": '$is'}}' >> $ANTITHESIS_OUTPUT_DIR/sdk.jsonl"#;
+    let project = Project::new();
+    project.shell("mkdir main");
+    project.write("compose.yaml", COMPOSE);
+    project.write("main/helper_entry", ENTRY);
+    project.write("main/first_look", "#!/bin/sh\ncat /notes/migrated /notes/client");
+    project.write("main/finally_check", CHECK);
+    project.labrys("system new db --from compose.yaml").expect_code(0).expect_words(&["job migrate"]);
+    for (testbed, driver, code, words) in
+        [("test", "ping", 0, "always: has a schema"), ("sim", "flushall", INVALID, "`has a schema` failed")]
+    {
+        project.write("main/singleton_driver_one", &format!("#!/bin/sh\nredis-cli -h db {driver}"));
+        project.shell("chmod +x main/*");
+        let run = format!("{testbed} --system db --nemesis none --seed 1 -- /opt/antithesis/test/v1");
+        project.labrys(&run).expect_code(code).expect_words(&[words]);
+    }
 }

@@ -28,6 +28,7 @@ mod recorders;
 mod release;
 mod roles;
 mod serve;
+mod services;
 mod shell;
 mod simulator;
 mod ssh;

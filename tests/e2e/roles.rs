@@ -8,8 +8,7 @@ use serde_json::Value;
 
 use crate::common::{Finished, INVALID, USAGE, root, run};
 
-/// Runs the sample system with one fault. Node n1 is its directory service, n2 and n3 form shard 1, n4 and n5 form shard 2, and n6 is
-/// the gateway.
+/// Runs the sample system with one fault.
 fn test(directory: &Path, durable: &str, fault: &str) -> Finished {
     let system = root().join("tests/sample/sharded");
     let campaign = format!(
@@ -31,12 +30,15 @@ fn killing_the_leader_of_one_shard_loses_its_unsaved_writes() {
     let directory = tempfile::tempdir().unwrap();
     let kill = "kind = 'kill', target = 'leader of shard-2'";
     let broken = test(directory.path(), "at-exit", kill).expect_code(INVALID).run_directory();
-    assert_eq!(records(&broken.join("schedule.jsonl"))[0]["resolved"]["target"], serde_json::json!(["n4"]));
+    assert_eq!(
+        records(&broken.join("schedule.jsonl"))[0]["resolved"]["target"],
+        serde_json::json!(["shard-2-1"])
+    );
     let control = test(directory.path(), "always", kill).expect_code(0).run_directory();
     let events = records(&control.join("history.jsonl"));
     let mut operations =
         events.iter().filter(|event| event["process"].is_number() && event["kind"] == "ok").peekable();
-    assert!(operations.peek().is_some() && operations.all(|event| event["node"] == "n6"));
+    assert!(operations.peek().is_some() && operations.all(|event| event["node"] == "gateway"));
 }
 
 #[requires("python3")]
@@ -46,7 +48,10 @@ fn a_graceful_restart_lets_the_nodes_save_their_data_and_is_not_a_crash() {
     let restart = "kind = 'restart', data = 'intact', target = 'shard'";
     let run = test(directory.path(), "at-exit", restart).expect_code(0).run_directory();
     let fault = &records(&run.join("schedule.jsonl"))[0];
-    assert_eq!(fault["resolved"]["target"], serde_json::json!(["n2", "n3", "n4", "n5"]));
+    assert_eq!(
+        fault["resolved"]["target"],
+        serde_json::json!(["shard-1-1", "shard-1-2", "shard-2-1", "shard-2-2"])
+    );
     assert!(fault.to_string().contains("exited after SIGTERM"), "{fault}");
 }
 
@@ -63,7 +68,10 @@ fn the_sharded_store_keeps_its_total_when_a_gateway_and_two_leaders_are_killed()
     let run = run(directory.path(), "test campaign.toml --json").expect_code(0).run_directory();
     let events = records(&run.join("history.jsonl"));
     assert!(events.iter().any(|event| event["f"] == "transfer" && event["kind"] == "ok"));
-    for replica in (1..=9).map(|number| format!("n{number}")) {
+    for replica in ["oracle", "shard-1", "shard-2"]
+        .iter()
+        .flat_map(|group| (1..=3).map(move |member| format!("{group}-{member}")))
+    {
         let is_compared =
             |event: &Value| event["f"] == "digest" && event["value"]["node"] == replica.as_str();
         assert!(events.iter().any(is_compared), "{replica}");
@@ -111,5 +119,5 @@ fn a_failing_command_of_a_campaign_is_reported_with_its_expanded_variables() {
     let directory = tempfile::tempdir().unwrap();
     let fault = "kind = 'application', command = { command = 'flush' }, target = 'directory' }]\ncommands.flush = ['ls', '{system}/{role}-tool']\n#";
     test(directory.path(), "always", fault)
-        .expect_words(&["(application) had no effect (n1: ", "sample/sharded/directory-tool"]);
+        .expect_words(&["(application) had no effect (directory: ", "sample/sharded/directory-tool"]);
 }

@@ -252,7 +252,11 @@ struct Parked {
 /// Builds a testbed with an iptables rule, a mount and a daemon, prints [`Parked`], and waits to be killed.
 fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let directory = arguments.first().ok_or("no directory")?;
-    let testbed = NetnsTestbed::build(namespaces, 3, &Path::new(directory).join("nodes"))?;
+    let testbed = NetnsTestbed::build(
+        namespaces,
+        &labrys_testbed::numbered_names(3),
+        &Path::new(directory).join("nodes"),
+    )?;
     let hosts = testbed.hosts();
     hosts[0].run("iptables", &["-w", "-A", "INPUT", "-s", "10.0.0.2", "-j", "DROP"])?;
     let mount_point = Path::new(directory).join("mount");

@@ -72,7 +72,11 @@ pub fn cluster_on(
     options: &[&str],
     (clock, disk): (Option<NodeClock>, Option<(&[String], DiskKind)>),
 ) -> Result<(Cluster, NetnsTestbedConfig, Option<Disks>)> {
-    let testbed = NetnsTestbed::build(namespaces, count, &Path::new(directory).join("nodes"))?;
+    let testbed = NetnsTestbed::build(
+        namespaces,
+        &labrys_testbed::numbered_names(count),
+        &Path::new(directory).join("nodes"),
+    )?;
     let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
     let hosts: Vec<_> = testbed.hosts().into_iter().zip(directories).collect();
     let start = |(program, kind): (&[String], DiskKind)| Disks::start(hosts.clone(), program, kind);

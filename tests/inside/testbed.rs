@@ -43,7 +43,11 @@ fn directory_of(arguments: &[String]) -> Result<&Path> {
 }
 
 fn build(namespaces: &TestNamespaces, count: usize, arguments: &[String]) -> Result<NetnsTestbed> {
-    Ok(NetnsTestbed::build(namespaces, count, &directory_of(arguments)?.join("nodes"))?)
+    Ok(NetnsTestbed::build(
+        namespaces,
+        &labrys_testbed::numbered_names(count),
+        &directory_of(arguments)?.join("nodes"),
+    )?)
 }
 
 fn shell(directory: &Path, script: &str) -> DaemonSpec {
@@ -331,7 +335,9 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn node_count(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     for count in [0, 251] {
         let refused =
-            NetnsTestbed::build(namespaces, count, directory_of(arguments)?).err().ok_or("built")?;
+            NetnsTestbed::build(namespaces, &labrys_testbed::numbered_names(count), directory_of(arguments)?)
+                .err()
+                .ok_or("built")?;
         contains(refused, &format!("1 to 250 nodes, not {count}"))?;
     }
     Ok(())

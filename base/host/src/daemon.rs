@@ -30,6 +30,9 @@ pub struct DaemonSpec {
     /// The TCP port on which it serves clients, if known. The nemesis uses it to check that a kill or pause reaches the process that serves
     /// clients.
     pub port: Option<u16>,
+    /// Whether it has a restart policy, so that it may exit while another fault keeps it from working.
+    #[serde(default)]
+    pub may_exit: bool,
     /// How its clock is controlled. Required for clock faults.
     pub clock: Option<ClockMechanism>,
     /// The directory of its persistent state. Required for restart faults.

@@ -10,8 +10,8 @@ use crate::builtin::declaration::{Declaration, Property, Time};
 use crate::builtin::inference::FromInitial;
 use crate::builtin::transactions::Isolation;
 use crate::run::invariants::{
-    Available, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
-    RecordedFinding,
+    Available, COMMANDS_PASS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
+    RUN_COMPLETED, RecordedFinding, has_commands,
 };
 use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
@@ -75,6 +75,7 @@ impl<'a> CheckConfig<'a> {
             .with(NO_CRASHES)
             .with(NODE_INVARIANTS)
             .with(RECOVERY);
+        let config = if has_commands(history) { config.with(COMMANDS_PASS) } else { config };
         RecordedFinding::all_in(history).fold(config, CheckConfig::with)
     }
 

@@ -28,7 +28,7 @@ use labrys_history::{Event, History, Operation, Process};
 
 use crate::builtin::transactions::Isolation;
 use crate::run::coverage;
-use crate::run::invariants::Available;
+use crate::run::invariants::{Available, has_commands};
 use crate::run::statistics::Statistics;
 use crate::types::checker::{CheckError, Context};
 use crate::types::model::ModelError;
@@ -153,7 +153,9 @@ fn check_without_clients(
 ) -> Result<Verdict, CheckError> {
     let checkers = other_checkers(history, &CheckSpec { allow_vacuous: true, ..spec.clone() });
     let verdict = CheckConfig { context: *context, ..checkers }.check(history)?;
-    let not_checked = vec!["consistency, because the run had no clients".to_owned()];
+    let not_checked = Vec::from_iter(
+        (!has_commands(history)).then(|| "consistency, because the run had no clients".to_owned()),
+    );
     let mut verdict = Verdict { spec: spec.clone(), not_checked, ..verdict };
     coverage::add_to(&mut verdict, history, &[], context);
     Ok(verdict)

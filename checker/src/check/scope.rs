@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, FOUND, History, Operation, Process, Value, code, is_read};
+use labrys_history::{Completion, FOUND, History, Operation, Value, code, is_read};
 
 use super::question::{Judge, Property, Question};
 use super::{CheckSpec, Compare, NilRead, models_with_field};
@@ -11,6 +11,7 @@ use crate::builtin::transactions::Isolation;
 use crate::builtin::transactions::consistency::Level;
 use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
 use crate::types::checker::Checker as _;
+use crate::types::observer::{Observation, observations};
 use crate::types::verdict::{Validity, Verdict};
 
 /// Maximum number of keys or errors that a sentence lists.
@@ -180,8 +181,9 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
     } else {
         "this system's client reports no election terms, and no `digest` of the nodes' data was compared"
     };
-    (!missing.is_empty() && history.named(Process::OBSERVER).next().is_some())
-        .then(|| format!("{}, because {why}", missing.join(", ")))
+    let has_leader = observations(history)
+        .any(|(_, seen)| matches!(seen, Observation::Leader { .. } | Observation::Primary { .. }));
+    (!missing.is_empty() && has_leader).then(|| format!("{}, because {why}", missing.join(", ")))
 }
 
 /// Describes a property that could not be checked in a history from another program, because no result observes it.

@@ -129,7 +129,9 @@ anomalies! {
     NoRecovery "no-recovery" "No recovery" "The cluster did not work again after the faults had ended.",
     Unavailable "unavailable" "Unavailable" "The cluster was unavailable for longer, or more often, than the run allows.",
 
-    // Reported by a node, or by a user's checker.
+    // Reported by a node, or by a user's command or checker.
+    FailedCommand "failed-command" "Failed command" "A command of the workload exited with an error, or recorded an invalid history, after a fault.",
+    FailsWithoutFaults "fails-without-faults" "Fails without faults" "A command of the workload failed before any fault had taken effect.",
     BrokenInvariant "broken-invariant" "Broken invariant" "A node, or a checker of your own, reported that an invariant does not hold.",
 }
 

@@ -46,7 +46,7 @@ pub enum Observation {
     Digest { node: String, applied: u64, digest: String },
     /// The node's process exited. `status` is e.g. `exit code 101` or `signal 6`. `expected` says whether the harness or the nemesis
     /// caused it. `environment` is the reason, if the environment is to blame. `log` is the tail of `log_file`, a path in the run
-    /// directory.
+    /// directory. `is_restarted` says that the node's restart policy covers the exit, which a fault can then explain.
     Exit {
         node: String,
         status: String,
@@ -57,7 +57,20 @@ pub enum Observation {
         log: Vec<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
         log_file: Option<String>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_restarted: bool,
     },
+    /// A command of the workload has ended, after `took_ms`. Unless it has passed, `log` is the tail of its output, which is in `log_file`.
+    Command {
+        name: String,
+        phase: CommandPhase,
+        outcome: CommandOutcome,
+        took_ms: u64,
+        log: Vec<String>,
+        log_file: String,
+    },
+    /// What has become of an assertion of an Antithesis SDK in one process. `kind` is e.g. `always`.
+    Assertion { name: String, kind: String, outcome: AssertionOutcome },
     /// How far the node's clock is ahead of its machine's. Negative if it is behind.
     Clock { node: String, offset_us: i64 },
     /// The clock faults of this run change only wall clocks, so the nodes can still measure durations.
@@ -115,6 +128,46 @@ pub enum Observation {
     /// An event that this version of Labrys does not know. Checkers ignore it.
     #[serde(other)]
     Other,
+}
+
+/// When a command ran.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CommandPhase {
+    /// Before the history began.
+    First,
+    /// Before the history began, and after it had passed once.
+    Repeated,
+    /// During the faults.
+    Main,
+    /// After the system had recovered.
+    Final,
+}
+
+/// How a command ended. The texts complete a sentence that begins with the command's name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CommandOutcome {
+    /// It exited with 0, and the histories that it recorded are valid.
+    Passed,
+    /// It was cut off, or a history that it recorded could not be decided.
+    Undecided(String),
+    /// It exited with another code, or a history that it recorded is invalid.
+    Failed(String),
+}
+
+/// What has become of an assertion. Over a run, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AssertionOutcome {
+    /// It was registered, but not evaluated.
+    NeverReached,
+    /// It should sometimes be true, and was only false.
+    NeverTrue,
+    /// It was true.
+    Held,
+    /// It was false, or should be unreachable.
+    Failed,
 }
 
 /// What a run is meant to test. [`crate::coverage`] compares the history with it.
@@ -271,6 +324,17 @@ pub struct AppliedFault {
     pub idle_ns: Option<(u64, u64)>,
     /// Whether it took effect; `None` if its events do not say.
     pub took_effect: Option<bool>,
+}
+
+impl AppliedFault {
+    /// Returns the periods in which it acted, given that it was gone at `end_ns`.
+    pub(crate) fn active_ns(&self, end_ns: u64) -> Vec<(u64, u64)> {
+        let end_ns = end_ns.max(self.began_ns);
+        match self.idle_ns {
+            Some((from_ns, until_ns)) => vec![(self.began_ns, from_ns), (until_ns.min(end_ns), end_ns)],
+            None => vec![(self.began_ns, end_ns)],
+        }
+    }
 }
 
 /// Returns the applied faults in order of application. Ignores other nemesis events, unknown phases and failed steps.

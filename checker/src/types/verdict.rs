@@ -237,9 +237,14 @@ impl Evidence {
     /// Creates the evidence of a violated invariant, without a key or context.
     #[must_use]
     pub fn broken(anomaly: Anomaly, what: String, events: Vec<u64>) -> Evidence {
+        Evidence::named(anomaly, None, what, events)
+    }
+
+    /// Like [`Evidence::broken`], with the `name` that tells the failure from others of its kind.
+    pub(crate) fn named(anomaly: Anomaly, name: Option<String>, what: String, events: Vec<u64>) -> Evidence {
         Evidence::Broken(Broken {
             anomaly,
-            name: None,
+            name,
             key: None,
             what,
             events,
@@ -335,10 +340,9 @@ impl fmt::Display for Broken {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let on_key = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
         // A gist would only repeat the message.
-        let name = self
-            .name
-            .as_ref()
-            .filter(|name| self.anomaly != Anomaly::NodeCrash && **name != gist_of_report(&self.what));
+        let has_gist =
+            [Anomaly::NodeCrash, Anomaly::FailedCommand, Anomaly::FailsWithoutFaults].contains(&self.anomaly);
+        let name = self.name.as_ref().filter(|name| !has_gist && **name != gist_of_report(&self.what));
         let name = name.map(|name| format!(" {name}")).unwrap_or_default();
         write!(formatter, "{}{name}{on_key}: {}", self.anomaly.title(), self.what)
     }

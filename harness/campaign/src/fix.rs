@@ -147,7 +147,7 @@ impl<'a> Variations<'a> {
             variation,
             &Experiment::default(),
             |this, config, result| {
-                if result.has_missed_operations && this.missed < count {
+                if result.has_missed_operations && this.missed < MOST_VARIATIONS {
                     this.missed += 1;
                     return ControlFlow::Continue(());
                 }

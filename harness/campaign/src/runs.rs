@@ -64,7 +64,7 @@ fn describe_config(config: &TestConfig) -> RunDescription {
         name: config.name.clone(),
         system: config.system.clone(),
         defects: config.defect.clone(),
-        workload: config.workload.clone(),
+        workload: if config.has_command() { config.command.join(" ") } else { config.workload.clone() },
         nodes: config.node_names(),
         groups: config.groups.iter().map(|group| (group.name.clone(), group.nodes.clone())).collect(),
         seed: Some(config.seed.0),

@@ -48,9 +48,11 @@ impl TestConfig {
         })?;
         self.check_clock_by()?;
         self.check_faults()?;
-        check(self.workload != NO_WORKLOAD || self.has_faults()?, "--workload", || {
-            "a run without clients needs faults. Add --nemesis".to_owned()
-        })?;
+        check(
+            self.workload != NO_WORKLOAD || self.has_command() || self.has_faults()?,
+            "--workload",
+            || "a run without clients needs faults. Add --nemesis".to_owned(),
+        )?;
         self.check_disk()?;
         self.kind_intervals()?;
         self.required_families()?;
@@ -62,6 +64,12 @@ impl TestConfig {
         if !is_path(&self.workload) {
             one_of("--workload", &self.workload, &workloads)?;
         }
+        check(!self.has_command() || self.workload == NO_WORKLOAD, "--workload", || {
+            "the command is the workload. Remove one of them".to_owned()
+        })?;
+        check(!self.has_command() || !self.has_machines(), "--testbed", || {
+            "a command runs only against nodes on this machine. Remove the option".to_owned()
+        })?;
         self.check_model()?;
         check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
             let kind = if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
@@ -83,7 +91,7 @@ impl TestConfig {
     }
 
     fn check_model(&self) -> Result<(), ConfigError> {
-        let has_clients = self.workload != NO_WORKLOAD;
+        let has_clients = self.workload != NO_WORKLOAD || self.has_command();
         check(has_clients || self.model.is_empty(), "--model", || {
             "a run without clients has no operations to check".to_owned()
         })?;

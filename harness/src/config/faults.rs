@@ -22,12 +22,17 @@ const MACHINE_CLOCK_FAULTS: &str =
 const AGENT_LIMITATION: &str =
     "an agent acts only on its own node, and Labrys does not reconfigure the control machine";
 
+const ONLY_SIMULATED: &str = "only the simulator can inject faults at messages. Use `labrys sim`";
+
 /// Maximum sync delay. A process cannot be killed while it waits for a sync.
 const MAX_SYNC_DELAY_MS: u64 = 3_000;
 
 /// Returns the fault families that a correct system must tolerate. `--nemesis all` selects each one that the testbed supports.
 pub(crate) fn tolerated_families() -> impl Iterator<Item = &'static str> {
-    Family::ALL.into_iter().filter(|family| *family != Family::Restart).map(Family::name)
+    Family::ALL
+        .into_iter()
+        .filter(|family| ![Family::Restart, Family::Message].contains(family))
+        .map(Family::name)
 }
 
 /// The mechanism for clock faults.
@@ -145,6 +150,9 @@ impl TestConfig {
     fn why_unsupported(&self, kind: &FaultKind) -> Option<String> {
         if self.is_simulated() && !kind.can_be_simulated() {
             return Some(format!("the simulator does not support `{kind}`"));
+        }
+        if !self.is_simulated() && kind.family() == Some(Family::Message) {
+            return Some(format!("`{kind}`: {ONLY_SIMULATED}"));
         }
         if self.has_machines() && !kind.is_supported_by_agents() {
             return Some(format!(
@@ -284,6 +292,9 @@ impl TestConfig {
     /// sync for longer than [`MAX_SYNC_DELAY_MS`].
     fn check_explicit_faults_are_supported(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
+            check(self.is_simulated() || family != Family::Message, "--faults", || {
+                ONLY_SIMULATED.to_owned()
+            })?;
             let is_supported = !self.is_simulated() || family.can_be_simulated();
             check(is_supported, "--faults", || format!("the simulator does not support `{family}`"))?;
         }
@@ -354,10 +365,8 @@ impl TestConfig {
     /// Checks that each name in a fault's target is the name of a node, of a replication group (`shard-2`), or of a role
     /// (`shard`), which stands for all of its groups.
     pub(crate) fn check_target_names(&self, groups: &[labrys_nemesis::Group]) -> Result<(), ConfigError> {
-        let group_names: std::collections::BTreeSet<&String> =
-            groups.iter().flat_map(|group| [&group.role, &group.name]).collect();
-        let known: Vec<String> =
-            self.node_names().into_iter().chain(group_names.into_iter().cloned()).collect();
+        let of_groups = groups.iter().flat_map(|group| [group.role.clone(), group.name.clone()]);
+        let known = Vec::from_iter(self.node_names().into_iter().chain(of_groups).collect::<BTreeSet<_>>());
         let is_unknown = |name: &&str| !known.iter().any(|node| node == name);
         let hint =
             || format!("Use one of {}, or a target such as `leader` (docs/faults.md)", known.join(", "));

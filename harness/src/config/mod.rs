@@ -166,7 +166,7 @@ macro_rules! options {
 pub(crate) const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(30);
 
 options! {
-    /// Name of the test, and of the directory that holds its runs
+    /// Name of the test, and of the directory that holds its runs. Defaults to the name of the system
     [value_name = "NAME"] name: String = |_| "labrys".to_owned();
     /// Number of nodes, 1 to 99
     [value_name = "N"] nodes: usize = |_| 5;
@@ -182,6 +182,9 @@ options! {
     [value_name = "OPS/S"] rate: f64 = |_| 1000.0;
     /// What the clients do, e.g. register or list-append; a file such as inventory.py; or none for faults without clients
     [value_name = "NAME|FILE"] workload: String = |_| "register".to_owned();
+    /// A command that is the workload, such as a test suite, or a directory of commands in the convention of Antithesis. On the command
+    /// line it follows `--`. See docs/services.md
+    @skip command: Vec<String> = |_| Vec::new();
     /// Model that the history is checked against: a built-in name, or a file with your own model or checker
     ///
     /// For example, total-queue suits a queue that delivers at least once. By default, Labrys uses the model that the system's description
@@ -196,7 +199,7 @@ options! {
     /// Each entry is a fault kind; the end of `labrys test --help` lists the kinds. Related kinds form a family: for example,
     /// partition-halves belongs to the family partition.
     ///
-    /// `all` selects every family that the system and the testbed support, except restart.
+    /// `all` selects every family that the system and the testbed support, except restart and message.
     ///
     /// To give one kind its own --nemesis-interval, append a duration, as in `kill=3s`
     [value_name = "KIND[:TARGET]", value_delimiter = ',']
@@ -375,6 +378,9 @@ impl TestOptions {
 /// The value of `--workload` for a run without clients.
 pub const NO_WORKLOAD: &str = "none";
 
+/// The value of `--system` for a command that runs alone.
+pub const NO_SYSTEM: &str = "none";
+
 const DEFAULT_SYSTEM: &str = "labrys-store";
 
 /// Merges two lists of `NAME=VALUE` options by name. `first` takes precedence.
@@ -411,6 +417,10 @@ impl TestConfig {
         self.concurrency.threads(self.nodes)
     }
 
+    pub fn has_command(&self) -> bool {
+        !self.command.is_empty()
+    }
+
     pub fn is_simulated(&self) -> bool {
         self.testbed == TestbedKind::Sim
     }
@@ -444,7 +454,8 @@ impl TestConfig {
         let of_workload = || {
             labrys_workloads::entry(&self.workload).map_or(&*self.workload, |entry| entry.checked_by.name())
         };
-        if self.model.is_empty() { of_workload() } else { &self.model }
+        // The model of commands is for the histories that they record themselves.
+        if self.model.is_empty() || self.has_command() { of_workload() } else { &self.model }
     }
 
     /// Returns the isolation level, or the default if the workload uses session guarantees.
@@ -459,9 +470,13 @@ impl TestConfig {
     }
 
     pub fn node_names(&self) -> Vec<String> {
-        let machines = self.hosts.machines.iter().map(|machine| machine.name.clone());
-        let numbered = (1..=self.nodes).map(|number| format!("n{number}"));
-        if self.has_machines() { machines.take(self.nodes).collect() } else { numbered.collect() }
+        if self.has_machines() {
+            self.hosts.machines.iter().take(self.nodes).map(|machine| machine.name.clone()).collect()
+        } else if self.groups.is_empty() {
+            labrys_testbed::numbered_names(self.nodes)
+        } else {
+            self.groups.iter().flat_map(|group| group.nodes.clone()).collect()
+        }
     }
 }
 

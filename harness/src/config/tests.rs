@@ -146,8 +146,11 @@ fn nemesis_all_expands_to_the_kinds_that_the_testbed_supports() {
         let is_left_out = |family: &Family| kinds.iter().all(|kind| kind.family() != Some(*family));
         Family::ALL.into_iter().filter(is_left_out).collect()
     };
-    assert_eq!(left_out("nemesis = ['all']"), [Family::Restart]);
-    assert_eq!(left_out("nemesis = ['all']\ntestbed = 'sim'"), [Family::Resource, Family::Restart]);
+    assert_eq!(left_out("nemesis = ['all']"), [Family::Message, Family::Restart]);
+    assert_eq!(
+        left_out("nemesis = ['all']\ntestbed = 'sim'"),
+        [Family::Message, Family::Resource, Family::Restart]
+    );
 }
 
 #[test]

@@ -38,8 +38,8 @@ pub struct NemesisSetup {
     pub testbed: NetnsTestbedConfig,
 }
 
-/// Returns the nodes that currently claim to be the leader.
-pub type Leaders = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
+/// Adds to a view what a fault needs to know of the present, such as the leaders.
+pub type Look = Arc<dyn Fn(&Fault, &mut View) + Send + Sync>;
 
 struct State {
     writer: ScheduleWriter,
@@ -114,23 +114,23 @@ pub struct FaultDriver {
     state: Arc<Mutex<State>>,
     planned: Arc<BTreeMap<u64, Scheduled>>,
     view: Arc<View>,
-    leaders: Leaders,
+    look: Look,
     io_points: Option<Arc<IoPoints>>,
     clock: Arc<dyn Clock>,
     pub(crate) due_times: DueTimes,
-    /// Descriptions of the active faults, by ID.
-    active: Arc<Mutex<BTreeMap<u64, String>>>,
+    /// The active faults, by ID.
+    active: Arc<Mutex<BTreeMap<u64, Fault<Nodes>>>>,
 }
 
 impl FaultDriver {
-    /// Creates a driver that records injected faults in `schedule_file`. `view` and `leaders` are used to resolve targets to nodes:
-    /// `view` holds the facts that do not change during the run, and `leaders` returns the current leaders.
+    /// Creates a driver that records injected faults in `schedule_file`. `view` and `look` are used to resolve targets to nodes:
+    /// `view` holds the facts that do not change during the run, and `look` adds the others.
     pub(crate) fn new(
         nemesis: Box<dyn FaultLink>,
         schedule: &Schedule,
         schedule_file: &Path,
         view: View,
-        leaders: Leaders,
+        look: Look,
         clock: Arc<dyn Clock>,
         seed: Seed,
     ) -> Result<FaultDriver> {
@@ -150,7 +150,7 @@ impl FaultDriver {
             state: Arc::new(Mutex::new(state)),
             planned: Arc::new(schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect()),
             view: Arc::new(view),
-            leaders,
+            look,
             io_points: None,
             due_times: DueTimes::default(),
             clock,
@@ -165,7 +165,15 @@ impl FaultDriver {
 
     /// Returns descriptions of the active faults, in ID order.
     pub fn active(&self) -> Vec<String> {
-        lock(&self.active).values().cloned().collect()
+        lock(&self.active).values().map(Fault::to_string).collect()
+    }
+
+    /// Returns the nodes that the active faults keep down, whether or not they have killed them.
+    pub(crate) fn held_down(&self) -> Vec<String> {
+        let active = lock(&self.active);
+        let holding =
+            active.values().filter(|fault| fault.holds_down() && !matches!(fault, Fault::IoPoint { .. }));
+        holding.flat_map(Fault::nodes).map(str::to_owned).collect()
     }
 
     /// Executes one operation of [`PlannedFaults`](super::PlannedFaults). Returns the value and the error, if any, for
@@ -180,9 +188,12 @@ impl FaultDriver {
         let resolved = match state.injected.get(&planned.id) {
             Some(injected) => injected.resolved.clone(),
             None => {
-                let view = View { leaders: (self.leaders)(), ..View::clone(&self.view) };
+                let mut view = View::clone(&self.view);
+                (self.look)(&planned.fault, &mut view);
                 let mut resolved = state.resolver.resolve_by_id(planned, view);
-                self.io_points.iter().for_each(|points| points.choose(&mut resolved, planned.duration_ms));
+                self.io_points
+                    .iter()
+                    .for_each(|points| points.choose(&mut resolved, planned.id, planned.duration_ms));
                 resolved
             }
         };
@@ -221,7 +232,7 @@ impl FaultDriver {
     }
 
     fn apply(&self, planned: &Scheduled, resolved: &Fault<Nodes>) -> Result<FaultReport> {
-        lock(&self.active).insert(planned.id, resolved.to_string());
+        lock(&self.active).insert(planned.id, resolved.clone());
         let response = self.request_apply(planned.id, resolved);
         let applied_at_ms = response.is_ok().then(|| self.now_ms());
         let report = response.as_ref().ok().cloned().unwrap_or_default();
@@ -465,7 +476,7 @@ mod tests {
                 &Schedule { faults: vec![fault] },
                 &directory.path().join("schedule.jsonl"),
                 View { nodes: vec!["n1".to_owned()], ..View::default() },
-                Arc::new(Vec::new),
+                Arc::new(|_, _| ()),
                 clock.clone(),
                 Seed(1),
             );

@@ -1,5 +1,6 @@
 //! Chooses the I/O point of each `io-point` fault, so that the runs of a series visit all points in turn. An I/O point is a file
-//! operation that a node performs, such as `rename state` or `sync log`. The fault fires when the node next reaches that point.
+//! operation that a node performs, such as `rename state` or `sync log`, or the moment before or after it sends a kind of message. The
+//! fault fires when the node next reaches that point.
 //!
 //! Each attempt is appended to a file in the series' output directory, which concurrent runs can share.
 
@@ -9,30 +10,41 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use labrys_nemesis::{Fault, InjectedFault, Nodes, PointAction};
+use labrys_nemesis::{Family, Fault, InjectedFault, MessageAction, MessagePoint, Nodes, PointAction};
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 use serde::{Deserialize, Serialize};
 
+use super::kept::{kept_faults, pin};
 use crate::config::TestConfig;
 
-const FILE: &str = ".io-points.jsonl";
+pub(crate) const FILE: &str = ".io-points.jsonl";
 /// File operations, in the order in which their points are tried. Operations on directory entries come first: they are rare, so a fault
 /// at a random time seldom hits one.
 const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Action {
+    File(PointAction),
+    Message(MessageAction),
+}
+
+/// 2⁶⁴ divided by the golden ratio. Its multiples fall into the largest gaps that earlier ones have left.
+const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A line of the file. It records that a point was discovered, or that a fault was armed at it.
 #[derive(Serialize, Deserialize)]
 struct Line {
     system: String,
     point: String,
-    action: PointAction,
+    action: Action,
     /// Whether the fault fired; `None` if the line only records the point's discovery.
     fired: Option<bool>,
 }
 
-/// Returns the points that the named node has reached in this run, oldest first. A point that is still in use appears repeatedly.
-pub(crate) type Reached = Box<dyn Fn(&str) -> Vec<String> + Send + Sync>;
+/// Returns the points of a family that the named node has reached in this run, oldest first. A point that is still in use appears repeatedly.
+pub(crate) type Reached = Box<dyn Fn(Family, &str) -> Vec<String> + Send + Sync>;
 
 /// The I/O points of one system in one series.
 pub(crate) struct IoPoints {
@@ -41,8 +53,9 @@ pub(crate) struct IoPoints {
     reached: Reached,
     /// For each node, how many of the entries that `reached` returns are from the cluster's set-up.
     setup_lengths: BTreeMap<String, usize>,
-    /// Orders the points of a supervised run. It cannot depend on other runs, and would otherwise always try the same ones.
-    order: Option<Seed>,
+    /// A supervised run must not depend on other runs. So all put the points on the same circle, and consecutive seeds begin where the
+    /// earlier ones have left the largest gap.
+    start_on_circle: Option<u64>,
     /// The points that were chosen for faults that have not ended yet. The file does not count those.
     armed: Mutex<Vec<String>>,
 }
@@ -50,15 +63,16 @@ pub(crate) struct IoPoints {
 impl IoPoints {
     /// Call this after the cluster has been set up, and before the workload begins.
     pub fn new(config: &TestConfig, reached: Reached) -> IoPoints {
-        let setup_lengths = config.node_names().into_iter().map(|node| (reached(&node).len(), node));
+        let setup_lengths =
+            config.node_names().into_iter().map(|node| (reached(Family::Disk, &node).len(), node));
         let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).collect();
-        let order = config.is_simulated().then(|| config.seed.fork("io-points"));
+        let start_on_circle = config.is_simulated().then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
         IoPoints {
             file: config.out.join(FILE),
             system: config.system.clone(),
             reached,
             setup_lengths,
-            order,
+            start_on_circle,
             armed: Mutex::default(),
         }
     }
@@ -71,7 +85,7 @@ impl IoPoints {
         let mut counts = BTreeMap::new();
         for node in nodes {
             let setup_length = self.setup_lengths.get(node).copied().unwrap_or(0);
-            for (position, point) in (self.reached)(node).into_iter().enumerate() {
+            for (position, point) in (self.reached)(Family::Disk, node).into_iter().enumerate() {
                 let is_after_setup = position >= setup_length;
                 if is_after_setup || is_known(&point) {
                     *counts.entry(point).or_default() += usize::from(is_after_setup);
@@ -86,58 +100,100 @@ impl IoPoints {
     /// Among equals, points that the nodes reach all the time come first. Any other point may be reached only while a node starts or catches
     /// up, so a fault there also restarts the node, after a quarter of `duration_ms`. A fault that corrupts data always restarts the node,
     /// because a program may read a file only at start-up.
-    pub fn choose(&self, fault: &mut Fault<Nodes>, duration_ms: u64) {
-        let Fault::IoPoint { target, action, point: chosen @ None, restart_after_ms } = fault else { return };
-        let mut tries: BTreeMap<String, Vec<bool>> = BTreeMap::new();
-        let lines: Vec<Line> = read(&self.file, &self.system).collect();
-        let known: BTreeSet<&str> = lines.iter().map(|line| line.point.as_str()).collect();
-        for line in lines.iter().filter(|line| line.action == *action) {
-            tries.entry(line.point.clone()).or_default().extend(line.fired);
+    pub fn choose(&self, fault: &mut Fault<Nodes>, id: u64, duration_ms: u64) {
+        if let Fault::Message { target, action, point: chosen @ None } = fault {
+            *chosen = self.choose_message(target, *action, id);
         }
+        let Fault::IoPoint { target, action, point: chosen @ None, restart_after_ms } = fault else { return };
+        let known: BTreeSet<String> = read(&self.file, &self.system).map(|line| line.point).collect();
         // A corruption does not wait for its point, so it can also hit a file that is written only during the set-up.
         let mut points =
             self.candidates(target, |point| *action == PointAction::Corrupt || known.contains(point));
         points.retain(|point, _| {
             *action != PointAction::Corrupt || point.starts_with("write ") || point.starts_with("rename ")
         });
-        for point in points.keys().filter(|point| !tries.contains_key(*point)) {
-            self.append(point, *action, None);
-        }
-        let highest_count = points.values().copied().max().unwrap_or(0);
-        let is_rare = |point: &String| points[point] * 2 < highest_count;
-        let rank = |point: &String| OPERATIONS.iter().position(|operation| point.starts_with(operation));
-        let tries_at = |point: &String| tries.get(point).map_or(&[][..], Vec::as_slice);
-        let mut armed = lock(&self.armed);
-        let attempts =
-            |point: &String| tries_at(point).len() + armed.iter().filter(|it| *it == point).count();
-        let lot = |point: &String| self.order.map(|order| order.fork(point).0);
-        let Some(point) =
-            points.keys().min_by_key(|point| (attempts(point), lot(point), is_rare(point), rank(point)))
-        else {
-            return;
-        };
-        *chosen = Some(point.clone());
-        armed.push(point.clone());
+        let Some((point, misses)) = self.least_tried(&points, Action::File(*action), id) else { return };
         // Each fault that did not fire reverses whether the next one restarts the node. A setting under which faults do fire is therefore
         // kept.
-        let misses = tries_at(point).iter().filter(|fired| !**fired).count();
-        if is_rare(point) != (misses % 2 == 1) || *action == PointAction::Corrupt {
+        if is_rare(&points, &point) != (misses % 2 == 1) || *action == PointAction::Corrupt {
             restart_after_ms.get_or_insert(duration_ms / 4);
         }
+        *chosen = Some(point);
+    }
+
+    /// Chooses among the messages of `nodes`, and keeps only the nodes that have sent the chosen one.
+    fn choose_message(&self, nodes: &mut Nodes, action: MessageAction, id: u64) -> Option<MessagePoint> {
+        let sent = BTreeMap::from_iter(
+            nodes.iter().map(|node| (node.clone(), (self.reached)(Family::Message, node))),
+        );
+        let mut points = BTreeMap::new();
+        for message in sent.values().flatten() {
+            for is_after in [false, true] {
+                *points
+                    .entry(MessagePoint { is_after, message: message.clone() }.to_string())
+                    .or_default() += 1;
+            }
+        }
+        let point: MessagePoint = self.least_tried(&points, Action::Message(action), id)?.0.parse().ok()?;
+        nodes.retain(|node| sent[node].contains(&point.message));
+        Some(point)
+    }
+
+    /// Returns the next of `points` for the fault `id`, and how often that has not fired there.
+    fn least_tried(
+        &self,
+        points: &BTreeMap<String, usize>,
+        action: Action,
+        id: u64,
+    ) -> Option<(String, usize)> {
+        let mut tries: BTreeMap<String, Vec<bool>> = BTreeMap::new();
+        for line in read(&self.file, &self.system).filter(|line| line.action == action) {
+            tries.entry(line.point).or_default().extend(line.fired);
+        }
+        for point in points.keys().filter(|point| !tries.contains_key(*point)) {
+            self.append(point, action, None);
+        }
+        let tries_at = |point: &String| tries.get(point).map_or(&[][..], Vec::as_slice);
+        let mut armed = lock(&self.armed);
+        let priority = |point: &&String| {
+            let attempts = tries_at(point).len() + armed.iter().filter(|it| it == point).count();
+            // Each action has its own circle, so that a run tries them at different points.
+            let circle = if let Action::Message(action) = action { action as u64 } else { 0 };
+            let lot = self.start_on_circle.map(|start| Seed(circle).fork(point).0.wrapping_sub(start));
+            let is_rare = is_rare(points, point);
+            // Nothing makes a node send a rare message, so a fault there may wait in vain.
+            let may_wait = is_rare && matches!(action, Action::Message(_));
+            (
+                attempts,
+                may_wait,
+                lot,
+                is_rare,
+                OPERATIONS.iter().position(|operation| point.starts_with(operation)),
+            )
+        };
+        let pins = kept_faults().unwrap_or_default();
+        let pinned = points.keys().find(|point| pins.contains(&pin(id, point)));
+        let point = pinned.or_else(|| points.keys().min_by_key(priority))?;
+        armed.push(point.clone());
+        Some((point.clone(), tries_at(point).iter().filter(|fired| !**fired).count()))
     }
 
     /// Records whether a fault that has ended fired at its point.
     pub fn record(&self, fault: &InjectedFault) {
-        if let Fault::IoPoint { action, point: Some(point), .. } = &fault.resolved {
-            let mut armed = lock(&self.armed);
-            if let Some(position) = armed.iter().position(|it| it == point) {
-                armed.remove(position);
-            }
-            self.append(point, *action, Some(fault.took_effect));
+        let Some(point) = fault.resolved.point() else { return };
+        let action = match fault.resolved {
+            Fault::IoPoint { action, .. } => Action::File(action),
+            Fault::Message { action, .. } => Action::Message(action),
+            _ => return,
+        };
+        let mut armed = lock(&self.armed);
+        if let Some(position) = armed.iter().position(|it| *it == point) {
+            armed.remove(position);
         }
+        self.append(&point, action, Some(fault.took_effect));
     }
 
-    fn append(&self, point: &str, action: PointAction, fired: Option<bool>) {
+    fn append(&self, point: &str, action: Action, fired: Option<bool>) {
         let line = Line { system: self.system.clone(), point: point.to_owned(), action, fired };
         let text = serde_json::to_string(&line).unwrap_or_default() + "\n";
         let file = File::options().create(true).append(true).open(&self.file);
@@ -145,6 +201,10 @@ impl IoPoints {
             tracing::warn!("{}: {error}; later faults will repeat I/O points", self.file.display());
         }
     }
+}
+
+fn is_rare(points: &BTreeMap<String, usize>, point: &str) -> bool {
+    points.values().any(|count| points[point] * 2 < *count)
 }
 
 fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
@@ -156,11 +216,15 @@ fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
 /// Returns one line per action, such as `kill at 3 of 7`: the number of the system's known I/O points at which that action has fired,
 /// over all runs in the output directory. Empty if there were no `io-point` faults.
 pub fn io_point_coverage(config: &TestConfig) -> Vec<String> {
-    let mut fired: BTreeMap<PointAction, BTreeMap<String, bool>> = BTreeMap::new();
+    let mut fired: BTreeMap<Action, BTreeMap<String, bool>> = BTreeMap::new();
     for line in read(&config.out.join(FILE), &config.system) {
         *fired.entry(line.action).or_default().entry(line.point).or_default() |= line.fired == Some(true);
     }
-    let describe = |(action, points): (PointAction, BTreeMap<String, bool>)| {
+    let describe = |(action, points): (Action, BTreeMap<String, bool>)| {
+        let action = match action {
+            Action::File(action) => action.to_string(),
+            Action::Message(action) => format!("message-{action}"),
+        };
         format!("{action} at {} of {}", points.values().filter(|fired| **fired).count(), points.len())
     };
     fired.into_iter().map(describe).collect()
@@ -177,16 +241,16 @@ mod tests {
     fn kill(config: &TestConfig, setup: &[&str], later: &[&str], fired: bool) -> String {
         let log = Arc::new(Mutex::new(setup.iter().map(ToString::to_string).collect::<Vec<_>>()));
         let shared = Arc::clone(&log);
-        let points = IoPoints::new(config, Box::new(move |_| shared.lock().expect("a log").clone()));
+        let points = IoPoints::new(config, Box::new(move |_, _| shared.lock().expect("a log").clone()));
         log.lock().expect("a log").extend(later.iter().map(ToString::to_string));
         let target = vec!["n1".to_owned()];
         let mut fault =
             Fault::IoPoint { target, action: PointAction::Kill, point: None, restart_after_ms: None };
-        points.choose(&mut fault, 1_000);
+        points.choose(&mut fault, 0, 1_000);
         let Fault::IoPoint { point: Some(point), restart_after_ms, .. } = fault else {
             panic!("{fault} has no point")
         };
-        points.append(&point, PointAction::Kill, Some(fired));
+        points.append(&point, Action::File(PointAction::Kill), Some(fired));
         if restart_after_ms == Some(250) { point + ", restarting" } else { point }
     }
 
@@ -212,17 +276,17 @@ mod tests {
                 seed: Seed(seed),
                 ..TestConfig::defaults()
             };
-            let reached = |_: &str| ["write log", "sync log", "rename state"].map(str::to_owned).to_vec();
+            let reached = |_, _: &str| ["write log", "sync log", "rename state"].map(str::to_owned).to_vec();
             let points =
                 IoPoints { setup_lengths: BTreeMap::new(), ..IoPoints::new(&config, Box::new(reached)) };
             [(); 3].map(|()| {
                 let (target, action) = (vec!["n1".to_owned()], PointAction::Kill);
                 let mut fault = Fault::IoPoint { target, action, point: None, restart_after_ms: None };
-                points.choose(&mut fault, 1_000);
+                points.choose(&mut fault, 0, 1_000);
                 fault.to_string()
             })
         };
-        for (testbed, orders) in [(TestbedKind::Netns, 1), (TestbedKind::Sim, 6)] {
+        for (testbed, orders) in [(TestbedKind::Netns, 1), (TestbedKind::Sim, 3)] {
             let all: BTreeSet<[String; 3]> = (0..100).map(|seed| chosen(testbed, seed)).collect();
             assert!(
                 all.len() == orders && all.iter().all(|order| BTreeSet::from_iter(order).len() == 3),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use labrys_history::MonotonicClock;
 use labrys_host::{FailpointCommands, NodeCommandName};
-use labrys_nemesis::{Request, Schedule, View};
+use labrys_nemesis::{Family, Fault, Request, Schedule, View};
 use labrys_testbed::FaultLink;
 
 use super::driver::{FaultDriver, NemesisSetup};
@@ -71,10 +71,21 @@ pub(crate) fn start_nemesis(
         (None, None) => return Ok(None),
     };
     nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
-    let leaders = Arc::new(move || cluster.primaries());
+    let look = Arc::new(move |fault: &Fault, view: &mut View| {
+        view.leaders = cluster.primaries();
+        if let Fault::Partition(_) = fault {
+            view.used_links = cluster.used_links();
+        }
+    });
     let (file, seed) = (directory.schedule(), config.seed.fork("nemesis"));
     let clock = Arc::new(clock);
     let cluster = Arc::clone(&deployment.cluster);
-    let points = IoPoints::new(config, Box::new(move |node| cluster.io_points(node)));
-    Ok(Some(FaultDriver::new(nemesis, schedule, &file, view, leaders, clock, seed)?.with_io_points(points)))
+    let points =
+        IoPoints::new(
+            config,
+            Box::new(move |family, node| {
+                if family == Family::Message { cluster.messages(node) } else { cluster.io_points(node) }
+            }),
+        );
+    Ok(Some(FaultDriver::new(nemesis, schedule, &file, view, look, clock, seed)?.with_io_points(points)))
 }

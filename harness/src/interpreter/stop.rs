@@ -22,6 +22,18 @@ impl Stop {
         *self.0.borrow()
     }
 
+    /// Returns the result of `work`, or `None` if the stop is requested first.
+    pub async fn unless_requested<T, E>(
+        &self,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<Option<T>, E> {
+        tokio::select! {
+            biased;
+            () = self.requested() => Ok(None),
+            result = work => result.map(Some),
+        }
+    }
+
     /// Waits until the stop is requested.
     pub async fn requested(&self) {
         // Cannot fail: `self` keeps the sender alive.

@@ -11,6 +11,7 @@
 pub mod tables;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use labrys_checker::transactions::consistency::Level;
@@ -22,7 +23,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use crate::config::{
     ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions, TestbedKind,
-    is_valid_consistency, merge_options, tolerated_families,
+    is_path, is_valid_consistency, merge_options, tolerated_families,
 };
 use crate::faults::planned;
 use crate::system::{Choice, ClientKind, Description};
@@ -117,7 +118,7 @@ pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Descrip
     let workloads = description.workloads.iter().filter(|name| {
         given.workload.is_none()
             && weight_of(name, description) > 0
-            && runs.iter().all(|run| run.workload != **name)
+            && runs.iter().all(|run| Path::new(&run.workload).file_name() != Path::new(name).file_name())
     });
     let faults = runs.iter().filter_map(|run| planned(run).ok()).flat_map(|plan| plan.schedule.faults);
     let covered: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
@@ -197,7 +198,13 @@ impl<'a> Swarm<'a> {
             .inbound_cut
             .or_else(|| if is_planned { self.inbound_cut(nodes, &excluded) } else { None });
         let failover_time = self.failover_time(&option);
-        let rates = if self.testbed() == TestbedKind::Sim { tables::RATES_SIMULATED } else { tables::RATES };
+        let rates = if self.has_own_service_workload() {
+            tables::SERVICE_RATES
+        } else if self.testbed() == TestbedKind::Sim {
+            tables::RATES_SIMULATED
+        } else {
+            tables::RATES
+        };
         let time_limit = self.time_limit(failover_time);
         TestOptions {
             nodes: Some(nodes),
@@ -220,10 +227,20 @@ impl<'a> Swarm<'a> {
             nemesis_interval: Some(Duration::ZERO),
             failover_time: Some(failover_time),
             // An explicit interval fixes how often faults occur, so no outage budget applies.
-            outage_budget: (!self.has_interval()).then_some(tables::OUTAGE_BUDGET),
+            outage_budget: (!self.has_interval()).then_some(if self.description.is_service() {
+                tables::SERVICE_OUTAGE_BUDGET
+            } else {
+                tables::OUTAGE_BUDGET
+            }),
             option: Some(option),
             ..TestOptions::default()
         }
+    }
+
+    /// Returns whether the system is a service whose workload is the user's own, and so has no keys to contend for.
+    fn has_own_service_workload(&self) -> bool {
+        self.description.is_service()
+            && self.given.workload.clone().or_else(|| self.workload()).is_some_and(|name| is_path(&name))
     }
 
     fn rng(&self, name: &str) -> Rng {
@@ -279,6 +296,9 @@ impl<'a> Swarm<'a> {
             let threads = concurrency.threads(nodes);
             let keys = self.given.key_count.unwrap_or(keys.min(threads / MIN_THREADS_FOR_TWO_WRITERS).max(1));
             return (threads, keys.min(threads));
+        }
+        if self.has_own_service_workload() && self.given.key_count.is_none() {
+            return (tables::SERVICE_THREADS.max(serving), 1);
         }
         let has_programs = matches!(self.description.client, ClientKind::Program(_))
             || self.description.other_client.is_some();
@@ -396,7 +416,23 @@ impl<'a> Swarm<'a> {
                 kinds.push(name);
             }
         }
+        self.add_message_kinds(&mut kinds);
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
+    }
+
+    fn add_message_kinds(&self, kinds: &mut Vec<String>) {
+        let (is_favoured, is_service) =
+            (self.pick("messages", tables::FAVOURS_MESSAGES), self.description.is_service());
+        if self.testbed() != TestbedKind::Sim
+            || self.description.roles.len() < 2
+            || !(is_favoured || is_service)
+        {
+            return;
+        }
+        if is_favoured && is_service && self.given.require_effect.is_none() {
+            kinds.clear();
+        }
+        kinds.extend(tables::MESSAGE_KINDS.map(str::to_owned));
     }
 
     /// Picks fault kinds from a random subset of the families.

@@ -63,6 +63,9 @@ pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
 
+/// The same for a service, which is down whenever its database is.
+pub const SERVICE_OUTAGE_BUDGET: u8 = 50;
+
 /// Liveness checks. Many settings of the system options rule out the `leader` check, so it has a higher weight to compensate. The
 /// `removed` check is mostly for system options that rule out the other two.
 pub const INBOUND_CUTS: &[(u32, InboundCut)] =
@@ -80,6 +83,18 @@ pub const CLOCK_KINDS_FOR_TTLS: [&str; 2] = ["clock-jump", "clock-jump-back"];
 
 /// The faults of which a run aims one at each role.
 pub const KINDS_FOR_ROLES: &[(u32, Family)] = &[(2, Family::Kill), (1, Family::Pause)];
+
+/// The faults at messages in a simulated system with several roles. A cut costs no restart, so there are many.
+pub const MESSAGE_KINDS: [&str; 3] = ["message-cut=300ms", "message-kill=2s", "message-stall=3s"];
+
+/// Whether a run of a service has only those, and whether a run of any other system has them at all.
+pub const FAVOURS_MESSAGES: &[(u32, bool)] = &[(1, true), (1, false)];
+
+/// Operations per second of a service. One operation makes work for several roles, and its faults are aimed.
+pub const SERVICE_RATES: &[(u32, f64)] = &[(2, 10.0), (1, 20.0)];
+
+/// Client threads of a service.
+pub const SERVICE_THREADS: usize = 4;
 
 /// Fault families that every system must tolerate. A description can add more.
 pub const UNIVERSAL_FAMILIES: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];

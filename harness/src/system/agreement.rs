@@ -1,5 +1,5 @@
 //! Decides from one round of node statuses whether a group, or a cluster without groups, is ready or has recovered.
-//! `first` is the index of its first node. No I/O.
+//! `names` are those of its nodes. No I/O.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use super::{NodeStatus, Readiness};
 
 /// The cluster is ready for clients when every node responds, the leader has committed an entry, and a majority recognizes that leader in
 /// its term. Requiring every node catches one that never started.
-pub(super) fn is_ready(replies: &[Result<NodeStatus, String>], first: usize) -> Readiness {
+pub(super) fn is_ready(replies: &[Result<NodeStatus, String>], names: &[String]) -> Readiness {
     let statuses = all(replies)?;
     let leader = newest_leader(&statuses)?;
-    let (leading, term) = (node_name(&statuses, first, leader.member), leader.term);
+    let (leading, term) = (node_name(&statuses, names, leader.member), leader.term);
     let following = statuses.iter().filter(|status| follows(status, leader)).count();
     if following <= statuses.len() / 2 {
         return Err(format!(
@@ -27,15 +27,15 @@ pub(super) fn is_ready(replies: &[Result<NodeStatus, String>], first: usize) -> 
 /// that the leader has committed.
 ///
 /// Digests are not compared: divergence is for the checker to report.
-pub(super) fn has_recovered(replies: &[Result<NodeStatus, String>], first: usize) -> Readiness {
+pub(super) fn has_recovered(replies: &[Result<NodeStatus, String>], names: &[String]) -> Readiness {
     let statuses = all(replies)?;
     let leader = newest_leader(&statuses)?;
-    let leading = node_name(&statuses, first, leader.member);
+    let leading = node_name(&statuses, names, leader.member);
     for status in &statuses {
-        let node = node_name(&statuses, first, status.member);
+        let node = node_name(&statuses, names, status.member);
         if !follows(status, leader) {
             let known =
-                status.leader.map_or_else(|| "no node".to_owned(), |id| node_name(&statuses, first, id));
+                status.leader.map_or_else(|| "no node".to_owned(), |id| node_name(&statuses, names, id));
             return Err(format!(
                 "{node} is in term {} with {known} as leader, but {leading} is the leader of term {}",
                 status.term, leader.term
@@ -73,9 +73,9 @@ fn follows(status: &NodeStatus, leader: &NodeStatus) -> bool {
 }
 
 /// Returns the name of the node with this member ID. IDs are not positions: a removed node rejoins with a new one.
-fn node_name(statuses: &[&NodeStatus], first: usize, member: u64) -> String {
+fn node_name(statuses: &[&NodeStatus], names: &[String], member: u64) -> String {
     let position = statuses.iter().position(|status| status.member == member);
-    position.map_or_else(|| format!("member {member}"), |position| format!("n{}", first + position + 1))
+    position.map_or_else(|| format!("member {member}"), |position| names[position].clone())
 }
 
 #[cfg(test)]
@@ -100,30 +100,35 @@ mod tests {
     #[test]
     fn ready_needs_a_majority_and_a_commit() {
         let following = [status(1, 2, Some(1), 1), status(2, 2, Some(1), 0), status(3, 1, None, 0)];
-        assert_eq!(is_ready(&following, 0), Ok(()));
+        assert_eq!(is_ready(&following, &labrys_testbed::numbered_names(5)), Ok(()));
 
         let alone = [status(1, 2, Some(1), 1), status(2, 1, None, 0), status(3, 1, None, 0)];
-        assert!(reason(is_ready(&alone, 0)).contains("by only 1 of the nodes"));
+        assert!(
+            reason(is_ready(&alone, &labrys_testbed::numbered_names(5))).contains("by only 1 of the nodes")
+        );
         let nothing = [status(1, 2, Some(1), 0), status(2, 2, Some(1), 0), status(3, 2, Some(1), 0)];
-        assert!(reason(is_ready(&nothing, 0)).contains("committed nothing"));
+        assert!(reason(is_ready(&nothing, &labrys_testbed::numbered_names(5))).contains("committed nothing"));
         let no_leader = [status(1, 2, None, 1), status(2, 2, None, 1), status(3, 2, None, 1)];
-        assert_eq!(reason(is_ready(&no_leader, 0)), "no node is the leader");
+        assert_eq!(reason(is_ready(&no_leader, &labrys_testbed::numbered_names(5))), "no node is the leader");
         let silent = [status(1, 2, Some(1), 1), status(2, 2, Some(1), 1), Err("refused".to_owned())];
-        assert_eq!(reason(is_ready(&silent, 0)), "refused");
+        assert_eq!(reason(is_ready(&silent, &labrys_testbed::numbered_names(5))), "refused");
         let twice = [status(1, 2, Some(1), 1), status(1, 2, Some(1), 1), status(2, 2, Some(1), 1)];
-        assert!(reason(is_ready(&twice, 0)).contains("the same"));
+        assert!(reason(is_ready(&twice, &labrys_testbed::numbered_names(5))).contains("the same"));
     }
 
     #[test]
     fn recovered_needs_every_node_to_have_caught_up() {
         let caught_up = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 9)];
-        assert_eq!(has_recovered(&caught_up, 0), Ok(()));
+        assert_eq!(has_recovered(&caught_up, &labrys_testbed::numbered_names(5)), Ok(()));
 
         let lagging = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 8)];
-        assert!(reason(has_recovered(&lagging, 0)).contains("n3 has applied 8 of the 9"));
+        assert!(
+            reason(has_recovered(&lagging, &labrys_testbed::numbered_names(5)))
+                .contains("n3 has applied 8 of the 9")
+        );
         let old_leader = [status(1, 2, Some(1), 9), status(2, 3, Some(2), 9), status(3, 3, Some(2), 9)];
         assert!(
-            reason(has_recovered(&old_leader, 0))
+            reason(has_recovered(&old_leader, &labrys_testbed::numbered_names(5)))
                 .contains("n1 is in term 2 with n1 as leader, but n2 is the leader of term 3")
         );
     }

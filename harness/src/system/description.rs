@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
-use super::{ContainerOptions, LogPatterns, Question, Role};
+use super::{ContainerOptions, LogPatterns, Question, RestartPolicy, Role};
 use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
@@ -21,6 +21,7 @@ use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Description {
     /// A one-line summary.
+    #[serde(default)]
     pub summary: String,
     /// The command that installs the system's programs, shown in error messages.
     pub install: Option<String>,
@@ -57,6 +58,13 @@ pub struct Description {
     /// The kinds of nodes, if they differ. The roles then fix the number of nodes.
     #[serde(default)]
     pub roles: BTreeMap<String, Role>,
+    /// Commands that run once and must succeed, such as migrations. A job has the fields of a role that concern its command. It runs once
+    /// the roles of a lower `order` are up, and before the others start.
+    #[serde(default)]
+    pub jobs: BTreeMap<String, Role>,
+    /// When a node that exits by itself is started again. Such an exit is no failure while a fault explains it.
+    #[serde(default)]
+    pub restart: RestartPolicy,
     /// The clients: a built-in protocol, or the command of a program.
     #[serde(default)]
     pub client: ClientKind,
@@ -299,7 +307,7 @@ pub struct List {
     pub only_group: bool,
 }
 
-fn comma() -> String {
+pub(super) fn comma() -> String {
     ",".to_owned()
 }
 
@@ -336,8 +344,20 @@ impl Exits {
 impl Description {
     /// Parses and validates a `system.toml`. `path` is used in errors.
     pub fn parse(text: &str, path: &Path) -> Result<Description, ConfigError> {
+        Description::parse_with(text, path, &BTreeMap::new())
+    }
+
+    /// Like [`Description::parse`], for a description whose roles may be `shipped` systems: the text of each one's description, by name.
+    pub fn parse_with(
+        text: &str,
+        path: &Path,
+        shipped: &BTreeMap<&str, &str>,
+    ) -> Result<Description, ConfigError> {
         let mut description: Description = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
+        description
+            .complete_roles(shipped)
+            .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
         description.check().map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
         description.defaults.nodes = description.node_count().or(description.defaults.nodes);
         Ok(description)
@@ -441,7 +461,7 @@ impl Description {
         if self.image.is_none() && self.container != ContainerOptions::default() {
             return Err("`container` needs an `image`".to_owned());
         }
-        if self.port == 0 && serves_clients {
+        if self.port == 0 && serves_clients && self.client != ClientKind::None {
             return Err("`port` is missing: the port on which a node accepts connections".to_owned());
         }
         if self.versions.as_ref().is_some_and(|versions| versions.install.is_empty()) {
@@ -461,6 +481,7 @@ impl Description {
             ));
         }
         self.commands(&Variables::default()).map_err(|error| format!("`commands`: {}", error.message()))?;
+        self.container.shared.values().try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
         let known = Variables::names_of(self);
         let ContainerOptions { entrypoint, volumes, mounts, .. } = &self.container;
         let mut of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
@@ -468,6 +489,10 @@ impl Description {
         self.start.iter().try_for_each(|word| check_variables("start", word, &known))?;
         self.host_names.iter().try_for_each(|name| check_variables("host-names", name, &known))?;
         self.check_requests(&known)?;
+        for (name, value) in &self.environment {
+            Variables::check_spelling(value, &known)
+                .map_err(|problem| format!("`environment.{name}`: {problem}"))?;
+        }
         let lines = [
             ("ready", self.ready.as_ref().and_then(Question::command)),
             ("leads", self.leads.as_ref().and_then(Question::command)),
@@ -540,15 +565,18 @@ impl Description {
     }
 
     fn uses_own_files(&self) -> bool {
+        self.program().contains('/') && !self.program().starts_with('/') || self.mentions("{system}")
+    }
+
+    /// Returns whether anything that runs on a node has this variable.
+    pub(super) fn mentions(&self, variable: &str) -> bool {
         let single = self.asking_commands().chain([&self.start]);
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.clock_arguments.iter().flatten();
         let mut words =
             lines.flatten().chain(additions).chain(self.files.values()).chain(self.environment.values());
-        let is_own_program = self.program().contains('/') && !self.program().starts_with('/');
-        is_own_program
-            || words.any(|word| word.contains("{system}"))
-            || self.commands.as_ref().is_some_and(|commands| commands.to_string().contains("{system}"))
+        words.any(|word| word.contains(variable))
+            || self.commands.as_ref().is_some_and(|commands| commands.to_string().contains(variable))
     }
 
     /// Returns the fault commands, expanded with a node's variables.

@@ -9,7 +9,7 @@ use labrys_testbed::image::{self, Container, Image, Launcher, Mount, OwnMounts, 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::oracles::ASSERTIONS_FILE;
+use super::oracles::ASSERTION_FILES;
 use super::{Description, NodeProcess, System, Variables};
 
 /// The `PATH` of an image that sets none, as in Docker.
@@ -27,6 +27,8 @@ pub struct ContainerOptions {
     pub working_directory: Option<String>,
     /// Further paths whose content is durable data, and so is subject to disk faults.
     pub volumes: Vec<String>,
+    /// Volumes that nodes share: for each path in the container, the name of a directory in `{shared}`. Disk faults do not reach them.
+    pub shared: BTreeMap<String, String>,
     /// Read-only files and directories: for each path in the container, a path relative to the description.
     pub mounts: BTreeMap<String, String>,
 }
@@ -34,7 +36,7 @@ pub struct ContainerOptions {
 impl Description {
     /// Returns the images of all nodes, and the one that an upgrade switches to.
     pub fn images(&self) -> BTreeSet<&str> {
-        let of_roles = self.roles.values().filter_map(|role| role.image.as_ref());
+        let of_roles = self.roles.values().chain(self.jobs.values()).filter_map(|role| role.image.as_ref());
         let other_version = if self.image.is_some() { self.upgrade_to.as_ref() } else { None };
         self.image.iter().chain(of_roles).chain(other_version).map(String::as_str).collect()
     }
@@ -42,6 +44,13 @@ impl Description {
     /// Returns whether the nodes need the namespaces of a local run, for images or host names.
     pub(super) fn needs_namespaces(&self) -> bool {
         !self.images().is_empty() || self.of_each_role().iter().any(|role| !role.host_names.is_empty())
+    }
+
+    /// Returns whether the nodes can only run on this machine.
+    pub(super) fn is_local(&self) -> bool {
+        self.needs_namespaces()
+            || !self.jobs.is_empty()
+            || self.of_each_role().iter().any(|role| role.mentions("{shared}"))
     }
 }
 
@@ -72,7 +81,12 @@ impl ImageNode {
         let mounts = OwnMounts::of_this_process()?;
         // As in Docker, any user may listen on any port.
         process.host.run("sh", &["-c", "echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start"])?;
-        process.host.write_file(&process.directory.join(ASSERTIONS_FILE), b"")?;
+        for file in ASSERTION_FILES {
+            process.host.write_file(&process.directory.join(file), b"")?;
+        }
+        for name in self.description.container.shared.values() {
+            labrys_sanitize::fs::create_dir(&PathBuf::from(self.variables.fill("{shared}")).join(name))?;
+        }
         for (launcher, name) in &self.images {
             let image = Image::open(name, self.variables.fill("{system}").as_ref())?;
             tracing::info!("{}: image {name} is sha256:{}", process.host.name(), image.id);
@@ -88,7 +102,13 @@ impl ImageNode {
         let volumes = image.volumes.iter().cloned().chain(variables.fill_line(&options.volumes));
         let mut volumes: Vec<String> = volumes.map(|path| format!("/{}", path.trim_matches('/'))).collect();
         // A mount replaces a volume of the image.
-        volumes.retain(|volume| options.mounts.keys().all(|target| target.trim_end_matches('/') != volume));
+        volumes.retain(|volume| {
+            options
+                .mounts
+                .keys()
+                .chain(options.shared.keys())
+                .all(|target| target.trim_end_matches('/') != volume)
+        });
         volumes.sort();
         volumes.dedup();
         let user = User::of(image, fill(&options.user).as_deref(), &volumes)?;
@@ -127,7 +147,13 @@ impl ImageNode {
 
     fn mounts(&self, process: &NodeProcess, clock: Option<&ClockMechanism>) -> Vec<Mount> {
         let system = PathBuf::from(self.variables.fill("{system}"));
-        let mut mounts = vec![Mount::in_place(process.directory.join(ASSERTIONS_FILE), true)];
+        let mut mounts =
+            Vec::from(ASSERTION_FILES.map(|file| Mount::in_place(process.directory.join(file), true)));
+        mounts.extend(self.description.container.shared.iter().map(|(target, name)| Mount {
+            source: PathBuf::from(self.variables.fill("{shared}")).join(name),
+            target: PathBuf::from("/").join(target),
+            is_writable: true,
+        }));
         if self.description.shares_own_files_with_image() {
             mounts.push(Mount::in_place(&system, false));
         }

@@ -21,6 +21,7 @@ mod processes;
 mod program;
 mod protocol;
 mod question;
+mod restart;
 mod roles;
 mod secrets;
 mod settings;
@@ -42,6 +43,7 @@ use labrys_testbed::Upload;
 use crate::config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
+pub(crate) use cluster::{Executed, Execution, Place};
 pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;
@@ -51,11 +53,12 @@ pub(crate) use program::{find_other_version, not_found};
 pub use program::{find_program, find_programs, is_our_own};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use question::{Question, Request};
-pub use roles::{Role, is_node_name};
+pub use restart::RestartPolicy;
+pub use roles::Role;
 pub use settings::{AttachedCluster, ClusterSettings, NodeClock};
 pub use states::{NamedState, StateSignal};
 pub use variables::{OPERATION_VARIABLES, Variables};
-pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered};
+pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered, wait_until_stable};
 
 /// A system that can be tested.
 #[derive(Clone)]
@@ -152,8 +155,9 @@ impl System {
                 ),
             ));
         }
-        if config.testbed == TestbedKind::Ssh && self.description.needs_namespaces() {
-            let problem = "`image` and `host-names` work only on this machine. Remove the option";
+        if config.testbed == TestbedKind::Ssh && self.description.is_local() {
+            let problem =
+                "`image`, `host-names`, `jobs` and `{shared}` work only on this machine. Remove the option";
             return Err(invalid("--testbed", problem.to_owned()));
         }
         // A process that evades the node's pause could swap a file for a link while `cp` runs, and so reach this machine's files.
@@ -172,6 +176,8 @@ impl System {
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         self.check_commands(config)?;
+        Variables::check_spelling(&config.command.join(" "), &Variables::names_of(&self.description))
+            .map_err(|problem| invalid("command", problem))?;
         if config.inbound_cut == InboundCut::Removed && !self.has_commands_for(Some(Family::Membership)) {
             let problem =
                 format!("`{}` has no commands that remove a member. Use leader or follower", self.name);
@@ -239,7 +245,7 @@ impl System {
         match &self.description.client {
             _ if workload == NO_WORKLOAD => Ok(()),
             ClientKind::None => Err(format!(
-                "`{name}` has no `client` in its description. Add one, or use --workload {NO_WORKLOAD}"
+                "`{name}` has no `client` in its description. Add one, give a command after `--`, or use --workload {NO_WORKLOAD}"
             )),
             _ if is_path(workload) || supported.contains(&workload) => Ok(()),
             _ => Err(format!("`{name}` does not support `{workload}`. Use {}", supported.join(", "))),

@@ -10,10 +10,12 @@ use labrys_testbed::image::Launcher;
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
-use super::oracles::{ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE};
+use super::oracles::{
+    ASSERTION_FILES, ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE, OUTPUT_VARIABLE,
+};
 use super::program::find;
 use super::roles::Member;
-use super::{ClusterSettings, Description, NodeClock, System, Variables};
+use super::{ClusterSettings, Description, NodeClock, RestartPolicy, System, Variables};
 
 /// Keeps Python from writing `__pycache__` beside a system's files. Its programs would then make other system calls, and an earlier
 /// simulated run would no longer replay.
@@ -21,6 +23,11 @@ pub(super) const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 
 pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> PathBuf {
     if settings.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }
+}
+
+/// Returns the directory that the node with this directory shares with the others.
+pub(super) fn shared_directory(directory: &Path) -> PathBuf {
+    directory.parent().unwrap_or(directory).with_file_name("shared")
 }
 
 /// Returns the directory in which a node finds the description's files.
@@ -120,6 +127,7 @@ pub(super) fn variables_of(
             ("majority", (group.len() / 2 + 1).to_string()),
             ("directory", path(directory)),
             ("data", path(&data_directory(directory, settings))),
+            ("shared", path(&shared_directory(directory))),
             ("program", path(&program(system, member, directory, settings))),
             (
                 "exec",
@@ -165,11 +173,11 @@ pub(super) fn variables_of(
 /// Returns the arguments that options, clock faults and the protocol add to the start command.
 pub(super) fn extra_arguments(
     system: &System,
+    description: &Description,
     settings: &ClusterSettings,
     options: &BTreeMap<String, String>,
     variables: &Variables,
 ) -> Vec<String> {
-    let description = &system.description;
     let with = |names: &[(&str, &str)]| {
         let mut variables = variables.clone();
         names.iter().for_each(|(name, value)| variables.set(name, *value));
@@ -201,7 +209,11 @@ pub(super) fn environment(
 ) -> Vec<(String, String)> {
     let own = description.environment.iter().map(|(name, value)| (name.clone(), variables.fill(value)));
     let assertions = directory.join(ASSERTIONS_FILE).to_string_lossy().into_owned();
-    let usual = [(ASSERTIONS_VARIABLE, assertions), (NO_BYTECODE, "1".to_owned())];
+    let usual = [
+        (ASSERTIONS_VARIABLE, assertions),
+        (OUTPUT_VARIABLE, directory.to_string_lossy().into_owned()),
+        (NO_BYTECODE, "1".to_owned()),
+    ];
     usual.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(own).collect()
 }
 
@@ -241,7 +253,10 @@ pub(super) fn daemon_spec(
         env,
         directory: directory.to_owned(),
         log_file: directory.join(format!("{}.log", system.short_name())),
-        archived_files: vec![(directory.join(ASSERTIONS_FILE), directory.join(ASSERTIONS_ARCHIVE))],
+        archived_files: ASSERTION_FILES
+            .map(|file| (directory.join(file), directory.join(ASSERTIONS_ARCHIVE)))
+            .into(),
+        may_exit: description.restart != RestartPolicy::No,
         port: variables.fill("{port}").parse().ok().filter(|port| *port != 0),
         clock: settings.clock.as_ref().map(|clock| clock_mechanism(directory, clock)),
         commands,

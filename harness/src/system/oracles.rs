@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use labrys_checker::failure::gist;
+use labrys_checker::observer::AssertionOutcome;
 use regex::{Regex, RegexSet};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -17,6 +18,9 @@ use super::Observation;
 pub(super) const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 /// The name of that file in a node's directory.
 pub(super) const ASSERTIONS_FILE: &str = "assertions.jsonl";
+/// The variable that names the directory of `sdk.jsonl`, to which programs without an SDK write the same records.
+pub(super) const OUTPUT_VARIABLE: &str = "ANTITHESIS_OUTPUT_DIR";
+pub(super) const ASSERTION_FILES: [&str; 2] = [ASSERTIONS_FILE, "sdk.jsonl"];
 /// The name of the file that keeps the output of the node's earlier processes. The SDKs truncate their file when a process starts.
 pub(super) const ASSERTIONS_ARCHIVE: &str = "earlier-assertions.jsonl";
 
@@ -123,35 +127,51 @@ struct Assertion {
     condition: bool,
 }
 
-/// Returns the violated assertions in the SDK's output, and a state for each assertion that must be reached. Other lines are skipped.
+/// Returns the outcome of each assertion in the SDK's output, followed by its violation or, if it must be reached, by a state. Other lines
+/// are skipped.
 pub(super) fn assertions(node: &str, output: &str) -> Vec<Observation> {
     #[derive(Deserialize)]
     struct Record {
         antithesis_assert: Assertion,
     }
-    let records = output.lines().filter_map(|line| serde_json::from_str::<Record>(line).ok());
-    let observation =
-        |Record { antithesis_assert: Assertion { assert_type, message, hit, must_hit, condition } }| {
-            let (node, name) = (node.to_owned(), message.chars().take(MAX_LINE_CHARS).collect::<String>());
-            match assert_type.as_str() {
-                "always" if hit && !condition => Some(Observation::Invariant {
-                    node,
-                    what: format!("the assertion `{name}` failed"),
-                    age_ms: None,
-                }),
-                "reachability" if hit && !must_hit => Some(Observation::Invariant {
-                    node,
-                    what: format!("unreachable code was reached: {name}"),
-                    age_ms: None,
-                }),
-                kind => must_hit.then(|| Observation::State {
-                    node,
-                    name,
-                    count: u64::from(hit && (condition || kind != "sometimes")),
-                }),
-            }
+    // A program without an SDK may spread a record over several lines.
+    let starts = output.match_indices('\n').map(|(at, _)| at + 1);
+    let parse = |at: usize| Record::deserialize(&mut serde_json::Deserializer::from_str(&output[at..])).ok();
+    let records =
+        [0].into_iter().chain(starts).filter(|at| !output[*at..].starts_with('\n')).filter_map(parse);
+    records.flat_map(|record| record.antithesis_assert.observations(node)).collect()
+}
+
+impl Assertion {
+    fn observations(self, node: &str) -> Vec<Observation> {
+        let Assertion { assert_type, message, hit, must_hit, condition } = self;
+        let (node, name) = (node.to_owned(), message.chars().take(MAX_LINE_CHARS).collect::<String>());
+        let is_unreachable = assert_type == "reachability" && !must_hit;
+        let outcome = match assert_type.as_str() {
+            _ if !hit => AssertionOutcome::NeverReached,
+            _ if is_unreachable => AssertionOutcome::Failed,
+            "always" if !condition => AssertionOutcome::Failed,
+            "sometimes" if !condition => AssertionOutcome::NeverTrue,
+            _ => AssertionOutcome::Held,
         };
-    records.filter_map(observation).collect()
+        let kind = if is_unreachable { "unreachable".to_owned() } else { assert_type };
+        let mut observations = vec![Observation::Assertion { name: name.clone(), kind, outcome }];
+        if outcome == AssertionOutcome::Failed {
+            let what = if is_unreachable {
+                format!("unreachable code was reached: {name}")
+            } else {
+                format!("the assertion `{name}` failed")
+            };
+            observations.push(Observation::Invariant { node, what, age_ms: None });
+        } else if must_hit {
+            observations.push(Observation::State {
+                node,
+                name,
+                count: u64::from(outcome == AssertionOutcome::Held),
+            });
+        }
+        observations
+    }
 }
 
 #[cfg(test)]
@@ -252,11 +272,10 @@ mod tests {
             ("reachability", true, true, true, "1"),
         ] {
             let fields = serde_json::json!({ "assert_type": kind, "message": "m", "hit": hit, "must_hit": must_hit, "condition": condition });
-            let found = match &assertions(
-                "n1",
-                &serde_json::json!({ "antithesis_assert": fields }).to_string(),
-            )[..]
-            {
+            let mut seen = assertions("n1", &serde_json::json!({ "antithesis_assert": fields }).to_string());
+            let lines = seen.extract_if(.., |it| matches!(it, Observation::Assertion { .. }));
+            assert_eq!(lines.count(), 1, "the report lists each property: {fields}");
+            let found = match &seen[..] {
                 [Observation::Invariant { .. }] => "violated".to_owned(),
                 [Observation::State { count, .. }] => count.to_string(),
                 _ => "nothing".to_owned(),

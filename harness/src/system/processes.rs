@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use labrys_checker::invariants::report_position;
@@ -14,10 +14,11 @@ use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Si
 use labrys_nemesis::{
     DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file, points_file,
 };
+use labrys_simulator::control::{Request, request};
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
 
-use super::{Exits, Observation, Unhealthy, oracles};
+use super::{Exits, Observation, RestartPolicy, Unhealthy, oracles};
 
 /// Time for a signal to take effect. It takes microseconds, unless the machine is overloaded.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +35,7 @@ pub struct NodeProcess {
     /// The directory for the daemon's durable data.
     pub data_directory: PathBuf,
     pub spec: DaemonSpec,
+    pub restart: RestartPolicy,
 }
 
 /// The daemons of a cluster, in node order.
@@ -42,6 +44,10 @@ pub struct Processes {
     pub nodes: Vec<NodeProcess>,
     /// The meaning of their exit codes.
     pub exits: Exits,
+    /// When the cluster first became ready.
+    pub set_up_at: OnceLock<SystemTime>,
+    /// When the harness began to stop the nodes.
+    pub torn_down_at: OnceLock<SystemTime>,
 }
 
 /// Log lines shown in an error message.
@@ -156,12 +162,15 @@ impl Processes {
         for exit in &mut exits {
             exit.expected = exit.expected || self.ended_on_command(node, exit)?;
         }
+        self.excuse_while_others_are_down(node, &mut exits);
         let is_unexplained_kill =
             |exit: &DaemonExit| !exit.expected && exit.killed_by == Some(nix::libc::SIGKILL);
         if exits.iter().any(is_unexplained_kill) {
             let killed = self.processes_hit_by_disk(node, true)?;
             for exit in &mut exits {
-                exit.expected |= is_unexplained_kill(exit) && killed.contains(&exit.process.pid);
+                let pid = exit.process.pid;
+                exit.expected |= is_unexplained_kill(exit)
+                    && (killed.contains(&pid) || request(&Request::KilledByTrap(pid)).is_ok());
             }
         }
         if exits.iter().any(|exit| self.may_be_disk_exit(exit)) {
@@ -261,10 +270,17 @@ impl Processes {
 
     /// Returns the outcomes of the assertions that the node's processes have written.
     pub fn assertions(&self, node: usize) -> Result<Vec<Observation>> {
+        Ok(oracles::assertions(self.nodes[node].host.name(), &self.sdk_output(node)?))
+    }
+
+    /// Returns all that the node's processes have written through an Antithesis SDK, or in place of one.
+    pub fn sdk_output(&self, node: usize) -> Result<String> {
         let NodeProcess { host, directory, .. } = &self.nodes[node];
-        let read = |name| read_if_present(host.as_ref(), &directory.join(name));
-        let output = [read(oracles::ASSERTIONS_ARCHIVE)?, read(oracles::ASSERTIONS_FILE)?].concat();
-        Ok(oracles::assertions(host.name(), &String::from_utf8_lossy(&output)))
+        let files = [oracles::ASSERTIONS_ARCHIVE].into_iter().chain(oracles::ASSERTION_FILES);
+        let parts = files
+            .map(|name| read_if_present(host.as_ref(), &directory.join(name)))
+            .collect::<Result<Vec<_>, _>>()?;
+        Ok(String::from_utf8_lossy(&parts.join(&b'\n')).into_owned())
     }
 
     /// Returns the byte ranges of the node's log that were written by daemons that crashed: they exited with a nonzero code or died of a
@@ -287,6 +303,9 @@ impl Processes {
         let Some(exit) = exits.iter().find(|exit| exit.process == daemon && !exit.expected) else {
             return Ok(());
         };
+        if self.set_up_at.get().is_some() && self.nodes[node].restart.covers(exit) {
+            return Ok(());
+        }
         let (name, status) = (host.name(), exit.status());
         let environment = self.environment_cause(exit).map(|why| format!(": {why}")).unwrap_or_default();
         let command = [&[spec.program.display().to_string()][..], &spec.args].concat().join(" ");
@@ -335,10 +354,14 @@ mod tests {
     use super::*;
     use labrys_testbed::LocalHost;
 
+    fn processes(nodes: Vec<NodeProcess>, exits: Exits) -> Processes {
+        Processes { nodes, exits, set_up_at: OnceLock::new(), torn_down_at: OnceLock::new() }
+    }
+
     #[test]
     fn external_signals_are_environment_failures_and_crashes_are_not() {
         let exits = toml::from_str("environment = { 6 = 'the disk is full' }").expect("exits");
-        let processes = Processes { nodes: Vec::new(), exits };
+        let processes = processes(Vec::new(), exits);
         let fault = |expected, exit_code, killed_by| {
             let process = ProcessIdentity { pid: 1, start_ticks: 1 };
             processes
@@ -390,8 +413,14 @@ mod tests {
             log_file: directory.join("log"),
             ..DaemonSpec::default()
         };
-        let node = NodeProcess { host: Arc::new(host), data_directory: directory.clone(), directory, spec };
-        Processes { nodes: vec![node], exits }
+        let node = NodeProcess {
+            host: Arc::new(host),
+            data_directory: directory.clone(),
+            directory,
+            spec,
+            restart: RestartPolicy::default(),
+        };
+        processes(vec![node], exits)
     }
 
     #[test]

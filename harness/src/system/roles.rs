@@ -1,20 +1,24 @@
 //! [`Role`]: a kind of node in a system whose nodes differ, such as gateways, shards and a coordinator.
 //!
 //! A role has `groups` groups of `count` nodes each. A group is the unit of replication: it has its own leader and its own majority.
-//! Nodes are numbered in the order in which they start: by the role's `order`, then by its name.
+//! Nodes are numbered in the order in which they start: by the role's `order`, then by its name. They are named after
+//! their group: `db` if it has one node, and otherwise `db-1`, `db-2` and so on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_nemesis::{Group, is_reserved};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{ContainerOptions, Description, Question};
+use super::description::comma;
+use super::{ContainerOptions, Description, List, Question, RestartPolicy, Variables};
 
 /// A kind of node. A missing field inherits its value from the top level of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Role {
+    /// A shipped system, of which the role is one node: `postgresql`, `redis`, `rabbitmq` or `etcd`. It starts before the other roles.
+    pub system: Option<String>,
     /// The number of nodes in each group.
     #[serde(default = "one")]
     pub count: usize,
@@ -29,6 +33,8 @@ pub struct Role {
     pub clients: bool,
     /// Replaces [`Description::start`] for this role.
     pub start: Option<Vec<String>>,
+    /// Replaces [`Description::restart`] for this role.
+    pub restart: Option<RestartPolicy>,
     /// Replaces [`Description::image`] for this role.
     pub image: Option<String>,
     /// Replaces [`Description::container`] for this role.
@@ -79,6 +85,64 @@ pub(super) struct Member {
 }
 
 impl Description {
+    /// Fills in the roles that are `shipped` systems, and adds the variables with each role's address.
+    pub(super) fn complete_roles(&mut self, shipped: &BTreeMap<&str, &str>) -> Result<(), String> {
+        let taken = Variables::names_of(self);
+        for (name, role) in &mut self.roles {
+            for (variable, each) in
+                [(name.clone(), "{address}:{port}"), (format!("{name}-address"), "{address}")]
+            {
+                if !taken.contains(&variable) && !role.variables.contains_key(&variable) {
+                    let (each, role) = (each.to_owned(), Some(name.clone()));
+                    self.lists.insert(
+                        variable,
+                        List { each, role, separator: comma(), only_others: false, only_group: false },
+                    );
+                }
+            }
+            let Some(system) = &role.system else { continue };
+            let known = Vec::from_iter(shipped.keys().copied());
+            let text = shipped.get(system.as_str()).ok_or_else(|| {
+                format!("`roles.{name}`: {}", crate::config::unknown_name("system", system, &known))
+            })?;
+            if role.count > 1 || role.image.is_some() {
+                return Err(format!(
+                    "`roles.{name}`: a `system` is one installed node. For a cluster or an image, describe the role yourself"
+                ));
+            }
+            let own: Description = toml::from_str(text).map_err(|error| error.to_string())?;
+            role.start.get_or_insert(own.start);
+            role.port.get_or_insert(own.port);
+            role.prepare.get_or_insert(own.prepare);
+            role.ready = role.ready.take().or(own.ready);
+            role.files = own.files.into_iter().chain(role.files.clone()).collect();
+            role.environment = own.environment.into_iter().chain(role.environment.clone()).collect();
+            role.order -= i64::from(role.order == 0);
+            self.needs.extend(own.needs);
+            self.program_directories.extend(own.program_directories);
+            self.install =
+                self.install.take().into_iter().chain(own.install).reduce(|a, b| format!("{a}; {b}"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether it has several roles, none of which has a majority that could outvote a node.
+    pub fn is_service(&self) -> bool {
+        self.roles.len() > 1 && self.roles.values().all(|role| role.count < 3 || role.restart.is_some())
+    }
+
+    /// Returns the names of the nodes on this machine. `nodes` is the size of a cluster without roles.
+    pub fn node_names(&self, nodes: usize) -> Vec<String> {
+        if self.roles.is_empty() {
+            return labrys_testbed::numbered_names(nodes);
+        }
+        let names = |members: &[Member]| match members {
+            [only] => vec![only.group.clone()],
+            _ => (1..).zip(members).map(|(number, member)| format!("{}-{number}", member.group)).collect(),
+        };
+        self.members(0).chunk_by(|a, b| a.group == b.group).flat_map(names).collect()
+    }
+
     /// Returns the number of nodes that the roles have together; `None` without roles.
     pub fn node_count(&self) -> Option<usize> {
         let counts = self.roles.values().map(|role| role.count.saturating_mul(role.groups));
@@ -144,9 +208,17 @@ impl Description {
         }
     }
 
-    fn of_role(&self, role: &Role) -> Description {
+    pub(super) fn of_role(&self, role: &Role) -> Description {
         let Role { start, port, ready, leads, digest, prepare, files, environment, .. } = role.clone();
         let mut description = Description { roles: BTreeMap::new(), ..self.clone() };
+        if role.system.is_some() {
+            // The common fields are about the user's own programs.
+            (description.image, description.leads, description.digest, description.other_options) =
+                (None, None, None, None);
+            (description.container, description.restart) = Default::default();
+            description.options.values_mut().for_each(|option| option.arguments.clear());
+        }
+        description.restart = role.restart.unwrap_or(description.restart);
         description.start = start.unwrap_or(description.start);
         description.image = role.image.clone().or(description.image);
         description.container = role.container.clone().unwrap_or(description.container);
@@ -162,28 +234,34 @@ impl Description {
         description
     }
 
-    /// Returns what else has a role's name: a node, or a group of another role.
-    fn other_bearer(&self, name: &str) -> Option<String> {
-        if is_node_name(name) {
-            return Some(format!("the node {name}"));
+    /// Checks that a name means one thing.
+    fn check_names(&self) -> Result<(), String> {
+        let mut roles = BTreeMap::from_iter(self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))));
+        for Group { name, role, nodes } in self.groups(&self.node_names(0)) {
+            let own = format!("roles.{role}");
+            for name in BTreeSet::from_iter(nodes.into_iter().chain([name, role])) {
+                if let Some(other) = roles.insert(name.clone(), own.clone()).filter(|other| *other != own) {
+                    return Err(format!(
+                        "`{own}`: a fault could not tell its `{name}` from that of `{other}`. Use another name"
+                    ));
+                }
+            }
         }
-        let (stem, number) = name.rsplit_once('-')?;
-        let (groups, number) = (self.roles.get(stem)?.groups, number.parse().ok()?);
-        (groups > 1 && (1..=groups).contains(&number)).then(|| format!("a group of `{stem}`"))
+        Ok(())
     }
 
     pub(super) fn check_roles(&self) -> Result<(), String> {
+        for (name, job) in &self.jobs {
+            let checked =
+                labrys_sanitize::fs::check_name(name).and_then(|()| self.of_role(job).check_node(false));
+            checked.map_err(|problem| format!("`jobs.{name}`: {problem}"))?;
+        }
         for (name, role) in &self.roles {
             let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
             if !is_word || is_reserved(name) {
                 return Err(format!(
                     "`roles.{name}`: use letters, digits and `-`. Start with a letter, and avoid targets of faults such as `leader`"
-                ));
-            }
-            if let Some(other) = self.other_bearer(name) {
-                return Err(format!(
-                    "`roles.{name}`: a fault could not tell it from {other}. Use another name"
                 ));
             }
             if role.count == 0 || role.groups == 0 || self.node_count() > Some(MAX_NODES) {
@@ -203,6 +281,7 @@ impl Description {
                 .check_node(serves_clients)
                 .map_err(|problem| format!("`roles.{name}`: {problem}"))?;
         }
+        self.check_names()?;
         let members = self.members(0);
         for (name, wanted) in self.lists.iter().filter_map(|(name, list)| Some((name, list.role.as_ref()?))) {
             if !members.iter().any(|member| member.is_in(wanted)) {
@@ -220,11 +299,6 @@ impl Description {
             _ => Ok(()),
         }
     }
-}
-
-/// Returns whether `name` has the form of a node's name, such as `n2`.
-pub fn is_node_name(name: &str) -> bool {
-    name.strip_prefix('n').is_some_and(|number| number.parse::<usize>().is_ok())
 }
 
 impl Member {
@@ -274,8 +348,7 @@ mod tests {
             ("port = ", "# ", "`roles.gateway`: `port` is missing"),
             ("['shard']", "['shard', '{grup}']", "`roles.shard`: `start`: unknown variable `{grup}`"),
             ("roles.shard", "roles.leader", "`roles.leader`: use letters"),
-            ("roles.shard", "roles.n1", "could not tell it from the node n1"),
-            ("roles.gateway", "roles.shard-2", "could not tell it from a group of `shard`"),
+            ("roles.gateway", "roles.shard-2", "could not tell its `shard-2` from that of"),
             ("count = 2", "count = 0", "at least 1"),
             ("groups = 2", "[lists.all]\neach = 'x'\nrole = 'shards'", "unknown role `shards`"),
             ("groups = 2", "[defaults]\nnodes = 7", "the roles have 3 nodes"),

@@ -9,6 +9,8 @@
 //! | `{first}` | the IP address of the first node of its group; without roles, the whole cluster is one group |
 //! | `{nodes}`, `{majority}` | the number of nodes in its group, and the size of a majority of that group |
 //! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
+//! | `{shared}` | a directory that all nodes, jobs and commands share |
+//! | `{ROLE}`, `{ROLE-address}` | `ADDRESS:PORT` of each node of a role, and only their addresses |
 //! | `{program}` | the path of its program |
 //! | `{exec}` | a program that runs its arguments in the node's image, or without one, on its machine |
 //! | `{system}` | the directory of the description |
@@ -34,7 +36,7 @@ use labrys_workloads::register::RegisterOp;
 
 use super::Description;
 
-const NODE_VARIABLES: [&str; 20] = [
+const NODE_VARIABLES: [&str; 21] = [
     "role",
     "group",
     "group-number",
@@ -48,6 +50,7 @@ const NODE_VARIABLES: [&str; 20] = [
     "majority",
     "directory",
     "data",
+    "shared",
     "program",
     "exec",
     "system",
@@ -148,6 +151,18 @@ impl Variables {
             .cloned()
             .chain(NODE_VARIABLES.map(str::to_owned))
             .collect()
+    }
+
+    /// Refuses a misspelt variable in a text in which braces may also mean something else.
+    pub fn check_spelling(text: &str, known: &BTreeSet<String>) -> Result<(), String> {
+        for name in variables_in(text).filter(|name| !known.contains(*name)) {
+            if let Some(meant) = known.iter().find(|it| strsim::osa_distance(name, it) <= it.len() / 6) {
+                return Err(format!(
+                    "unknown variable `{{{name}}}`. Write `{{{meant}}}`, or double the braces to keep them"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the first unknown variable in `text`.

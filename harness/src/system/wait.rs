@@ -1,13 +1,13 @@
 //! Polls a [`Cluster`] until it is ready, with a deadline.
 
 use std::future::Future;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
 use thiserror::Error;
 
 use super::cluster::CHECK_TIMEOUT;
-use super::{Cluster, Readiness};
+use super::{Cluster, Readiness, Role};
 
 /// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may start a process for each node.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
@@ -25,12 +25,20 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         return wait_until_ready(cluster, within).await;
     }
     cluster.publish_host_names()?;
-    for node in 0..cluster.node_names().len() {
-        if node > 0 && cluster.members[node - 1].order < cluster.members[node].order {
-            for earlier in 0..node {
-                wait(cluster, "ready for the next role", within, |timeout| cluster.is_up(earlier, timeout))
-                    .await?;
-            }
+    if cluster.system.description.is_local() {
+        cluster.shared_directory()?;
+    }
+    let mut jobs = Vec::from_iter(&cluster.system.description.jobs);
+    jobs.sort_by_key(|(_, job)| job.order);
+    for (node, member) in cluster.members.iter().enumerate() {
+        if node == 0 || cluster.members[node - 1].order < member.order {
+            run_jobs(
+                cluster,
+                node,
+                jobs.extract_if(.., |(_, job)| job.order <= member.order).collect(),
+                within,
+            )
+            .await?;
         }
         cluster.set_up(node).await?;
         cluster.start(node).await?;
@@ -43,7 +51,26 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         wait(cluster, "accepting connections", within, |_| cluster.accepts_connections(all.clone())).await?;
         cluster.form(within).await?;
     }
-    wait_until_ready(cluster, within).await
+    if !jobs.is_empty() {
+        run_jobs(cluster, cluster.members.len(), jobs, within).await?;
+    }
+    wait_until_ready(cluster, within).await?;
+    cluster.processes.set_up_at.get_or_init(SystemTime::now);
+    Ok(())
+}
+
+/// Waits until the nodes that have been `started` are up, and then runs `jobs`.
+async fn run_jobs(
+    cluster: &Cluster,
+    started: usize,
+    jobs: Vec<(&String, &Role)>,
+    within: Duration,
+) -> Result<()> {
+    for node in 0..started {
+        wait(cluster, "ready for the next role", within, |timeout| cluster.is_up(node, timeout)).await?;
+    }
+    jobs.into_iter()
+        .try_for_each(|(name, job)| tokio::task::block_in_place(|| cluster.run_job(name, job, within)))
 }
 
 /// Waits until the cluster is ready for clients.
@@ -55,6 +82,21 @@ pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()>
 /// to blame.
 pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "ready again", within, |timeout| cluster.recovery(timeout)).await
+}
+
+/// Watches the nodes of a recovered cluster that have a restart policy and were restarted recently. A crash loop can be slow.
+pub async fn wait_until_stable(cluster: &Cluster, within: Duration) -> Result<()> {
+    const MOST_EXITS: usize = 3;
+    let mut exits = 0;
+    while let Some((rest, node)) = tokio::task::block_in_place(|| cluster.processes.on_probation())? {
+        exits += 1;
+        if exits > MOST_EXITS {
+            return Err(Unhealthy(format!("{node} keeps exiting")).into());
+        }
+        tokio::time::sleep(rest + SHORTEST_PAUSE).await;
+        wait_until_recovered(cluster, within).await?;
+    }
+    Ok(())
 }
 
 /// Polls `check`, whose argument is the timeout of a command or an operation. That grows with the wait, because on a slow machine a check

@@ -347,6 +347,7 @@ pub(super) fn exits_with_log(
         node: name.to_owned(),
         status: exit.status(),
         expected: exit.expected,
+        is_restarted: !exit.expected && processes.nodes[node].restart.covers(exit),
         environment: processes.environment_cause(exit).map(str::to_owned),
         log: if exit.expected { Vec::new() } else { last_lines(exit.own_part(&log)) },
         log_file: (!exit.expected).then(|| format!("nodes/{name}/{log_file}")),

@@ -3,12 +3,16 @@
 //! Loading a program runs it. Only the commands that start real nodes may therefore load programs: those commands already trust their
 //! configuration to run code (SECURITY.md).
 
+mod commands;
+mod template;
+
 use anyhow::{Result, bail};
 use labrys_history::Value;
 use labrys_programs::{Program, Session, is_path};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, clients, from_iter, phases};
 use labrys_workloads::{Op, Workload, WorkloadEntry, WorkloadOptions};
 
+pub(crate) use self::commands::Commands;
 use crate::config::NO_WORKLOAD;
 use crate::interpreter::Stop;
 

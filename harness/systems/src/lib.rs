@@ -22,12 +22,14 @@ mod redis;
 pub mod reference_store;
 mod registers;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use include_dir::{Dir, include_dir};
 use labrys_harness::config::{
-    ClockControl, ConfigError, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind, invalid,
+    ClockControl, Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind,
+    invalid,
 };
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
@@ -44,6 +46,12 @@ static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../systems");
 
 /// File name of a system's description.
 pub const DESCRIPTION: &str = "system.toml";
+
+/// File name of the description of one plain node of a system, as a service would use it.
+const ROLE: &str = "role.toml";
+
+/// The description of [`NO_SYSTEM`]: one idle node, on which a command runs.
+const IDLE_NODE: &str = "start = ['sleep', 'infinity']\ndefaults = { nodes = 1, nemesis = ['none'] }";
 
 /// Builds a protocol from a description's settings. The second argument holds a valid sample value for each variable that the settings may
 /// use.
@@ -183,6 +191,13 @@ fn run(line: &[String]) -> Result<(), String> {
 }
 
 fn find_unversioned(name: &str) -> Result<System, ConfigError> {
+    if name == NO_SYSTEM {
+        return system(
+            name,
+            Description::parse(IDLE_NODE, Path::new(name))?,
+            (PathBuf::from("."), Vec::new()),
+        );
+    }
     let built_in =
         DIRECTORIES.get_file(Path::new(name).join(DESCRIPTION)).and_then(|file| file.contents_utf8());
     if let Some(text) = built_in {
@@ -201,7 +216,13 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)
         .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
-    system(name, Description::parse(&text, &path)?, (absolute, Vec::new()))
+    system(name, Description::parse_with(&text, &path, &shipped_roles())?, (absolute, Vec::new()))
+}
+
+/// Returns the descriptions of the built-in systems that can be a role of another system, by name.
+fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
+    let role = |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
+    names().into_iter().filter_map(role).collect()
 }
 
 /// Returns the names and contents of a built-in system's files.
@@ -213,7 +234,7 @@ pub fn files(name: &str) -> Result<Vec<(&'static str, &'static [u8])>, ConfigErr
     let file = |file: &'static include_dir::File<'static>| {
         Some((file.path().file_name()?.to_str()?, file.contents()))
     };
-    Ok(directory.files().filter_map(file).collect())
+    Ok(directory.files().filter_map(file).filter(|(name, _)| *name != ROLE).collect())
 }
 
 fn unknown(name: &str) -> ConfigError {
@@ -285,11 +306,51 @@ fn named_kinds(nemesis: &[String]) -> Vec<String> {
     }
 }
 
+/// Returns the system of a run, with the defaults that follow from its name and from a command.
+fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
+    let has_command = |options: &TestOptions| options.command.as_ref().is_some_and(|words| !words.is_empty());
+    if has_command(options) {
+        options.system.get_or_insert_with(|| NO_SYSTEM.to_owned());
+    }
+    let mut system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
+    let is_directory =
+        Path::new(&system.name).is_dir() && !is_built_in(&system.name) || system.name.ends_with(DESCRIPTION);
+    let name = match options.command.iter().flatten().next() {
+        Some(program) if system.name == NO_SYSTEM => PathBuf::from(program),
+        _ if is_directory => real_path(&system.directory.canonicalize().unwrap_or_default()),
+        _ => system.short_name().into(),
+    };
+    let name = name
+        .file_name()
+        .and_then(|name| Some(name.to_str()?.trim_start_matches('.')))
+        .filter(|name| labrys_sanitize::fs::check_name(name).is_ok() && *name != "latest");
+    let defaults = &mut system.description.defaults;
+    defaults.name = defaults.name.take().or(name.map(str::to_owned));
+    if has_command(options) || has_command(defaults) && options.workload.is_none() {
+        let plain = TestConfig::defaults();
+        // Starting a program costs far more than an operation, and the options about keys mean nothing.
+        *defaults = TestOptions {
+            workload: Some(NO_WORKLOAD.to_owned()),
+            rate: Some(if options.testbed == Some(TestbedKind::Sim) { 1.0 } else { 4.0 }),
+            concurrency: Some(Concurrency::Threads(4)),
+            key_count: Some(1),
+            ops_per_key: Some(plain.ops_per_key),
+            unique_values: Some(plain.unique_values),
+            operation_timeout: Some(plain.operation_timeout),
+            model: None,
+            ..defaults.clone()
+        };
+    } else {
+        defaults.command = None;
+    }
+    Ok(system)
+}
+
 /// Resolves `options` into a complete configuration and its system, applying the system's defaults. `fresh_seed` is used if no
 /// seed is given. With `swarm`, options that neither the user nor the system sets are randomized from the seed.
 pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
     let mut options = options.with_secrets_revealed()?;
-    let system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
+    let system = system_for(&mut options)?;
     if options.testbed == Some(TestbedKind::Attached) {
         // An attached cluster has a fixed size, and gets faults only on request.
         let machines = options.hosts.as_ref().map(|hosts| hosts.machines.len());
@@ -347,7 +408,9 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     }
     let config = options.resolve(fresh_seed)?;
     let system = for_workload(system, &config.workload);
-    let config = TestConfig { groups: system.description.groups(&config.node_names()), ..config };
+    let names =
+        if config.has_machines() { config.node_names() } else { system.description.node_names(config.nodes) };
+    let config = TestConfig { groups: system.description.groups(&names), ..config };
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))

@@ -50,11 +50,12 @@ fn switch_script(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> String
     for address in switch_addresses {
         script += &format!("address add {address}/{PREFIX_LENGTH} dev {BRIDGE}\n");
     }
-    for TestbedNode { name, .. } in nodes {
+    // The name of a device has at most 15 bytes, which a role may exceed.
+    for (number, TestbedNode { name, .. }) in (1..).zip(nodes) {
         script += &format!(
             "netns add {name}\n\
-             link add to-{name} type veth peer name {NODE_DEVICE} netns {name}\n\
-             link set dev to-{name} master {BRIDGE} up\n"
+             link add to-n{number} type veth peer name {NODE_DEVICE} netns {name}\n\
+             link set dev to-n{number} master {BRIDGE} up\n"
         );
     }
     script + &format!("link set dev {BRIDGE} up\n")
@@ -111,7 +112,7 @@ mod tests {
 
     #[test]
     fn one_batch_creates_the_bridge_and_all_links() {
-        let nodes = nodes_of(2, Path::new("nodes"));
+        let nodes = nodes_of(&crate::numbered_names(2), Path::new("nodes")).unwrap();
         let script = switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
         let lines: Vec<&str> = script.lines().collect();
         assert_eq!(

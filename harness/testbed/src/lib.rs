@@ -33,7 +33,9 @@ mod testbed;
 pub use fault_link::FaultLink;
 pub use identity::{Holder, Liveness, TestbedIdentity};
 pub use local_host::LocalHost;
-pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
+pub use netns::{
+    HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from, numbered_names,
+};
 pub use node::TestbedNode;
 pub use running_process::RunningProcess;
 pub use ssh::{

@@ -69,16 +69,18 @@ pub struct NetnsTestbed {
 }
 
 impl NetnsTestbed {
-    /// Builds `count` nodes with the directories `nodes_directory/n1` and so on, and waits until the network is fully
+    /// Builds nodes with these names, each with a directory in `nodes_directory`, and waits until the network is fully
     /// connected. After an error, the kernel removes partial state along with the namespaces.
-    pub fn build(namespaces: &TestNamespaces, count: usize, nodes_directory: &Path) -> Result<NetnsTestbed> {
+    pub fn build(
+        namespaces: &TestNamespaces,
+        names: &[String],
+        nodes_directory: &Path,
+    ) -> Result<NetnsTestbed> {
         let here = inode(Path::new("/proc/self/ns/net"))?;
         ensure!(here != namespaces.outside().network && here == namespaces.inside().network, NOT_INSIDE);
-        let is_possible = (1..=MAXIMUM_NODES).contains(&count);
-        ensure!(is_possible, "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}");
         // The path must be absolute, because daemons have their own working directories.
         let nodes_directory = std::path::absolute(nodes_directory).context("the directory of the nodes")?;
-        let nodes = nodes_of(count, &nodes_directory);
+        let nodes = nodes_of(names, &nodes_directory)?;
         disable_ipv6();
         ip::build_switch(&[HARNESS_ADDRESS, OBSERVER_ADDRESS], &nodes)?;
 
@@ -93,13 +95,9 @@ impl NetnsTestbed {
     }
 
     /// Like [`NetnsTestbed::build`], with the supervisor's machines in place of namespaces. Fails outside the supervisor.
-    pub fn supervised(count: usize, nodes_directory: &Path) -> Result<NetnsTestbed> {
+    pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<NetnsTestbed> {
         request(&Request::Join(HARNESS_ADDRESS)).context("this process does not run under the supervisor")?;
-        ensure!(
-            (1..=MAXIMUM_NODES).contains(&count),
-            "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}"
-        );
-        let nodes = nodes_of(count, nodes_directory);
+        let nodes = nodes_of(names, nodes_directory)?;
         let config = NetnsTestbedConfig { identity: identity_of(&[])?, nodes, is_supervised: true };
         Ok(NetnsTestbed { hosts: local_hosts(&config)?, config })
     }
@@ -166,14 +164,20 @@ fn local_hosts(config: &NetnsTestbedConfig) -> Result<Vec<LocalHost>> {
     Ok(config.nodes.iter().map(host).collect::<Result<_, HostError>>()?)
 }
 
-pub(crate) fn nodes_of(count: usize, nodes_directory: &Path) -> Vec<TestbedNode> {
-    let numbers = (1..=u8::MAX).take(count.min(MAXIMUM_NODES));
-    let node = |number: u8| {
-        let name = format!("n{number}");
-        let directory = nodes_directory.join(&name);
-        TestbedNode { name, address: IpAddr::from([10, 0, 0, number]), directory }
+/// Returns the names of `count` nodes without roles: `n1`, `n2` and so on.
+pub fn numbered_names(count: usize) -> Vec<String> {
+    (1..=count).map(|number| format!("n{number}")).collect()
+}
+
+pub(crate) fn nodes_of(names: &[String], nodes_directory: &Path) -> Result<Vec<TestbedNode>> {
+    let count = names.len();
+    ensure!((1..=MAXIMUM_NODES).contains(&count), "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}");
+    let node = |(name, number): (&String, u8)| TestbedNode {
+        name: name.clone(),
+        address: IpAddr::from([10, 0, 0, number]),
+        directory: nodes_directory.join(name),
     };
-    numbers.map(node).collect()
+    Ok(names.iter().zip(1..=u8::MAX).map(node).collect())
 }
 
 /// Retries until `node` responds: new links take a moment to come up.
@@ -210,7 +214,7 @@ mod tests {
 
     #[test]
     fn node_numbers_start_at_one_and_match_addresses() {
-        let nodes = nodes_of(3, Path::new("/tmp/run/nodes"));
+        let nodes = nodes_of(&numbered_names(3), Path::new("/tmp/run/nodes")).unwrap();
         let (name, directory) = ("n3".to_owned(), "/tmp/run/nodes/n3".into());
         assert_eq!(nodes.len(), 3);
         assert_eq!(nodes[2], TestbedNode { name, address: [10, 0, 0, 3].into(), directory });

@@ -26,14 +26,14 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    /// Creates `count` network namespaces, with the nodes' directories under `directory`. Fails outside the run's namespaces.
-    pub fn netns(namespaces: Option<&TestNamespaces>, count: usize, directory: &Path) -> Result<Testbed> {
-        Ok(Testbed::local(&NetnsTestbed::build(namespaces.context(NOT_INSIDE)?, count, directory)?))
+    /// Creates a network namespace for each name, with the nodes' directories under `directory`. Fails outside the run's namespaces.
+    pub fn netns(namespaces: Option<&TestNamespaces>, names: &[String], directory: &Path) -> Result<Testbed> {
+        Ok(Testbed::local(&NetnsTestbed::build(namespaces.context(NOT_INSIDE)?, names, directory)?))
     }
 
-    /// Creates `count` machines of the deterministic supervisor, with the nodes' directories under `directory`. Fails outside it.
-    pub fn supervised(count: usize, directory: &Path) -> Result<Testbed> {
-        Ok(Testbed::local(&NetnsTestbed::supervised(count, directory)?))
+    /// Creates a machine of the deterministic supervisor for each name, with the nodes' directories under `directory`. Fails outside it.
+    pub fn supervised(names: &[String], directory: &Path) -> Result<Testbed> {
+        Ok(Testbed::local(&NetnsTestbed::supervised(names, directory)?))
     }
 
     fn local(testbed: &NetnsTestbed) -> Testbed {

@@ -161,7 +161,10 @@ impl<'a> Node<'a> {
     /// Sends SIGCONT and waits until the process is no longer stopped.
     pub fn resume(&self, process: ProcessIdentity) -> StepResult {
         self.signal(process, Signal::Continue)?;
-        self.settled(process, "is still stopped", |state| state != ProcessState::Stopped).map(drop)
+        self.settled(process, "is still stopped", |state| {
+            state != ProcessState::Stopped || self.has_message_fault()
+        })
+        .map(drop)
     }
 
     pub fn wait_for_exit(&self, process: ProcessIdentity) -> StepResult {
@@ -226,6 +229,11 @@ impl<'a> Node<'a> {
         self.others().any(|other| matches!(other.resolved, Fault::Disk { .. } | Fault::IoPoint { .. }))
     }
 
+    /// Returns whether another fault may kill or stop the node at any moment.
+    pub fn has_message_fault(&self) -> bool {
+        self.others().any(|other| matches!(other.resolved, Fault::Message { .. }))
+    }
+
     /// Returns whether the daemon must be alive after this fault is undone.
     pub fn should_be_running(&self) -> bool {
         !self.is_held_down() && !self.has_disk_fault() && !self.run.is_shut_down
@@ -248,7 +256,8 @@ impl<'a> Node<'a> {
 
     /// Verifies that the daemon is alive, if it should be.
     pub fn verify_running(&self) -> StepResult {
-        if self.should_be_running() && self.live_daemon()?.is_none() {
+        let may_be_dead = self.daemon().is_ok_and(|daemon| daemon.may_exit) || self.has_message_fault();
+        if self.should_be_running() && !may_be_dead && self.live_daemon()?.is_none() {
             return Err("the daemon exited right after it was started".into());
         }
         Ok(())

@@ -16,6 +16,7 @@ mod journal;
 mod kill;
 mod links;
 mod membership;
+mod message;
 mod network;
 mod partition;
 mod pause;
@@ -34,6 +35,7 @@ pub use clock::why_unsupported_by_machine_clock;
 pub use engine::{Engine, SharedEngine, heal};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
 pub use links::try_partition;
+pub use message::daemon_hit_at_message;
 pub use resolve::{Resolver, resolve};
 pub use resource::{
     MemoryLimitRecord, may_have_run_out_of_memory, memory_limits_file, remove_control_groups,

@@ -61,7 +61,7 @@ impl Injector for Pause {
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         for process in stopped_by_this_pause(node)? {
-            if !is_paused(node, process) {
+            if !is_paused(node, process) && !node.has_message_fault() {
                 node.settled(process, "is still stopped", |state| state != ProcessState::Stopped)?;
             }
         }

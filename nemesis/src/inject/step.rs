@@ -4,8 +4,8 @@ use super::injector::{Injector, Node, StepError, StepReport};
 use super::state::{NO_SUCH_NODE, RunState};
 use super::supervised;
 use super::{
-    application, clock, disk, failpoint, io_point, kill, links, membership, network, pause, power_cut,
-    resource, restart,
+    application, clock, disk, failpoint, io_point, kill, links, membership, message, network, pause,
+    power_cut, resource, restart,
 };
 use crate::types::{ActiveFault, Fault, NodeFailure, ResourceFault, RestartData, Step};
 
@@ -25,6 +25,7 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
         Fault::Clock { .. } => &clock::MachineClock,
         Fault::Disk { .. } => &disk::Disk,
         Fault::IoPoint { .. } => &io_point::IoPoint,
+        Fault::Message { .. } => &message::Message,
         fault if fault.is_failpoint() => &failpoint::Failpoints,
         Fault::Application { .. } => &application::Application,
         Fault::Membership { .. } => &membership::Membership,

@@ -7,7 +7,7 @@ use labrys_seed::Rng;
 use rand::Rng as _;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use crate::types::{Group, Operator, Quantity, Target, largest_minority, sequence_groups};
+use crate::types::{Group, Link, Operator, Quantity, Target, largest_minority, sequence_groups};
 
 /// The known state of the cluster when a fault starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub struct View {
     pub corrupted: Vec<String>,
     /// The replication groups. Empty if the system declares none.
     pub groups: Vec<Group>,
+    /// The links between nodes that are known to be in use. Empty if any may be.
+    pub used_links: BTreeSet<Link>,
 }
 
 impl View {

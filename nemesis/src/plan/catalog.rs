@@ -10,8 +10,8 @@ use rand::seq::IndexedRandom;
 use super::generate::{KindSpec, TargetChooser};
 use super::sequences;
 use crate::types::{
-    ClockChange, DiskFault, Family, Fault, HOUR_MS, LinkFault, MembershipChange, PartitionShape, PointAction,
-    PowerLoss, ResourceFault, RestartData, Target,
+    ClockChange, DiskFault, Family, Fault, HOUR_MS, LinkFault, MembershipChange, MessageAction,
+    PartitionShape, PointAction, PowerLoss, ResourceFault, RestartData, Target,
 };
 
 /// Returns the kinds of a family, the most general first.
@@ -24,6 +24,7 @@ pub(super) fn kinds_of(family: Family) -> &'static [KindSpec] {
         Family::Network => NETWORK,
         Family::Clock => CLOCK,
         Family::Disk => DISK,
+        Family::Message => MESSAGE,
         Family::Application => APPLICATION,
         Family::Membership => MEMBERSHIP,
         Family::Resource => RESOURCE,
@@ -393,6 +394,24 @@ fn io_point(action: PointAction, rng: &mut Rng, chooser: &TargetChooser<'_>) -> 
         _ => chooser.any(rng)?,
     };
     Some(Fault::IoPoint { target, action, point: None, restart_after_ms: None })
+}
+
+const MESSAGE: &[KindSpec] = &[
+    KindSpec::new(
+        "message-cut",
+        "a connection is reset just before or after each kind of message in turn (simulator only)",
+        |_, chooser| at_message(MessageAction::Cut, chooser),
+    ),
+    KindSpec::new("message-kill", "the sender is killed at that moment (simulator only)", |_, chooser| {
+        at_message(MessageAction::Kill, chooser)
+    }),
+    KindSpec::new("message-stall", "the sender is paused at that moment (simulator only)", |_, chooser| {
+        at_message(MessageAction::Stall, chooser)
+    }),
+];
+
+fn at_message(action: MessageAction, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    Some(Fault::Message { target: chooser.or(Target::All), action, point: None })
 }
 
 const APPLICATION: &[KindSpec] = &[

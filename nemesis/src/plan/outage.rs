@@ -299,6 +299,8 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
             ..
         } => 0,
         Fault::Application { .. } if !fault.is_failpoint() => 0,
+        // Only the run learns whether it fires, and on which node.
+        Fault::Message { .. } => 0,
         _ => target,
     }
 }
@@ -311,7 +313,7 @@ fn is_severe(fault: &LinkFault, failover_ms: u64) -> bool {
 fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
     let hits_leader = match fault {
         Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority => true,
-        Fault::Clock { .. } | Fault::Network { .. } => false,
+        Fault::Clock { .. } | Fault::Network { .. } | Fault::Message { .. } => false,
         fault => fault.target().is_some_and(has_leader),
     };
     match fault {

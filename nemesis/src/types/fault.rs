@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::clock::ClockChange;
 use super::disk::{DiskFault, PointAction, PowerLoss};
 use super::membership::MembershipChange;
+use super::message::{MessageAction, MessagePoint};
 use super::network::LinkFault;
 use super::partition::{Cut, PartitionShape, PlannedCut};
 use super::resource::ResourceFault;
@@ -75,6 +76,16 @@ pub enum Fault<On: Stage = Target> {
         #[serde(default, rename = "restart-after-ms", skip_serializing_if = "Option::is_none")]
         restart_after_ms: Option<u64>,
     },
+    /// In the simulator, the first of the nodes to send a certain kind of message to another role is killed or stalled, or loses that
+    /// connection. If `point` is absent, the harness chooses one.
+    Message {
+        target: On,
+        action: MessageAction,
+        /// The moment, e.g. `after app to db: COMMIT`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(with = "Option<String>")]
+        point: Option<MessagePoint>,
+    },
     /// Nodes run a command, which is undone when the fault ends if it defines an `undo` command.
     Application { target: On, command: NodeCommandName },
     /// The cluster's membership or leader changes.
@@ -85,7 +96,7 @@ pub enum Fault<On: Stage = Target> {
     Restart { target: On, data: RestartData },
 }
 
-/// A family of faults. Faults at I/O points belong to `disk`.
+/// A family of faults. Faults at the I/O points of files belong to `disk`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "documented at `Fault`")]
@@ -97,6 +108,7 @@ pub enum Family {
     Network,
     Clock,
     Disk,
+    Message,
     Application,
     Membership,
     Resource,
@@ -121,7 +133,7 @@ impl Lane {
 
 impl Family {
     /// All families.
-    pub const ALL: [Family; 11] = [
+    pub const ALL: [Family; 12] = [
         Family::Partition,
         Family::Pause,
         Family::Kill,
@@ -129,6 +141,7 @@ impl Family {
         Family::Network,
         Family::Clock,
         Family::Disk,
+        Family::Message,
         Family::Application,
         Family::Membership,
         Family::Resource,
@@ -145,6 +158,7 @@ impl Family {
             Family::Network => "network",
             Family::Clock => "clock",
             Family::Disk => "disk",
+            Family::Message => "message",
             Family::Application => "application",
             Family::Membership => "membership",
             Family::Resource => "resource",
@@ -161,6 +175,7 @@ impl Family {
             | Family::Kill
             | Family::PowerCut
             | Family::Disk
+            | Family::Message
             | Family::Application
             | Family::Membership
             | Family::Resource
@@ -191,10 +206,20 @@ impl<On: Stage> Fault<On> {
             Fault::Network { .. } => Family::Network,
             Fault::Clock { .. } => Family::Clock,
             Fault::Disk { .. } | Fault::IoPoint { .. } => Family::Disk,
+            Fault::Message { .. } => Family::Message,
             Fault::Application { .. } => Family::Application,
             Fault::Membership { .. } => Family::Membership,
             Fault::Resource { .. } => Family::Resource,
             Fault::Restart { .. } => Family::Restart,
+        }
+    }
+
+    /// Returns the I/O point at which it fires, if it has one.
+    pub fn point(&self) -> Option<String> {
+        match self {
+            Fault::IoPoint { point, .. } => point.clone(),
+            Fault::Message { point, .. } => point.as_ref().map(MessagePoint::to_string),
+            _ => None,
         }
     }
 
@@ -219,6 +244,9 @@ impl<On: Stage> Fault<On> {
             Fault::IoPoint { target, action, point, restart_after_ms } => {
                 Fault::IoPoint { target: map_target(target), action, point, restart_after_ms }
             }
+            Fault::Message { target, action, point } => {
+                Fault::Message { target: map_target(target), action, point }
+            }
             Fault::Application { target, command } => {
                 Fault::Application { target: map_target(target), command }
             }
@@ -239,6 +267,7 @@ impl<On: Stage> Fault<On> {
             | Fault::Clock { target, .. }
             | Fault::Disk { target, .. }
             | Fault::IoPoint { target, .. }
+            | Fault::Message { target, .. }
             | Fault::Application { target, .. }
             | Fault::Membership { target, .. }
             | Fault::Resource { target, .. }
@@ -295,7 +324,7 @@ impl Fault<Nodes> {
     }
 
     /// Returns whether the fault keeps its nodes down while it is active.
-    pub(crate) fn holds_down(&self) -> bool {
+    pub fn holds_down(&self) -> bool {
         matches!(
             self,
             Fault::Kill { .. }
@@ -339,6 +368,9 @@ impl fmt::Display for Fault<Nodes> {
                     " ({action} at {}{phase})",
                     point.as_deref().unwrap_or("no known point")
                 );
+            }
+            Fault::Message { action, point: Some(point), .. } => {
+                return write!(formatter, " ({action} {point})");
             }
             Fault::Application { command, .. } => command,
             Fault::Membership { change, .. } => change,

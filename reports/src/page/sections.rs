@@ -176,7 +176,11 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     };
     let functions: Vec<Markup> = coverage.functions.iter().map(function).collect();
     let families: Vec<Markup> = coverage.faults.iter().map(family).collect();
+    let property =
+        |cells: [String; 3]| html! { tr { @for cell in cells { td { (shortened(&cell, TEXT_LIMIT)) } } } };
+    let properties: Vec<Markup> = crate::coverage::properties(facts).into_iter().map(property).collect();
     html! {
+        @if !properties.is_empty() { (table("Properties", &["property", "kind", "outcome"], &properties)) }
         @if !functions.is_empty() {
             (table("Successful operations, and their nodes", &["function", "before the faults", "during the faults", "after the faults"], &functions))
         }

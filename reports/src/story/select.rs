@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use labrys_checker::failure::{FailureId, gist};
-use labrys_checker::verdict::Evidence;
+use labrys_checker::verdict::{Anomaly, Evidence};
 use labrys_history::{EventKind, Operation};
 
 use super::trail::{Trail, find_word};
@@ -31,6 +31,9 @@ const FULL_SCALE: usize = 8;
 const ROUTINE: usize = 5;
 /// Number of characters that are kept at the start of long data, and before the followed words.
 const CONTEXT: usize = 45;
+
+/// The least length of a word with digits that is taken for an identifier.
+const IDENTIFIER_CHARS: usize = 8;
 
 /// How far the clock that the harness reads may be ahead of the times of steps.
 const SKEW_NS: u64 = 10_000;
@@ -76,6 +79,14 @@ impl<'a> Subject<'a> {
             Some(Evidence::Broken(broken)) if !broken.follow.is_empty() => {
                 broken.follow.iter().map(|text| Trail::named(text)).collect()
             }
+            // What a test complains about is often an identifier that it has made up.
+            Some(Evidence::Broken(broken)) if broken.anomaly == Anomaly::FailedCommand => {
+                let words = broken.what.split(|it: char| !it.is_alphanumeric());
+                words
+                    .filter(|word| word.len() >= IDENTIFIER_CHARS && word.contains(char::is_numeric))
+                    .map(Trail::named)
+                    .collect()
+            }
             Some(_) | None => {
                 let all = &facts.operations;
                 proof.operations.iter().flat_map(|shown| Trail::of(&all[shown.position], all)).collect()
@@ -91,11 +102,11 @@ impl<'a> Subject<'a> {
         self.proof.from_ns.saturating_sub(PRELUDE_NS)..=end_ns
     }
 
-    /// Returns the periods whose stalls it needs: those of the operations, or else the instant of the violation.
+    /// Returns the periods whose stalls it needs: those of the operations, or else that of the violation.
     #[must_use]
     pub fn moments_ns(&self) -> Vec<RangeInclusive<u64>> {
         if self.proof.operations.is_empty() {
-            return vec![self.proof.at_ns..=self.proof.at_ns];
+            return vec![self.proof.from_ns..=self.proof.at_ns];
         }
         self.proof.operations.iter().map(|shown| self.period_of(shown)).collect()
     }
@@ -256,7 +267,10 @@ impl Teller<'_> {
                 !by_chance.contains(&(*number, shape(step)))
             })?;
             let count = *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
-            // The second time may be the bug.
+            // The second time may be the bug. A test that waits for something asks many more times.
+            if count > 1 && self.calls.is_empty() {
+                return None;
+            }
             Some((count / 2, step.kind != StepKind::Log, step.data.matches('·').count()))
         })
     }
@@ -308,8 +322,16 @@ impl Teller<'_> {
             let is_hit = self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.apply_ns));
             let is_overtaken = !self.overtakers(step).is_empty();
             let is_raced = is_hit || self.calls.iter().any(is_concurrent);
-            let matters = (is_overtaken && !is_clear) || (is_serving && is_raced) || self.calls.is_empty();
-            matters.then_some(Reverse((is_serving, is_overtaken, length_ns)))
+            let matters = (is_overtaken && !is_clear)
+                || (is_serving && is_raced)
+                || (self.calls.is_empty() && self.subject.trails.is_empty());
+            // With nothing else to go by, a stall close to a line of the program itself is the best guess.
+            let depth = if self.calls.is_empty() {
+                step.what.split(", called from").take_while(|it| !it.ends_with(')')).count()
+            } else {
+                0
+            };
+            matters.then_some((depth, Reverse((is_serving, is_overtaken, length_ns))))
         })
     }
 
@@ -318,7 +340,7 @@ impl Teller<'_> {
     fn unusual(&self) -> Vec<usize> {
         let Subject { facts, proof, nodes, .. } = self.subject;
         let active = facts.faults_during(proof.from_ns, proof.from_ns);
-        let from_ns = if self.calls.is_empty() {
+        let from_ns = if self.calls.is_empty() && self.subject.trails.is_empty() {
             0
         } else {
             active.iter().map(|it| it.apply_ns).fold(proof.from_ns, u64::min)
@@ -374,6 +396,16 @@ impl Teller<'_> {
         if faults.is_empty() {
             faults = facts.earlier_faults(proof, nodes);
         }
+        // A fault at a message is a step of its own, at the moment when it fires.
+        faults.retain(|fault| fault.kind != "message");
+        let fired = self.ranked(|step| {
+            let distances_ns =
+                carried.iter().chain([&proof.from_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
+            if let StepKind::Fault(_) = step.kind { distances_ns.min() } else { None }
+        });
+        let mut around = BTreeSet::from_iter(fired.iter().copied().take(most_faults));
+        around.extend(fired.iter().take(most_faults).filter_map(|at| self.sent_before(*at)));
+        told.extend(around.difference(chosen).map(|at| self.explained(&self.steps[*at])));
         let distance_ns = |fault: &Fault| {
             let period_ns = fault.apply_ns..=fault.end_ns(u64::MAX);
             let distance_ns =
@@ -405,6 +437,16 @@ impl Teller<'_> {
         );
         told.sort_by_key(|step| step.time_ns);
         told
+    }
+
+    /// Returns the last message that a node sent just before a fault hit it. That step has happened, and the next one has not.
+    fn sent_before(&self, fault: usize) -> Option<usize> {
+        const JUST_BEFORE_NS: u64 = 100_000_000;
+        let Step { kind: StepKind::Fault(nodes), time_ns, .. } = &self.steps[fault] else { return None };
+        let at = self.steps[..fault]
+            .iter()
+            .rposition(|step| step.receiver().is_some() && nodes.contains(&step.node))?;
+        (self.steps[at].time_ns + JUST_BEFORE_NS >= *time_ns).then_some(at)
     }
 
     /// Returns whether a step changes a file, and its node then loses power without having synced any.

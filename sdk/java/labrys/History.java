@@ -2,6 +2,7 @@ package labrys;
 
 import static java.util.stream.Collectors.joining;
 
+import java.io.File;
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -30,6 +31,8 @@ public final class History {
     private static final int MAX_DEPTH = 100;
 
     private final FileOutputStream file;
+    /** If Labrys runs this test, the copy that it checks; otherwise null. */
+    private final FileOutputStream copy;
     private final long start = System.nanoTime();
     /** Idle process IDs of the current thread. */
     private final ThreadLocal<ArrayDeque<Object>> free = ThreadLocal.withInitial(ArrayDeque::new);
@@ -39,6 +42,8 @@ public final class History {
     /** Starts a history in a new file. */
     public History(String path) throws IOException {
         file = new FileOutputStream(path);
+        String directory = System.getenv("LABRYS_HISTORIES");
+        copy = directory == null ? null : new FileOutputStream(File.createTempFile("history-", ".jsonl", new File(directory)));
     }
 
     /** Records the invocation of f. Pass a null key if there is only one object, and a null value if there is no argument. */
@@ -145,7 +150,9 @@ public final class History {
     /** The caller must hold the lock, which keeps lines in event order. */
     private void write(String members) {
         try {
-            file.write(("{\"time_ns\":" + (System.nanoTime() - start) + "," + members + "}\n").getBytes(StandardCharsets.UTF_8));
+            byte[] line = ("{\"time_ns\":" + (System.nanoTime() - start) + "," + members + "}\n").getBytes(StandardCharsets.UTF_8);
+            file.write(line);
+            if (copy != null) copy.write(line);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }

@@ -15,7 +15,7 @@ from types import BuiltinFunctionType, FunctionType, GeneratorType, MethodType, 
 
 TYPE_CHECKING = False  # Importing `typing` would double the start-up time.
 if TYPE_CHECKING:
-    from typing import IO, Any, Callable, Iterable, Iterator, NoReturn
+    from typing import IO, Any, Callable, Generator, Iterable, Iterator, NoReturn
 
 PROTOCOL = 1
 
@@ -197,6 +197,35 @@ class Violation:
         self.message = message
         self.operations = operations
         self.follow = [str(follow)] if isinstance(follow, (str, int)) else [str(text) for text in follow]
+
+
+_recovery_s = 30.0  # --recovery-timeout, as the last request stated it.
+_POLL_S = 0.5
+
+
+def eventually(op: dict[str, Any], condition: Callable[[Any], Any]) -> Generator[Any, Op, Op]:
+    """Repeats a read until its result has settled, and returns the last one. Use it as `yield from labrys.eventually(…)`.
+
+    It has settled once it has met `condition` for a third of --recovery-timeout, so that a late duplicate shows too. If it does not meet
+    `condition`, and has not changed for all of --recovery-timeout, the run is invalid.
+    """
+    last, held_s, unchanged_s = (yield op), 0.0, 0.0
+    while held_s < _recovery_s / 3:
+        if unchanged_s >= _recovery_s and not held_s:
+            _fail_assertion(f"eventually {op['f']}")
+            break
+        yield _POLL_S
+        before, last = last, (yield op)
+        held_s = held_s + _POLL_S if last.ok and condition(last.result) else 0.0
+        unchanged_s = unchanged_s + _POLL_S if last.ok and last.result == before.result else 0.0
+    return last
+
+
+def _fail_assertion(name: str) -> None:
+    """Makes the run invalid, as a false `always` of the Antithesis SDK does."""
+    record = {"assert_type": "always", "message": name, "hit": True, "must_hit": True, "condition": False}
+    with open(os.environ["ANTITHESIS_SDK_LOCAL_OUTPUT"] + ".eventually", "a") as file:
+        print(json.dumps({"antithesis_assert": record}), file=file)
 
 
 class _Misuse(Exception):
@@ -445,7 +474,8 @@ class Host:
         return answer
 
     def next(self, request: dict[str, Any]) -> dict[str, Any]:
-        phase, client = request["phase"], request["client"]
+        global _recovery_s
+        phase, client, _recovery_s = request["phase"], request["client"], request["recovery_ms"] / 1000
         if (phase, client) not in self.sources:
             self.sources[phase, client] = self._source(phase, client, request["seed"])
         self.op = previous = Op._of(request["previous"]) if "previous" in request else None

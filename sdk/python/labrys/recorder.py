@@ -57,8 +57,11 @@ class History:
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = os.path.abspath(path)
-        self._file = open(path, "wb")
-        weakref.finalize(self, self._file.close)
+        self._files = [open(path, "wb")]
+        if "LABRYS_HISTORIES" in os.environ:  # Labrys runs this test, and checks the copy.
+            self._files.append(open(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"), "xb"))
+        for file in self._files:
+            weakref.finalize(self, file.close)
         self._lock = threading.RLock()
         self._start = time.monotonic_ns()
         self._processes = 0
@@ -84,8 +87,10 @@ class History:
 
     def _write(self, members: str) -> None:
         with self._lock:  # Keeps lines in event order.
-            self._file.write(f'{{"time_ns":{time.monotonic_ns() - self._start},{members}}}\n'.encode())
-            self._file.flush()
+            line = f'{{"time_ns":{time.monotonic_ns() - self._start},{members}}}\n'.encode()
+            for file in self._files:
+                file.write(line)
+                file.flush()
 
 
 class _Thread(threading.local):

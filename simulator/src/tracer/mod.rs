@@ -15,6 +15,7 @@ mod devices;
 mod exec;
 mod instruction;
 mod memory;
+mod messages;
 mod network;
 mod processor;
 mod random;

@@ -150,7 +150,7 @@ impl Views {
         for (ancestor, fixed) in places::levels(here).skip(1) {
             for entry in std::fs::read_dir(ancestor).into_iter().flatten().flatten() {
                 let (real, inside) = (entry.path(), fixed.join(entry.file_name()));
-                if Path::new(places::HERE).starts_with(&inside) {
+                if Path::new(places::HERE).starts_with(&inside) || inside == Path::new(places::COPY) {
                     continue;
                 }
                 let is_needed = visible.iter().any(|path| {
@@ -193,12 +193,36 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         move_mount(tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
     }
     views.links.iter().try_for_each(|(inside, real)| std::os::unix::fs::symlink(real, inside))?;
+    if let Some(here) = &config.here {
+        mount_copy(here, &config.probes.substitutes)?;
+    }
     let count = processors(config);
     (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
     let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
     ["online", "possible", "present"]
         .iter()
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
+}
+
+/// Provides [`places::COPY`].
+fn mount_copy(here: &Path, substitutes: &[(PathBuf, PathBuf)]) -> io::Result<()> {
+    let [upper, work] = ["changes", "work"].map(|name| format!("{}/{name}", places::MOVED));
+    [places::COPY, &upper, &work].iter().try_for_each(std::fs::create_dir_all)?;
+    // An overlay does not show the files that are mounted in its lower directory.
+    for name in substitutes.iter().filter_map(|(_, file)| file.strip_prefix(here).ok()) {
+        let copy = Path::new(&upper).join(name);
+        std::fs::create_dir_all(copy.with_file_name(""))?;
+        std::fs::copy(Path::new(places::HERE).join(name), copy)?;
+    }
+    let options = std::ffi::CString::new(format!(
+        "lowerdir={},upperdir={upper},workdir={work},userxattr",
+        places::HERE
+    ))?;
+    if mount("overlay", places::COPY, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options).is_err() {
+        std::fs::remove_dir(places::COPY)?;
+        std::os::unix::fs::symlink(places::HERE, places::COPY)?;
+    }
+    Ok(())
 }
 
 /// Returns the number of processors that programs see. Many size their pools of threads by it.

@@ -291,6 +291,7 @@ impl Scheduler {
                     self.pass_time(tid);
                     let child = sys::event_message(tid).doing(TRACING)?;
                     self.world.adopt(tid, child)?;
+                    self.world.thread(child).survey = self.slow_points.first_survey(&self.world, child);
                     if is_vfork {
                         self.world.thread(tid).state = State::Vforked(child);
                         return Ok(());
@@ -476,6 +477,9 @@ impl Scheduler {
         let stop = if let Some(event) = surveyed.transpose()?.flatten() {
             Stop::Event(event)
         } else {
+            if survey.is_some() && self.world.is_slow_from_the_start {
+                self.set_breakpoints(tid);
+            }
             sys::resume(tid, Until::Event, signal).doing(TRACING)?;
             self.watchdog.await_stop(&mut self.world, tid)?
         };

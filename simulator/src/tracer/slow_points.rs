@@ -63,6 +63,11 @@ const SURVEYED_VISITS: u32 = 6;
 /// A younger process gets no breakpoints. It may be a command that only polls the node.
 const LEAST_AGE_NS: i64 = 200 * MILLISECOND;
 
+/// In a program that is slow from its start, a survey puts a breakpoint on one new instruction in 2 to the power of so many. Its stalls
+/// may add up to this much at once.
+const AMBUSH_BITS: RangeInclusive<u32> = 2..=8;
+const SHORT_PROGRAM_BURST_NS: i64 = 400 * MILLISECOND;
+
 /// How far a replay looks for an instruction that has moved.
 const FARTHEST_MOVE_BYTES: u64 = 2048;
 
@@ -252,12 +257,19 @@ impl SlowPoints {
                 || world.processes[&tid].is_fork
                 || world.threads.iter().any(|(&other, it)| it.process == tid && other != tid)
         };
-        self.has_breakpoints
+        (self.has_breakpoints || world.is_slow_from_the_start)
             && self.recorded(world).is_none()
             && world.is_on_node(tid)
             && world.origin_ns.is_some()
-            && world.now_ns - world.started_ns[&thread.process] >= LEAST_AGE_NS
+            && (world.is_slow_from_the_start
+                || world.now_ns - world.started_ns[&thread.process] >= LEAST_AGE_NS)
             && has_company()
+    }
+
+    /// Returns the patience of the survey with which a new thread begins, if it does.
+    pub fn first_survey(&self, world: &World, tid: Tid) -> Option<u32> {
+        (world.is_slow_from_the_start && world.threads[&tid].process != tid && self.may_break(world, tid))
+            .then_some(FIRST_PATIENCE)
     }
 
     /// Returns the addresses at which a thread is to stop, with 0 for a free slot.
@@ -348,6 +360,7 @@ impl SlowPoints {
         let is_surveyed = has_steps && (visits.count <= SURVEYED_VISITS || visits.count.is_power_of_two());
         let survey = is_surveyed.then_some(if visits.count == 1 { FIRST_PATIENCE } else { LATER_PATIENCE });
 
+        let burst_ns = if world.is_slow_from_the_start { SHORT_PROGRAM_BURST_NS } else { BURST_NS };
         let thread = world.thread(tid);
         let (is_slow, occasion) = match place {
             Place::Call { .. } => (visits.is_slow && self.has_slow_calls, 0),
@@ -358,12 +371,13 @@ impl SlowPoints {
         let earned_at_ns = self.earned_at_ns.entry(thread.machine).or_default();
         let stalls = is_slow
             && random.random_range(0..PLACE_INTERVAL_NS) < absence_ns.min(PLACE_INTERVAL_NS / 2)
-            && *earned_at_ns - now_ns < TIME_PER_STALL * (BURST_NS - STALL_NS.end());
+            && *earned_at_ns - now_ns < TIME_PER_STALL * (burst_ns - STALL_NS.end());
         Visit { stall_ns: stalls.then(|| random.random_range(STALL_NS)), survey }
     }
 
     /// Steps a thread, and notes addresses for breakpoints. Returns its next event, if that comes before the survey ends.
     pub fn survey(&mut self, world: &mut World, tid: Tid, patience: u32) -> Result<Option<Event>, Error> {
+        let ambush_one_in = 1 << self.programs.seed.fork("ambush").rng().random_range(AMBUSH_BITS);
         let program = self.programs.of(world, tid);
         let Ok(Registers { rip: mut address, .. }) = super::sys::registers(tid) else { return Ok(None) };
         let (mut known_in_a_row, mut follows_atomic) = (0, false);
@@ -372,6 +386,16 @@ impl SlowPoints {
             let instruction = *program.known.entry(address).or_insert_with(|| Instruction::at(tid, address));
             if !instruction.can_be_stepped() {
                 world.thread(tid).since_call.survey = Some(patience);
+                // The first calls of a thread do not stop it, so a breakpoint after the call lets the survey go on.
+                if world.is_slow_from_the_start {
+                    program.points[2] =
+                        Point { address: address + 2, hits: 0, until_ns: world.now_ns + POINT_LIFE_NS };
+                }
+                break;
+            }
+            // A short program may pass an instruction only once, so a breakpoint must be there before the first time.
+            if world.is_slow_from_the_start && is_new && program.random.random_ratio(1, ambush_one_in) {
+                program.points[3] = Point { address, hits: 0, until_ns: world.now_ns + POINT_LIFE_NS };
                 break;
             }
             let is_new_path = is_new && known_in_a_row >= 50;

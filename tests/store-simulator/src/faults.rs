@@ -219,6 +219,7 @@ impl World {
             }
             Fault::Membership { change, .. } => self.change_members(*change, &targets),
             Fault::IoPoint { .. }
+            | Fault::Message { .. }
             | Fault::Application { .. }
             | Fault::Resource { .. }
             | Fault::Restart { .. } => {
@@ -413,6 +414,7 @@ impl World {
             Fault::Partition(_)
             | Fault::Network { .. }
             | Fault::IoPoint { .. }
+            | Fault::Message { .. }
             | Fault::Application { .. }
             | Fault::Membership { .. }
             | Fault::Resource { .. }

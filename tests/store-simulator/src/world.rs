@@ -596,6 +596,7 @@ impl World {
     fn exited(&mut self, node: usize, cause: ExitCause) {
         let is_fault = cause.may_be_disk && self.nemesis.breaks_disk_of(node);
         let exit = Observation::Exit {
+            is_restarted: false,
             node: self.nodes[node].name.clone(),
             status: cause.status.to_owned(),
             expected: is_fault,

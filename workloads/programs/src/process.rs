@@ -105,6 +105,8 @@ pub struct Program {
     path: PathBuf,
     pub(crate) timeout: Duration,
     pub(crate) hello: Hello,
+    /// Additional environment variables of the processes that are started from now on.
+    pub environment: Vec<(&'static str, PathBuf)>,
 }
 
 impl Program {
@@ -113,8 +115,12 @@ impl Program {
     /// # Errors
     /// Fails if it cannot be started or does not respond according to the protocol.
     pub fn load(path: impl AsRef<Path>) -> Result<Program, ProgramError> {
-        let program =
-            Program { path: path.as_ref().to_owned(), timeout: DEFAULT_TIMEOUT, hello: Hello::default() };
+        let program = Program {
+            path: path.as_ref().to_owned(),
+            timeout: DEFAULT_TIMEOUT,
+            hello: Hello::default(),
+            environment: Vec::new(),
+        };
         let (_, hello) = program.start().map_err(|failure| program.error(failure, |_| None))?;
         Ok(Program { hello, ..program })
     }
@@ -162,6 +168,7 @@ impl Program {
             first_request = HELLO.to_owned();
             hint = "It must be an executable, or a Python file whose name ends in .py";
         }
+        command.envs(self.environment.iter().cloned());
         let mut process =
             Process::spawn(command).map_err(|error| format!("cannot start it: {error}. {hint}"))?;
         let hello = process.request(first_request, START_TIMEOUT)?;

@@ -25,6 +25,9 @@ use crate::wire;
 /// Delay before a set-up or final operation is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The pauses that a program asks for in its set-up or final phase may add up to so many recovery timeouts.
+const MOST_WAITED_TIMEOUTS: u32 = 10;
+
 /// An operation as a program writes it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -154,8 +157,15 @@ impl Session {
         let session = self.clone();
         let for_thread = move |thread| {
             let number = if let Thread::Client(number) = thread { number } else { 0 };
-            let mut client =
-                Client { session: session.clone(), phase, number, last: None, failure: None, began_ns: None };
+            let mut client = Client {
+                session: session.clone(),
+                phase,
+                number,
+                last: None,
+                failure: None,
+                began_ns: None,
+                waited: Duration::ZERO,
+            };
             in_sequence(move |now_ns, completion| client.next(now_ns, completion)).boxed()
         };
         each_thread(for_thread).boxed()
@@ -172,6 +182,8 @@ struct Client {
     /// How the last attempt of that operation ended, if it is being retried.
     failure: Option<String>,
     began_ns: Option<u64>,
+    /// The sum of the pauses that the program has asked for.
+    waited: Duration,
 }
 
 impl Client {
@@ -212,6 +224,7 @@ impl Client {
             self.failure = (!is_answer(completion.kind, completion.error())).then_some(failure);
         }
         let limit = Duration::from_millis(self.session.0.options.recovery_ms);
+        let limit = limit + self.waited.min(limit * MOST_WAITED_TIMEOUTS);
         if Duration::from_nanos(now_ns - *self.began_ns.get_or_insert(now_ns)) > limit {
             let failure = self.failure.as_ref().map(|failure| format!("{failure}, and ")).unwrap_or_default();
             self.give_up(format!("{failure}it did not end within {limit:?}. Raise --recovery-timeout"));
@@ -235,6 +248,7 @@ impl Client {
         let Seed(seed) = options.seed.fork(phase).fork_index(client as u64);
         let mut request =
             format!(r#"{{"request":"next","phase":"{phase}","client":{client},"seed":{}"#, seed >> 11);
+        let _ = write!(request, r#","recovery_ms":{}"#, options.recovery_ms);
         if let Some(operation) = previous.and_then(|history| history.operations().into_iter().next()) {
             let _ = write!(
                 request,
@@ -253,7 +267,10 @@ impl Client {
                 self.last = Some(op.clone());
                 Next::Run(op)
             }
-            NextResponse { wait_ms: Some(wait_ms), .. } => Next::Wait(Duration::from_millis(wait_ms)),
+            NextResponse { wait_ms: Some(wait_ms), .. } => {
+                self.waited = self.waited.saturating_add(Duration::from_millis(wait_ms));
+                Next::Wait(Duration::from_millis(wait_ms))
+            }
             NextResponse { .. } => Next::Done,
         })
     }

@@ -76,7 +76,7 @@ fn missed(
 /// A fault is active from the start of its apply step, which on a slow machine may take all of the fault's time, to the start of its undo
 /// step. In a run without clients, it is enough that a fault took effect.
 fn none_during_operations(run: &Run<'_>) -> Option<Gap> {
-    let in_flight = merged(run.operations.iter().map(span).collect());
+    let in_flight = merged(run.operations.iter().map(span).chain(run.commands_ns.iter().copied()).collect());
     let effective: Vec<&AppliedFault> = run.faults.iter().filter(|fault| took_effect(fault)).collect();
     let counts = |fault: &&AppliedFault| {
         in_flight.is_empty() || overlaps((fault.began_ns, fault.undo_ns.unwrap_or(u64::MAX)), &in_flight)

@@ -19,6 +19,8 @@ pub(super) struct Run<'h> {
     pub observations: Vec<Observation>,
     /// In order of invocation.
     pub operations: Vec<Operation<'h>>,
+    /// When the commands of the workload ran, if it consists of commands.
+    pub commands_ns: Vec<(u64, u64)>,
     pub faults: Vec<AppliedFault>,
     pub recovery: Option<Recovery>,
     /// Index of the event that precedes the final reads.
@@ -31,6 +33,7 @@ impl<'h> Run<'h> {
     pub fn of(history: &'h History) -> Option<Run<'h>> {
         let (mut planned, mut recovery, mut final_reads, mut is_custom, mut all) =
             (None, None, None, false, Vec::new());
+        let mut commands_ns = Vec::new();
         for (event, seen) in observations(history) {
             if let Observation::Planned(plan) = seen {
                 planned = Some(plan);
@@ -44,12 +47,16 @@ impl<'h> Run<'h> {
                 });
             } else if let Observation::FinalReads { is_custom: of_program } = seen {
                 (final_reads, is_custom) = (Some(event.index), of_program);
+            } else if let Observation::Command { took_ms, .. } = seen {
+                commands_ns
+                    .push((event.time_ns.saturating_sub(took_ms.saturating_mul(1_000_000)), event.time_ns));
             }
             all.push(seen);
         }
         Some(Run {
             planned: planned?,
             observations: all,
+            commands_ns,
             operations: history.operations(),
             faults: applied_faults(history),
             recovery,
@@ -65,14 +72,7 @@ impl<'h> Run<'h> {
 
     /// Returns the periods in which any fault was active, in order.
     pub fn active_ns(&self) -> Vec<(u64, u64)> {
-        let periods = |fault: &AppliedFault| {
-            let end_ns = self.end_ns(fault).max(fault.began_ns);
-            match fault.idle_ns {
-                Some((from_ns, until_ns)) => vec![(fault.began_ns, from_ns), (until_ns.min(end_ns), end_ns)],
-                None => vec![(fault.began_ns, end_ns)],
-            }
-        };
-        merged(self.faults.iter().flat_map(periods).collect())
+        merged(self.faults.iter().flat_map(|fault| fault.active_ns(self.end_ns(fault))).collect())
     }
 
     /// Returns the start of the first fault and the end of the last.

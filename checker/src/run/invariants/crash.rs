@@ -5,7 +5,7 @@
 //! lines is the error, both count.
 
 use crate::support::gist::gist;
-use crate::types::verdict::{Anomaly, Broken, Evidence};
+use crate::types::verdict::{Anomaly, Evidence};
 
 /// Reports that no program survives, the most specific first. Any amount of stacks and registers may follow them.
 const FINAL_REPORTS: [&str; 8] = [
@@ -40,7 +40,7 @@ const TRAILERS: [&str; 9] = [
 ];
 
 /// SIGILL, SIGBUS, SIGFPE and SIGSEGV take a program by surprise, so its last message says nothing about them.
-const SURPRISES: [&str; 4] = ["signal 4", "signal 7", "signal 8", "signal 11"];
+pub(super) const SURPRISES: [&str; 4] = ["signal 4", "signal 7", "signal 8", "signal 11"];
 
 /// The status with which most runtimes end after an error. It is left out of a name, because it adds nothing to that error.
 const ORDINARY_FAILURE: &str = "exit code 1";
@@ -67,15 +67,7 @@ pub(super) fn evidence(
     };
     let status = if has_report && status == ORDINARY_FAILURE { "" } else { status };
     let name = format!("{status} {}", gist(line.as_deref().unwrap_or(""))).trim().replace(' ', "-");
-    Evidence::Broken(Broken {
-        anomaly: Anomaly::NodeCrash,
-        name: Some(name),
-        key: None,
-        what,
-        events: vec![event],
-        context: Vec::new(),
-        follow: Vec::new(),
-    })
+    Evidence::named(Anomaly::NodeCrash, Some(name), what, vec![event])
 }
 
 /// Returns what a log says about the exit of its process: its last report, and the last error and message after that.

@@ -1,11 +1,14 @@
 //! Checkers of observer events about the nodes and their recovery. [`crate::observer`] defines the events.
 
+use std::collections::BTreeMap;
+
 use labrys_history::History;
 
 use super::{crash, verdict};
+use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::observer::{Observation, groups, observations, well_formed};
-use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, Validity, gist_of_report};
+use crate::types::observer::{Observation, applied_faults, groups, observations, well_formed};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, gist_of_report};
 
 /// A checker that is a stateless function of observer events.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +35,7 @@ pub const ONE_LEADER_PER_TERM: Observed =
 /// State machine safety (figure 3 of the Raft paper): replicas that have applied the log up to the same index are in the same state.
 pub const REPLICAS_AGREE: Observed = Observed { name: "replicas-agree", check: replicas_agree };
 
-/// A node's process exits only when the harness stops it.
+/// A node's process exits only when the harness stops it, or, if it has a restart policy, while a fault explains that.
 ///
 /// A crash is *invalid*. An exit that the harness attributes to the environment (a full disk, an external `kill -9`) is
 /// *unknown*; see [`environment_exit`].
@@ -105,17 +108,56 @@ fn check_agreement(
     verdict(checker, vec![("events", seen.len().into())], violations)
 }
 
+/// Returns the periods in which a fault can explain an exit: while it acts, and then until the system should have recovered.
+fn aftermaths_ns(history: &History) -> Vec<(u64, u64)> {
+    const FAILOVERS: u64 = 5;
+    let recovery_ms = observations(history).find_map(|(_, seen)| {
+        let Observation::Planned(planned) = seen else { return None };
+        Some(planned.failover_ms.saturating_mul(FAILOVERS).saturating_add(planned.start_ms))
+    });
+    let recovery_ns = recovery_ms.unwrap_or(0).saturating_mul(1_000_000);
+    let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect == Some(true));
+    let active = effective.filter_map(|fault| fault.active_ns(fault.undone_ns.unwrap_or(u64::MAX)).pop());
+    // A peer that backs off exponentially may learn of a broken connection as late as the fault has lasted.
+    merged(
+        active
+            .map(|(from_ns, to_ns)| {
+                (from_ns, to_ns.saturating_add(to_ns - from_ns).saturating_add(recovery_ns))
+            })
+            .collect(),
+    )
+}
+
 fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let (mut events, mut crashed) = (0_u64, Vec::new());
+    let (aftermaths, mut restarts) = (aftermaths_ns(history), BTreeMap::<String, u64>::new());
     for (event, observation) in well_formed(history)? {
         events += u64::from(matches!(observation, Observation::Exit { .. }));
-        if let Observation::Exit { node, status, expected: false, environment: None, log, log_file } =
-            observation
-        {
+        let Observation::Exit {
+            node,
+            status,
+            expected: false,
+            environment: None,
+            log,
+            log_file,
+            is_restarted,
+        } = observation
+        else {
+            continue;
+        };
+        let is_explained = overlaps((event.time_ns, event.time_ns), &aftermaths)
+            && !crash::SURPRISES.contains(&status.as_str());
+        if is_restarted && is_explained {
+            *restarts.entry(node).or_default() += 1;
+        } else {
             crashed.push(crash::evidence(&node, &status, &log, log_file.as_deref(), event.index));
         }
     }
     let mut verdict = verdict(name, vec![("events", events.into())], crashed);
+    if verdict.validity == Validity::Valid && !restarts.is_empty() {
+        let counts = Vec::from_iter(restarts.iter().map(|(node, count)| format!("{node} {count} ×")));
+        verdict.reason = format!("exited during faults and was restarted: {}", counts.join(", "));
+    }
     if verdict.validity == Validity::Valid
         && let Some(reason) = environment_exit(history)
     {
@@ -128,7 +170,9 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
 #[must_use]
 pub fn environment_exit(history: &History) -> Option<String> {
     observations(history).find_map(|(_, seen)| {
-        let Observation::Exit { node, status, expected: false, environment: Some(why), log, log_file } = seen
+        let Observation::Exit {
+            node, status, expected: false, environment: Some(why), log, log_file, ..
+        } = seen
         else {
             return None;
         };
@@ -146,15 +190,7 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
             let (anomaly, what) = (Anomaly::BrokenInvariant, format!("{node} says: {what}"));
             let (name, events) =
                 (Some(gist_of_report(&what)).filter(|name| !name.is_empty()), vec![event.index]);
-            violations.push(Evidence::Broken(Broken {
-                anomaly,
-                name,
-                key: None,
-                what,
-                events,
-                context: Vec::new(),
-                follow: Vec::new(),
-            }));
+            violations.push(Evidence::named(anomaly, name, what, events));
         }
     }
     Ok(verdict(name, vec![("events", violations.len().into())], violations))

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The bisection ends at this width. A run notices no sooner that its faults must end.
 const RESOLUTION_NS: u64 = 10 * MILLISECOND_NS;
+/// Up to so many faults are left out one by one.
+const FEW_FAULTS: usize = 8;
 /// Number of continuations behind each finding.
 const SEEDS: u64 = 6;
 
@@ -47,13 +49,25 @@ pub struct Continuation {
 /// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be performed, e.g. for lack of time.
 pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 
-/// Leaves out each of the `faults`, whose IDs are `ids`, in one continuation. Calls `tell` with each result.
+/// Leaves out each of the `faults`, whose IDs are `ids`, in one continuation. Of many, it first leaves out half at once. Calls `tell` with
+/// each result.
 pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
+    let first_count = |untested: usize| if ids.len() > FEW_FAULTS { untested.div_ceil(2) } else { 1 };
     // The latest first: if time runs out, the untested ones are the least suspect.
-    for position in (0..faults.len()).rev() {
-        let (kept, fault) = (others(faults, ids, position), &mut faults[position]);
-        fault.fails_without = perform(&[Continuation { at_ns: just_before(fault), number: None, kept }])[0];
-        tell(fault);
+    let (mut end, mut count) = (faults.len(), first_count(faults.len()));
+    while end > 0 {
+        let (start, mut kept) = (end - count, others(faults, ids, end - 1));
+        kept.drain(start..end - 1);
+        let fails = perform(&[Continuation { at_ns: just_before(&faults[start]), number: None, kept }])[0];
+        if fails == Some(false) && count > 1 {
+            count /= 2;
+            continue;
+        }
+        faults[start..end].iter_mut().for_each(|fault| fault.fails_without = fails);
+        let what = if count > 1 { format!("a series of {count} faults") } else { faults[start].what.clone() };
+        tell(&Suspect { what, ..faults[start].clone() });
+        (end, count) =
+            (start, if fails == Some(true) { count.min(first_count(start)) } else { first_count(start) });
     }
 }
 
@@ -290,6 +304,21 @@ mod tests {
         let (cause, _) = investigated(3, |it| it.kept.contains(&2));
         let results: Vec<_> = cause.faults.iter().map(|fault| fault.fails_without).collect();
         assert_eq!(results, [Some(true), Some(false), Some(true)]);
+    }
+
+    #[test]
+    fn one_culprit_among_many_faults_takes_few_runs() {
+        let ids = Vec::from_iter(1..=60);
+        for culprit in &ids {
+            let (mut faults, runs) = (vec![Suspect::default(); ids.len()], Cell::new(0));
+            let perform: Perform<'_> = &|batch| {
+                runs.set(runs.get() + 1);
+                vec![Some(batch[0].kept.contains(culprit))]
+            };
+            screen(&mut faults, &ids, perform, &|_| ());
+            assert!(ids.iter().zip(&faults).all(|(id, fault)| fault.fails_without == Some(id != culprit)));
+            assert!(runs.get() <= 20, "{culprit}: {runs:?}");
+        }
     }
 
     #[test]

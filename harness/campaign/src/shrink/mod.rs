@@ -128,7 +128,6 @@ pub fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
         fault_free: unset.fault_free,
         fault_free_every: unset.fault_free_every,
         require_effect: unset.require_effect,
-        name: unset.name,
         out: unset.out,
         faults: FaultList(faults),
         ..config.clone()

@@ -328,16 +328,34 @@ impl<'a> Shrinker<'a> {
         } else {
             "Faults, the latest first"
         });
+        let all = schedule(&run)?;
+        let pins = Vec::from_iter(
+            all.iter().filter_map(|it| Some(labrys_harness::faults::pin(it.id, &it.resolved.point()?))),
+        );
+        let pinned = |batch: &[Continuation]| {
+            Vec::from_iter(
+                batch.iter().map(|it| Continuation { kept: [&it.kept[..], &pins].concat(), ..it.clone() }),
+            )
+        };
         let tell = |fault: &Suspect| log(&fault.to_string());
-        cause::screen(&mut cause.faults, &ids, &|batch| self.continued(&config, &failure.id, batch), &tell);
+        cause::screen(
+            &mut cause.faults,
+            &ids,
+            &|batch| self.continued(&config, &failure.id, &pinned(batch)),
+            &tell,
+        );
         self.allow(STEP_SHARE);
-        cause::confirm(&mut cause.faults, &ids, &|batch| self.continued(&config, &failure.id, batch), &tell);
+        cause::confirm(
+            &mut cause.faults,
+            &ids,
+            &|batch| self.continued(&config, &failure.id, &pinned(batch)),
+            &tell,
+        );
 
         self.allow(STEP_SHARE);
         let is_suspect = |id| {
             cause.faults.iter().zip(&ids).any(|(it, its_id)| *its_id == id && it.fails_without != Some(true))
         };
-        let all = schedule(&run)?;
         let fewer = all.iter().filter(|fault| is_suspect(fault.id)).cloned().collect();
         cause.assumption = self.simplify(start, [explicit(&config, fewer), explicit(&config, all)]);
         if let Some(assumption) = &cause.assumption {

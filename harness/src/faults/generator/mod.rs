@@ -40,8 +40,8 @@ impl Action {
 /// Returns the cluster state that triggers depend on.
 pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 
-/// Returns whether the fault with this ID has fired at its I/O point on any node.
-pub(crate) type HasFired = Box<dyn Fn(u64) -> bool + Send>;
+/// Returns whether a fault has fired at its I/O point on any node.
+pub(crate) type HasFired = Box<dyn Fn(&Scheduled) -> bool + Send>;
 
 /// Generates an `apply` at each fault's start time and an `undo` after its duration. If the nemesis falls behind, overdue operations
 /// follow in order as soon as it is free. Two settings change this timing: [`PlannedFaults::preserve_spacing`] delays later operations,
@@ -218,9 +218,11 @@ impl PlannedFaults {
     /// sequence and the faults that follow a condition keep their ends.
     pub(crate) fn waiting_for_points(self, has_fired: HasFired) -> PlannedFaults {
         let waits = |fault: &&Scheduled| {
-            let Fault::IoPoint { action, .. } = fault.fault else { return false };
             let has_fixed_end =
                 fault.sequence_at_ms.is_some() || matches!(fault.trigger, Some(Trigger::While(_)));
+            let Fault::IoPoint { action, .. } = fault.fault else {
+                return !has_fixed_end && matches!(fault.fault, Fault::Message { .. });
+            };
             // A corruption does not wait for its point, and a delay hits no process.
             !has_fixed_end && (action.kills() || action == PointAction::Error)
         };
@@ -235,7 +237,7 @@ impl PlannedFaults {
         let (_, due) = self.steps.front().filter(|(at_ns, _)| *at_ns <= now_ns)?;
         let (id, _) = step_of(&due.value).filter(|(_, action)| *action == Action::Undo)?;
         let idle_ns = self.armed.remove(&id)?;
-        let (fault, is_idle) = (&self.all[&id], !has_fired(id));
+        let (fault, is_idle) = (&self.all[&id], !has_fired(&self.all[&id]));
         let idle_ns =
             if is_idle { Some((idle_ns.map_or(now_ns, |(from_ns, _)| from_ns), now_ns)) } else { idle_ns };
         let (from_ns, until_ns) = idle_ns?;

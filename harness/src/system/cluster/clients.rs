@@ -50,6 +50,13 @@ impl Cluster {
         started.join_all().await;
     }
 
+    /// Returns the variable with which a workload's program makes its assertions count like those of a client.
+    pub(crate) fn workload_environment(&self) -> std::io::Result<Vec<(&'static str, PathBuf)>> {
+        let Some(directory) = assertions_directory(&self.settings.clients_log) else { return Ok(Vec::new()) };
+        std::fs::create_dir_all(&directory)?;
+        Ok(vec![(oracles::ASSERTIONS_VARIABLE, directory.join("workload.jsonl"))])
+    }
+
     /// Returns what the assertions of the client programs have found.
     pub(super) fn assertions_of_clients(&self) -> std::io::Result<Vec<Observation>> {
         let Some(directory) = assertions_directory(&self.settings.clients_log).filter(|it| it.exists())
@@ -97,12 +104,18 @@ fn assertions_directory(clients_log: &Path) -> Option<PathBuf> {
 }
 
 /// Writes the Python package `labrys` beside `clients_log`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
-fn python_path(clients_log: &Path) -> Option<OsString> {
+pub(super) fn python_path(clients_log: &Path) -> Option<OsString> {
     clients_log.extension()?;
     let directory = std::path::absolute(clients_log.with_file_name("python")).ok()?;
     let package = directory.join("labrys");
-    std::fs::create_dir_all(&package).ok()?;
-    PYTHON_PACKAGE.iter().try_for_each(|(name, source)| std::fs::write(package.join(name), source)).ok()?;
+    // A command may be importing it.
+    if !package.exists() {
+        std::fs::create_dir_all(&package).ok()?;
+        PYTHON_PACKAGE
+            .iter()
+            .try_for_each(|(name, source)| std::fs::write(package.join(name), source))
+            .ok()?;
+    }
     let inherited = std::env::var_os("PYTHONPATH").filter(|path| !path.is_empty());
     std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory])).ok()
 }

@@ -26,10 +26,10 @@ const MISSING: [&str; 4] = ["exit status: 126", "exit status: 127", "can't open 
 /// A description's command, expanded for one node.
 #[derive(Clone)]
 pub(in crate::system) struct CommandLine {
-    words: Vec<String>,
-    directory: String,
+    pub words: Vec<String>,
+    pub directory: String,
     /// Directories to prepend to `PATH`, each followed by a colon.
-    programs: String,
+    pub programs: String,
 }
 
 impl Cluster {

@@ -43,7 +43,9 @@ impl Cluster {
     /// Checks whether the cluster is ready for clients. Fails if it never will be, because a daemon has exited. `timeout` limits each
     /// command and operation.
     pub async fn readiness(&self, timeout: Duration) -> Result<Readiness> {
-        self.ensure_not_crashed().await?;
+        if let Err(looping) = self.stays_up().await? {
+            return Ok(Err(looping));
+        }
         match self.groups_agree(agreement::is_ready, timeout).await {
             Ok(()) => self.serves(timeout).await,
             not_yet => Ok(not_yet),
@@ -55,7 +57,9 @@ impl Cluster {
     /// This says nothing about correctness. Fails like [`Cluster::readiness`].
     pub async fn recovery(&self, timeout: Duration) -> Result<Readiness> {
         self.blocking(Processes::restart_after_faults).await?;
-        self.ensure_not_crashed().await?;
+        if let Err(looping) = self.stays_up().await? {
+            return Ok(Err(looping));
+        }
         if let Err(missing) = self.groups_agree(agreement::has_recovered, timeout).await {
             return Ok(Err(missing));
         }
@@ -75,12 +79,12 @@ impl Cluster {
     /// Checks a condition on the statuses of each group that has them.
     async fn groups_agree(
         &self,
-        agree: fn(&[Result<NodeStatus, String>], usize) -> Readiness,
+        agree: fn(&[Result<NodeStatus, String>], &[String]) -> Readiness,
         timeout: Duration,
     ) -> Readiness {
         for group in self.group_ranges() {
             if let Some(replies) = self.status_of(group.clone(), None, timeout).await {
-                agree(&replies, group.start)?;
+                agree(&replies, &self.node_names()[group])?;
             }
         }
         Ok(())
@@ -206,7 +210,8 @@ impl Cluster {
     }
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
-        self.ensure_not_crashed().await?;
+        // Whether all nodes stay up matters only at the end of the wait.
+        let _ = self.stays_up().await?;
         // A node without a port only has to be running.
         for address in self.addresses[nodes].iter().filter(|address| !address.ends_with(":0")) {
             match tokio::time::timeout(STATUS_TIMEOUT, TcpStream::connect(address)).await {
@@ -220,7 +225,7 @@ impl Cluster {
 
     /// Checks that the `ready` command succeeds on `node`. If there is no such command, checks that the node accepts connections.
     pub(crate) async fn is_up(&self, node: usize, timeout: Duration) -> Result<Readiness> {
-        self.ensure_not_crashed().await?;
+        let _ = self.stays_up().await?;
         match &self.members[node].description.ready {
             Some(ready) => self.asker(node, ready).ask(timeout).await,
             None => self.accepts_connections(node..node + 1).await,
@@ -332,16 +337,37 @@ impl Cluster {
         Some(replies)
     }
 
-    async fn ensure_not_crashed(&self) -> Result<()> {
+    /// Fails if a node has crashed for good. Restarts those with a policy, and checks that they have stopped exiting.
+    async fn stays_up(&self) -> Result<Readiness> {
         self.blocking(|processes| {
-            (0..processes.nodes.len()).try_for_each(|node| processes.ensure_not_crashed(node))
+            let mut readiness = Ok(());
+            for node in 0..processes.nodes.len() {
+                processes.ensure_not_crashed(node)?;
+                readiness = readiness.and(processes.follow_policy(node)?);
+            }
+            Ok(readiness)
+        })
+        .await
+    }
+
+    /// Restarts the nodes that have exited and have a policy, except for those that a fault keeps down.
+    pub(crate) async fn follow_policies(&self, held_down: Vec<String>) -> Result<()> {
+        let is_free = |node: &usize| {
+            self.processes.nodes[*node].spec.may_exit && !held_down.contains(&self.node_names()[*node])
+        };
+        let free = Vec::from_iter((0..self.members.len()).filter(is_free));
+        if free.is_empty() {
+            return Ok(());
+        }
+        self.blocking(move |processes| {
+            free.into_iter().try_for_each(|node| processes.follow_policy(node).map(drop))
         })
         .await
     }
 
     /// Removes observations that were already reported. Exits are always kept, because two different exits can look identical. The
     /// watcher already reports each exit only once. The first call also reports the groups.
-    fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
+    pub(super) fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {
             // A clock offset may recur, and a node may become the leader again.

@@ -5,20 +5,22 @@
 
 mod clients;
 mod commands;
+mod executions;
 mod health;
 mod images;
 mod replicas;
 mod steps;
+mod traffic;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, anyhow};
 use labrys_host::{DaemonSpec, Host, NodeCommand};
-use labrys_nemesis::Group;
+use labrys_nemesis::{Fault, Group, Scheduled, daemon_hit_at_message};
 use labrys_testbed::image::LAUNCH_FAILED;
 use labrys_workloads::ClientFactory;
 
@@ -31,6 +33,7 @@ use clients::clients_of;
 
 pub(super) use commands::CommandLine;
 pub(super) use commands::join_existing;
+pub(crate) use executions::{Executed, Execution, Place};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 
@@ -40,7 +43,7 @@ pub use health::{ClusterSignals, Readiness};
 /// environment.
 pub struct Cluster {
     pub(super) system: System,
-    processes: Arc<Processes>,
+    pub(super) processes: Arc<Processes>,
     /// The role and group of each node.
     pub(super) members: Vec<Member>,
     variables: Vec<Variables>,
@@ -67,8 +70,12 @@ impl Cluster {
         node.map(|node| self.processes.io_points(node)).unwrap_or_default()
     }
 
-    /// Returns whether the disk fault with this ID has hit a process of any node. Blocks.
-    pub(crate) fn has_fired(&self, fault_id: u64) -> bool {
+    /// Returns whether the fault at an I/O point has hit a process of any node. Blocks.
+    pub(crate) fn has_fired(&self, planned: &Scheduled) -> bool {
+        let fault_id = planned.id;
+        if let Fault::Message { .. } = planned.fault {
+            return daemon_hit_at_message(fault_id).is_some();
+        }
         // An error ends the wait for the fault.
         let has_hit = |node| {
             self.processes.disk_errors(node).map(|errors| errors.iter().any(|it| it.fault_id == fault_id))
@@ -106,14 +113,14 @@ impl Cluster {
                 SocketAddr::new(host.address(), settings.port(node, &members[node].description)).to_string()
             })
             .collect();
-        let extra = |variables: &Variables| extra_arguments(system, settings, &options, variables);
         let place = |(node, (host, directory)): (usize, (Arc<dyn Host>, PathBuf))| {
             let variables = &variables[node];
-            let spec =
-                daemon_spec(system, &members[node], settings, &directory, variables, &extra(variables))
-                    .map_err(refused)?;
+            let role = &members[node].description;
+            let extra = extra_arguments(system, role, settings, &options, variables);
+            let spec = daemon_spec(system, &members[node], settings, &directory, variables, &extra)
+                .map_err(refused)?;
             let data_directory = data_directory(&directory, settings);
-            Ok(NodeProcess { host, data_directory, directory, spec })
+            Ok(NodeProcess { host, data_directory, directory, spec, restart: role.restart })
         };
         let places: Result<Vec<NodeProcess>> = hosts.into_iter().enumerate().map(place).collect();
         let seed = settings.running.as_ref().map_or(settings.seed, |running| running.seed);
@@ -139,7 +146,12 @@ impl Cluster {
                 .or_insert("it could not enter its image".to_owned());
         }
         Ok(Cluster {
-            processes: Arc::new(Processes { nodes: places?, exits }),
+            processes: Arc::new(Processes {
+                nodes: places?,
+                exits,
+                set_up_at: OnceLock::new(),
+                torn_down_at: OnceLock::new(),
+            }),
             system: system.clone(),
             members,
             variables,
@@ -283,6 +295,11 @@ impl Cluster {
     /// Sends SIGCONT to the daemon, if it is running.
     pub async fn resume(&self, node: usize) -> Result<()> {
         self.blocking(move |processes| processes.resume(node)).await
+    }
+
+    /// Notes that all nodes are about to be stopped for good.
+    pub(crate) fn begin_teardown(&self) {
+        self.processes.torn_down_at.get_or_init(SystemTime::now);
     }
 
     /// Stops the daemon, if it is running: gracefully, or by force after a timeout.

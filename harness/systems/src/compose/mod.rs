@@ -25,7 +25,8 @@ use service::{Context, Service};
 const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
 
 /// The order of a role's fields in the description. Tables follow them.
-const FIELDS: [&str; 8] = ["image", "count", "order", "clients", "port", "host-names", "start", "ready"];
+const FIELDS: [&str; 9] =
+    ["image", "count", "order", "restart", "clients", "port", "host-names", "start", "ready"];
 
 const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace the table by another built-in client, or by a program in any language (docs/clients.md):
 #   client = "etcd"                             # or "redis"
@@ -107,7 +108,7 @@ fn read(file: &Path, lookup: Lookup<'_>, notes: &mut Vec<String>) -> Result<Yaml
     Ok(compose)
 }
 
-/// Translates the services. Leaves out one-off jobs, i.e. services whose exit another service waits for.
+/// Translates the services. One whose exit another service waits for is a job.
 fn services_of(
     compose: &Yaml,
     context: &Context<'_>,
@@ -118,25 +119,24 @@ fn services_of(
     for (name, definition) in entries {
         services.extend(Service::new(&service::text(name), definition, context, notes));
     }
-    let awaited = services.iter().flat_map(|service| &service.awaited_jobs);
-    let marked = services.iter().filter(|service| service.looks_like_job).map(|service| &service.name);
-    let jobs: BTreeSet<String> = awaited.chain(marked).cloned().collect();
-    services.retain(|service| !jobs.contains(&service.name));
-    notes.extend(jobs.iter().map(|job| {
-        format!("{job}: left out, because it exits, and a node that exits has crashed. Put its command in `prepare` or `form-cluster`")
-    }));
-    let mut users: BTreeMap<&str, usize> = BTreeMap::new();
+    let awaited: BTreeSet<String> =
+        services.iter().flat_map(|service| service.awaited_jobs.clone()).collect();
+    let mut users: BTreeMap<String, usize> = BTreeMap::new();
     for service in &services {
         service
             .volume_sources
             .iter()
-            .for_each(|source| *users.entry(source).or_default() += service.replicas);
+            .for_each(|(source, _)| *users.entry(source.clone()).or_default() += service.replicas);
     }
-    let shared = users.into_iter().filter(|(_, count)| *count > 1);
-    notes.extend(
-        shared.map(|(source, _)| format!("the volume `{source}` is not shared: each node has its own")),
-    );
-    if services.is_empty() {
+    for service in &mut services {
+        service.is_job |= awaited.contains(&service.name);
+        service.share_volumes(|source| users[source] > 1);
+    }
+    let shared = users.iter().filter(|(_, count)| **count > 1);
+    notes.extend(shared.map(|(source, _)| {
+        format!("the volume `{source}` is shared, so disk faults and power cuts do not reach it")
+    }));
+    if services.iter().all(|service| service.is_job) {
         return Err(format!("none of its services can run as a node. {}", notes.join("; ")));
     }
     Ok(services)
@@ -147,7 +147,11 @@ fn roles_of(services: Vec<Service>, notes: &mut Vec<String>) -> Vec<Role> {
     for service in services {
         let stem = service.name.trim_end_matches(|c: char| c.is_ascii_digit());
         // The trailing space keeps an unnumbered `db` out of the group of `db1` and `db2`.
-        let key = if stem == service.name { format!("{stem} ") } else { stem.to_owned() };
+        let key = if stem == service.name || service.is_job {
+            format!("{} ", service.name)
+        } else {
+            stem.to_owned()
+        };
         by_stem.entry(key).or_default().push(service);
     }
     let mut roles: Vec<Role> = Vec::new();
@@ -186,7 +190,7 @@ fn role_name(service: &str) -> String {
     } else {
         format!("service{name}")
     };
-    if is_reserved(&name) || labrys_harness::system::is_node_name(&name) { name + "-node" } else { name }
+    if is_reserved(&name) { name + "-node" } else { name }
 }
 
 /// Sets each role's `order` so that it starts after the roles that it depends on, and sorts the roles by it. Roles in a dependency cycle
@@ -213,7 +217,7 @@ fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'stati
     let protocol = |role: &Role| role.services.iter().find_map(|service| service.protocol);
     let rank =
         |role: &&mut Role| (is_published(role), role.number("order"), protocol(role), role.number("count"));
-    let role = roles.iter_mut().max_by_key(rank)?;
+    let role = roles.iter_mut().filter(|role| !role.services[0].is_job).max_by_key(rank)?;
     role.fields.insert("clients".to_owned(), true.into());
     if !is_certain {
         notes.push(format!(
@@ -225,15 +229,20 @@ fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'stati
 }
 
 fn render(name: &str, protocol: Option<&str>, roles: &[Role]) -> String {
+    let client = match protocol {
+        Some(name) => format!("client = \"{name}\"\n"),
+        None if roles.iter().any(|role| role.fields.contains_key("clients") && role.number("port").is_some()) => format!("\n{CLIENT_TEMPLATE}"),
+        None => "# A `client` needs a role with a `port`. Without one, give a command as the workload (docs/services.md).\n".to_owned(),
+    };
     let mut text = format!(
         "# Translated from a Compose file; see docs/images.md.\nsummary = {}\n\
          # Acknowledged writes must survive a power cut. Remove this line if your system does not promise that.\n\
-         faults = [\"power-cut\"]\n{}",
-        Value::from(name),
-        protocol.map_or(format!("\n{CLIENT_TEMPLATE}"), |name| format!("client = \"{name}\"\n"))
+         faults = [\"power-cut\"]\n{client}",
+        Value::from(name)
     );
-    for Role { name, fields, .. } in roles {
-        let _ = writeln!(text, "\n[roles.{name}]");
+    for Role { name, fields, services } in roles {
+        let name = format!("{}.{name}", if services[0].is_job { "jobs" } else { "roles" });
+        let _ = writeln!(text, "\n[{name}]");
         for (field, value) in FIELDS.iter().filter_map(|field| Some((field, fields.get(*field)?))) {
             let _ = writeln!(text, "{field} = {value}");
         }
@@ -241,7 +250,7 @@ fn render(name: &str, protocol: Option<&str>, roles: &[Role]) -> String {
             text.push_str("# If these nodes elect a leader, add a command that succeeds only there: leads = [\"{exec}\", …]\n");
         }
         for (table, entries) in fields.iter().filter_map(|(field, value)| Some((field, value.as_table()?))) {
-            let _ = writeln!(text, "\n[roles.{name}.{table}]");
+            let _ = writeln!(text, "\n[{name}.{table}]");
             for (key, value) in entries {
                 let is_bare =
                     !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
@@ -266,6 +275,9 @@ impl Role {
 
     fn summary(&self) -> String {
         let services: Vec<&str> = self.services.iter().map(|service| service.name.as_str()).collect();
+        if self.services[0].is_job {
+            return format!("job {}: runs once", self.name);
+        }
         let nodes = self.number("count").map_or("1 node".to_owned(), |count| format!("{count} nodes"));
         let port = if self.fields.contains_key("clients") { self.number("port") } else { None };
         let clients = port.map(|port| format!("; clients connect to port {port}")).unwrap_or_default();

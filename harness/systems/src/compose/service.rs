@@ -34,12 +34,12 @@ pub(super) struct Service {
     /// The built-in client that one of its ports suggests.
     pub protocol: Option<&'static str>,
     /// Whether it seems to run once and exit: it waits for other services, has no port or health check, and sets `restart: "no"`.
-    pub looks_like_job: bool,
+    pub is_job: bool,
     pub dependencies: Vec<String>,
     /// The dependencies that must exit before this service starts.
     pub awaited_jobs: Vec<String>,
-    /// The named volumes and directories that the service writes to.
-    pub volume_sources: Vec<String>,
+    /// The named volumes and directories that the service writes to, each with its path in the container.
+    pub volume_sources: Vec<(String, String)>,
 }
 
 struct Translator<'a> {
@@ -73,6 +73,21 @@ impl Service {
         translator.start_order();
         translator.report_the_rest();
         Some(translator.service)
+    }
+
+    /// Turns those of its volumes whose source `is_shared` into shared ones.
+    pub fn share_volumes(&mut self, is_shared: impl Fn(&str) -> bool) {
+        let Some(Value::Table(container)) = self.fields.get_mut("container") else { return };
+        let sources = self.volume_sources.iter().filter(|(source, _)| is_shared(source));
+        let shared = Table::from_iter(
+            sources.map(|(source, target)| (target.clone(), super::role_name(source).into())),
+        );
+        if let Some(Value::Array(volumes)) = container.get_mut("volumes")
+            && !shared.is_empty()
+        {
+            volumes.retain(|volume| volume.as_str().is_none_or(|volume| !shared.contains_key(volume)));
+            container.insert("shared".to_owned(), shared.into());
+        }
     }
 }
 
@@ -129,6 +144,12 @@ impl Translator<'_> {
             if !self.yaml[from].is_null() {
                 self.set_container(to, text(&self.yaml[from]));
             }
+        }
+        let policies = [&self.yaml["restart"], &self.yaml["deploy"]["restart_policy"]["condition"]];
+        match policies.into_iter().find_map(Yaml::as_str) {
+            None | Some("no" | "none") => {}
+            Some(policy) if policy.starts_with("on-failure") => self.set("restart", "on-failure"),
+            Some(_) => self.set("restart", "always"),
         }
         let mut environment = BTreeMap::new();
         for entry in items(&self.yaml["env_file"]) {
@@ -215,8 +236,8 @@ impl Translator<'_> {
             let is_empty =
                 !path.exists() || path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
             if !is_bind || is_empty && !is_read_only {
-                volumes.push(target);
-                self.service.volume_sources.extend(Some(source).filter(|source| !source.is_empty()));
+                volumes.push(target.clone());
+                self.service.volume_sources.extend((!source.is_empty()).then_some((source, target)));
             } else if path.is_dir() || path.is_file() {
                 if !is_read_only && path.is_dir() {
                     self.note(&format!("{source} is mounted read-only. If it is for data, move {target} to `container.volumes`"));
@@ -247,7 +268,7 @@ impl Translator<'_> {
         self.service.awaited_jobs = self.service.dependencies.iter().filter(is_job).cloned().collect();
         let check = &self.yaml["healthcheck"];
         let is_server = self.service.fields.contains_key("port") || !check.is_null();
-        self.service.looks_like_job = !is_server && !depends_on.is_null() && self.yaml["restart"] == "no";
+        self.service.is_job = !is_server && !depends_on.is_null() && self.yaml["restart"] == "no";
         let test: Vec<String> = items(&check["test"]).map(text).collect();
         let command = match &test.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             _ if check["disable"] == true => return,
@@ -263,19 +284,11 @@ impl Translator<'_> {
             |yaml| pairs(yaml).into_iter().map(|(field, _)| field).filter(|field| !field.starts_with("x-"));
         let own = fields(self.yaml).filter(|field| HANDLED.split_whitespace().all(|known| known != field));
         let of_deploy = fields(&self.yaml["deploy"])
-            .filter(|field| field != "replicas")
+            .filter(|field| field != "replicas" && field != "restart_policy")
             .map(|field| format!("deploy.{field}"));
         let ignored: Vec<String> = own.chain(of_deploy).map(|field| format!("`{field}`")).collect();
         if !ignored.is_empty() {
             self.note(&format!("ignored: {}", ignored.join(", ")));
-        }
-        let restart =
-            "`restart` is ignored: a node that exits by itself has crashed, which makes a run invalid"
-                .to_owned();
-        if self.yaml["restart"].as_str().is_some_and(|policy| policy != "no")
-            && !self.notes.contains(&restart)
-        {
-            self.notes.push(restart);
         }
     }
 }

@@ -79,15 +79,19 @@ services:
     let names: Vec<String> = roles(&translation).as_table().expect("roles").keys().cloned().collect();
     assert_eq!(names, ["leader-node", "redis1", "redis2"]);
     assert!(translation.description.contains("\nclient = \"redis\"\n"));
+    let redis = &roles(&translation)["redis1"];
+    assert_eq!(
+        (&redis["restart"], &redis["container"]["shared"]),
+        (&"always".into(), &expected("'/data' = 'all'"))
+    );
+    assert!(translation.description.contains("\n[jobs.init]\n"));
     let notes = [
         "the variable `PORT` is not set",
         "redis1: ignored: `cap_add`",
-        "`restart` is ignored",
         "leader: Labrys does not build images. Run `docker compose build`, which creates `shop-leader`",
         "debug: left out",
-        "init: left out, because it exits",
-        "the volume `all` is not shared",
-        "redis1, redis2: separate roles, because `start` differs",
+        "the volume `all` is shared",
+        "redis1, redis2: separate roles, because `restart` differs",
         "clients connect to `redis2`",
     ];
     assert_eq!(translation.notes.len(), notes.len(), "{:#?}", translation.notes);
@@ -109,7 +113,7 @@ services:
     let description = "gateway = { image = 'oci-archive:../app.conf', clients = true, port = 23790, host-names = ['gateway'] }";
     assert_eq!(roles(&translation), expected(description));
     assert!(translation.description.contains("\nclient = \"etcd\"\n"), "{}", translation.description);
-    assert!(translation.notes[0].starts_with("seed: left out, because it exits"), "{:?}", translation.notes);
+    assert!(translation.description.contains("[jobs.seed]\nimage = \"tools\"\norder = 1\n"));
 }
 
 #[test]
@@ -119,5 +123,5 @@ fn malformed_files_are_refused_or_reported() {
     }
     let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'], command: \"'\" }, é: { image: b } }";
     let notes = translated(odd).expect("translated").notes;
-    assert!(notes.iter().any(|note| note.contains("`port` is missing")), "{notes:#?}");
+    assert!(notes.iter().any(|note| note.contains("its quotes do not match")), "{notes:#?}");
 }

@@ -41,13 +41,28 @@ const NONE: Option<&str> = None;
 /// Returns only on failure, with an exit code and the error. The code is [`LAUNCH_FAILED`] if the container cannot be entered. As in
 /// a shell, it is 127 if the program is not found, and 126 if it cannot be executed for another reason.
 pub fn launch(launcher: &Path, arguments: &[OsString]) -> (u8, anyhow::Error) {
-    let mut command = match Container::read(launcher).and_then(|container| enter(&container, arguments)) {
+    let container = Container::read(launcher).map(with_output_directory);
+    let mut command = match container.and_then(|container| enter(&container, arguments)) {
         Ok(command) => command,
         Err(error) => return (LAUNCH_FAILED, error.context("cannot enter the image")),
     };
     let error = command.exec();
     let code = if error.kind() == ErrorKind::NotFound { 127 } else { 126 };
     (code, anyhow!("cannot execute `{}` in the image: {error}", command.get_program().display()))
+}
+
+/// Passes on the variables that tell a command of the workload where its results go, and lets it write there.
+fn with_output_directory(mut container: Container) -> Container {
+    for name in ["ANTITHESIS_OUTPUT_DIR", "ANTITHESIS_SDK_LOCAL_OUTPUT", "LABRYS_HISTORIES"] {
+        let Some(path) =
+            std::env::var(name).ok().filter(|path| Path::new(path).starts_with(&container.directory))
+        else {
+            continue;
+        };
+        container.mounts.extend(Path::new(&path).is_dir().then(|| Mount::in_place(&path, true)));
+        container.environment.insert(name.to_owned(), path);
+    }
+    container
 }
 
 /// Enters the container, and returns the command to execute there.

@@ -22,6 +22,9 @@ use super::partition;
 use super::view::{View, names, targets};
 use crate::types::{Fault, Group, Nodes, PlannedCut, Scheduled, Target, largest_minority};
 
+/// How often a partition is drawn in search of one that cuts a link in use.
+const MOST_DRAWS: usize = 30;
+
 /// Resolves a run's faults in start order, and keeps the state that later faults depend on.
 #[derive(Debug)]
 pub struct Resolver {
@@ -90,6 +93,7 @@ impl Resolver {
 /// # Partitions
 ///
 /// - A partition cuts no link between nodes if its target is empty or the whole cluster, or if the cluster has only one node.
+/// - A random partition cuts one of the [links in use](View::used_links), if its shape allows that.
 /// - With fewer than three nodes, a bridge or a ring becomes a partition into halves.
 /// - A ring of three nodes is a bridge. From four nodes on, the nodes are placed on a ring in random order, and each is connected to just
 ///   enough neighbours to see a majority. With 7, 11, 15 … nodes, each needs one more neighbour to keep the links symmetric.
@@ -113,6 +117,12 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
         Ok(resolved) => resolved,
         Err(PlannedCut { shape, description }) => {
             let mut cut = partition::cut(&shape, view, rng);
+            for _ in 1..MOST_DRAWS {
+                if view.used_links.is_empty() || cut.links.iter().any(|link| view.used_links.contains(link)) {
+                    break;
+                }
+                cut = partition::cut(&shape, view, rng);
+            }
             cut.description = description.unwrap_or(cut.description);
             return Fault::Partition(cut);
         }

@@ -54,7 +54,7 @@ fn text_of(bytes: &[u8]) -> String {
 }
 
 impl Call<'_> {
-    fn record(&mut self, object: impl FnOnce(&mut Self) -> Option<Object>) {
+    pub fn record(&mut self, object: impl FnOnce(&mut Self) -> Option<Object>) {
         if !self.pending.is_first_attempt {
             return;
         }

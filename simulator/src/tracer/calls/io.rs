@@ -19,7 +19,7 @@ use super::arguments::Fd;
 use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
 use super::options::UDP_SEGMENT;
 use super::sockets::{self, take_error};
-use super::{interfaces, proc, receive, signal_files};
+use super::{interfaces, proc, receive, signal_files, traps};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::network::{Protocol, Socket};
 use crate::tracer::sys::{self, Plain, Readable};
@@ -280,12 +280,14 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
             return Ok(Step::Return(call.pending.bytes.len() as i64));
         }
         Some(Protocol::Tcp) => {
-            call.record_on(&descriptor, None);
-            if call.pending.written == 0 {
-                take_error(call, &descriptor).map_or(Ok(()), Err)?;
-            }
-            // TCP ignores a name and control messages, and the Unix socket would not.
-            return write_all(call, descriptor, output.flags, is_blocking);
+            return traps::around(call, descriptor.inode, |call| {
+                call.record_on(&descriptor, None);
+                if call.pending.written == 0 {
+                    take_error(call, &descriptor).map_or(Ok(()), Err)?;
+                }
+                // TCP ignores a name and control messages, and the Unix socket would not.
+                write_all(call, descriptor, output.flags, is_blocking)
+            });
         }
         None => {}
     }

@@ -27,6 +27,7 @@ mod system;
 mod table;
 mod time;
 mod timers;
+mod traps;
 
 use rustix::io::Errno;
 use syscalls::Sysno;

@@ -134,8 +134,14 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
         }
         return Ok(Step::Pass);
     };
+    let is_copied = || {
+        flags & libc::O_ACCMODE == libc::O_RDONLY
+            && file.path().is_some_and(|it| crate::places::original(&it).is_some())
+    };
     match file.kind {
-        FileType::RegularFile if is_read_only(&file.file) => call.world.note_program(&file.link()),
+        FileType::RegularFile if is_read_only(&file.file) || is_copied() => {
+            call.world.note_program(&file.link())
+        }
         FileType::RegularFile if flags & libc::O_TRUNC != 0 => call.note_write(&file),
         FileType::Fifo if blocks_on_fifo(flags) && file.path().is_some_and(|it| it.is_absolute()) => {
             return open_fifo(call, &file.link(), named, flags, mode);

@@ -4,7 +4,7 @@ use rustix::io::Errno;
 use serde_json::Value;
 
 use super::call::Call;
-use crate::control::Request;
+use crate::control::{Request, TrapAction};
 use crate::device::Notice;
 use crate::tracer::clock::Scale;
 use crate::tracer::network::Rule;
@@ -34,7 +34,23 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         Request::Affected(name) => {
             return world.network.rule(&name).map(|rule| rule.affected.into()).ok_or(Errno::NOENT);
         }
-        Request::Repair(name) => world.network.set_rule(name, None, now_ns),
+        Request::Repair(name) => {
+            world.messages.traps.retain(|trap| trap.name != name);
+            world.network.set_rule(name, None, now_ns);
+        }
+        Request::Peers(machine) => {
+            let links = world.network.links.used.iter().filter(|(from, _)| *from == machine);
+            return Ok(links.map(|(_, to)| to.to_string()).collect());
+        }
+        Request::Role { address, role, log } => world.messages.add_role(address, role, log),
+        Request::Arm(trap) if world.messages.fired.contains_key(&trap.name) => {}
+        Request::Arm(trap) => world.messages.traps.push(trap),
+        Request::Fired(name) => return Ok(world.messages.fired.get(&name).ok_or(Errno::NOENT)?.0.into()),
+        Request::KilledByTrap(daemon) => {
+            let kill = (daemon, TrapAction::Kill);
+            world.messages.fired.values().find(|fired| **fired == kill).ok_or(Errno::NOENT)?;
+        }
+        Request::SlowFromTheStart => world.is_slow_from_the_start = true,
         Request::SetClock { machine, offset_ns, drift_ppm } => {
             let clock = &mut world.machines.get_mut(&machine).ok_or(Errno::INVAL)?.clock;
             *clock = clock.adjusted(now_ns, offset_ns, drift_ppm).ok_or(Errno::INVAL)?;

@@ -60,7 +60,7 @@ fn process_of(call: &Call<'_>, tid: Tid) -> Vec<Tid> {
     call.world.threads.get(&tid).map(|thread| thread.process).into_iter().collect()
 }
 
-fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal: i32) -> Outcome {
+pub fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal: i32) -> Outcome {
     if processes.is_empty() || signal == 0 {
         return Ok(Step::Pass);
     }

@@ -211,6 +211,16 @@ impl Connection {
         arrivals.chain(self.ends.iter().filter_map(|end| Some(end.next_action()?.0))).min()
     }
 
+    /// Resets the connection at one end. What that end has written so far still arrives.
+    pub fn reset(&mut self, side: usize, wire: &mut Wire<'_>) {
+        self.collect(side, wire);
+        let end = &mut self.ends[side];
+        let in_flight = (std::mem::take(&mut end.outgoing), end.outgoing_bytes);
+        end.abort(Errno::CONNRESET);
+        (end.outgoing, end.outgoing_bytes) = in_flight;
+        self.send(side, Segment::Reset, wire.links, wire.now_ns);
+    }
+
     /// Returns whether a cut keeps what an end sends from being acknowledged.
     fn is_cut(&self, from: usize, links: &Links) -> bool {
         links.is_cut(self.link(from), self.ends[from].has_data_first())

@@ -163,6 +163,16 @@ impl Network {
         }
     }
 
+    /// Resets a socket's connection. What the program has written so far still arrives.
+    pub fn reset(&mut self, id: SocketId, now_ns: i64) {
+        if let Some((index, side)) = self.sockets[&id].end {
+            let dial = || Err(Errno::CONNREFUSED);
+            let mut wire = Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
+            self.connections[index].connection.reset(side, &mut wire);
+            self.schedule(index, Some(now_ns));
+        }
+    }
+
     fn schedule(&mut self, index: usize, due_ns: Option<i64>) {
         if let Some(old_ns) = std::mem::replace(&mut self.connections[index].due_ns, due_ns) {
             self.agenda.remove(&(old_ns, index));

@@ -20,6 +20,7 @@ pub use self::thread::{FutexKey, Pending, Queued, Role, SinceCall, State, Thread
 use super::clock::{Clock, Deadline, Scale};
 use super::devices::Devices;
 use super::memory::Memory;
+use super::messages::Messages;
 use super::network::Network;
 use super::processor::Processor;
 use super::random::Streams;
@@ -148,6 +149,9 @@ pub struct World {
     pub trace: trace::Writer,
     /// The exit codes of the processes that have ended.
     pub exit_codes: BTreeMap<Tid, u8>,
+    pub messages: Messages,
+    /// See [`Request::SlowFromTheStart`](crate::control::Request::SlowFromTheStart).
+    pub is_slow_from_the_start: bool,
     pub first: Tid,
     /// The machine and the [`identity`] of the first program.
     pub controller: (Ipv4Addr, FileId),
@@ -199,6 +203,8 @@ impl World {
             unreported_stops: BTreeSet::new(),
             trace,
             exit_codes: BTreeMap::new(),
+            messages: Messages::default(),
+            is_slow_from_the_start: false,
             first,
             controller: (machine, program),
             probes: config.probes.clone(),
@@ -306,7 +312,7 @@ impl World {
             && !self.programs.contains(&path)
             && identity(&path).is_ok_and(|file| identity(link) == Ok(file))
         {
-            self.programs.insert(path);
+            self.programs.insert(crate::places::original(&path).unwrap_or(path));
         }
     }
 

@@ -122,7 +122,8 @@ pub async fn run(options: &StoreOptions, namespaces: &TestNamespaces) -> anyhow:
     // Only this subdirectory is removed at the end: the user's directory may hold other files.
     let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&directory)?.keep();
     let nodes = if options.no_growth { 3 } else { MAX_NODES };
-    let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("hosts"))?;
+    let testbed =
+        NetnsTestbed::build(namespaces, &labrys_testbed::numbered_names(nodes), &directory.join("hosts"))?;
     let mut systems = vec![System::LabrysStore];
     if options.no_etcd || !has_etcd() {
         eprintln!("etcd is not measured{}", if options.no_etcd { "" } else { ": it is not installed" });

@@ -110,7 +110,11 @@ pub async fn run(options: &ShardedOptions, namespaces: &TestNamespaces) -> anyho
     std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
     // Only this subdirectory is removed at the end: the user's directory may hold other files.
     let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&directory)?.keep();
-    let testbed = NetnsTestbed::build(namespaces, MAX_NODES, &directory.join("hosts"))?;
+    let testbed = NetnsTestbed::build(
+        namespaces,
+        &labrys_testbed::numbered_names(MAX_NODES),
+        &directory.join("hosts"),
+    )?;
     let mut report = ShardedReport { machine: machine(&directory), rows: Vec::new() };
     for shards in SHARDS {
         let cluster = start(&testbed, shards, &directory.join(format!("shards-{shards}"))).await?;

@@ -1,0 +1,101 @@
+//! [`RestartPolicy`]: starts a node again that has exited by itself, as Docker or systemd would. The checker decides whether a fault
+//! explains the exit.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::Result;
+use labrys_testbed::lifecycle::DaemonExit;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{Processes, Readiness};
+
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// A node counts as being in a crash loop until this long after its last exit.
+const STABLE_TIME: Duration = Duration::from_secs(5);
+
+/// After the faults, a node is watched until this long after its last exit. Docker takes a start to have succeeded after ten seconds.
+const PROBATION: Duration = Duration::from_secs(12);
+
+/// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet.
+const EXITS_IN_SETUP: usize = 10;
+
+/// When a node that exits by itself is started again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum RestartPolicy {
+    /// Never: any such exit is a crash.
+    #[default]
+    No,
+    /// Unless its exit code is 0.
+    OnFailure,
+    /// After any exit.
+    #[serde(alias = "unless-stopped")]
+    Always,
+}
+
+impl RestartPolicy {
+    pub(super) fn covers(self, exit: &DaemonExit) -> bool {
+        match self {
+            RestartPolicy::No => false,
+            RestartPolicy::OnFailure => exit.exit_code != Some(0),
+            RestartPolicy::Always => true,
+        }
+    }
+}
+
+fn time_of(exit: &DaemonExit) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(exit.unix_ms)
+}
+
+impl Processes {
+    /// Marks the first exits during the set-up, and those during the teardown, as expected if the node's policy covers them.
+    pub(super) fn excuse_while_others_are_down(&self, node: usize, exits: &mut [DaemonExit]) {
+        for (position, exit) in exits.iter_mut().enumerate() {
+            let is_early =
+                position < EXITS_IN_SETUP && self.set_up_at.get().is_none_or(|at| time_of(exit) < *at);
+            // The time of an exit is rounded down.
+            let is_late =
+                self.torn_down_at.get().is_some_and(|at| time_of(exit) + Duration::from_millis(1) >= *at);
+            exit.expected |=
+                self.nodes[node].restart.covers(exit) && exit.exit_code.is_some() && (is_early || is_late);
+        }
+    }
+
+    /// Returns the node with a policy that was the last to exit, and how much longer it must be watched, if at all.
+    pub(super) fn on_probation(&self) -> Result<Option<(Duration, String)>> {
+        let mut last = None;
+        for (node, process) in self.nodes.iter().enumerate().filter(|(_, it)| it.restart != RestartPolicy::No)
+        {
+            let exited_at = self.exits(node)?.last().map(time_of);
+            let rest = exited_at.and_then(|at| PROBATION.checked_sub(at.elapsed().ok()?));
+            last = last.max(rest.map(|rest| (rest, process.host.name().to_owned())));
+        }
+        Ok(last)
+    }
+
+    /// Starts the node again if its policy says so. Returns whether it has stopped exiting.
+    pub(super) fn follow_policy(&self, node: usize) -> Result<Readiness> {
+        let (process, is_set_up) = (&self.nodes[node], self.set_up_at.get().is_some());
+        if process.restart == RestartPolicy::No {
+            return Ok(Ok(()));
+        }
+        let is_own = |exit: &DaemonExit| process.restart.covers(exit) && (!exit.expected || !is_set_up);
+        let Some(exit) = self.exits(node)?.into_iter().rfind(is_own) else { return Ok(Ok(())) };
+        let (age, is_down) =
+            (time_of(&exit).elapsed().unwrap_or(STABLE_TIME), process.host.daemon()? == Some(exit.process));
+        // The nemesis may start it at the same moment.
+        if is_down
+            && age >= RESTART_DELAY
+            && let Err(error) = self.start(node)
+            && process.host.daemon()? == Some(exit.process)
+        {
+            return Err(error);
+        }
+        if is_down || age < STABLE_TIME {
+            return Ok(Err(format!("{} keeps exiting ({})", process.host.name(), exit.status())));
+        }
+        Ok(Ok(()))
+    }
+}

@@ -1,0 +1,58 @@
+//! Faults at messages, which the deterministic supervisor injects when one of the nodes sends that kind of message.
+
+use labrys_host::{DAEMON_FILE, Signal};
+use labrys_simulator::control::{Request, Trap, TrapAction, request};
+
+use super::injector::{Injector, Node, StepResult, is_paused};
+use crate::types::{Effect, Fault, MessageAction, MessagePoint};
+
+pub(super) struct Message;
+
+/// Returns the PID of the daemon that the fault with this ID has hit, if it is a fault at a message and has fired.
+pub fn daemon_hit_at_message(fault_id: u64) -> Option<i32> {
+    request(&Request::Fired(fault_id.to_string())).ok()?.try_into().ok()
+}
+
+impl Injector for Message {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
+        let Fault::Message { action, point: Some(point), .. } = &node.fault.resolved else { return Ok(()) };
+        let action = match action {
+            MessageAction::Cut => TrapAction::Reset,
+            MessageAction::Kill => TrapAction::Kill,
+            MessageAction::Stall => TrapAction::Stop,
+        };
+        let MessagePoint { is_after, message } = point.clone();
+        let daemon_file = node.daemon()?.directory.join(DAEMON_FILE);
+        request(&Request::Arm(Trap {
+            name: node.fault_id().to_string(),
+            daemon_file,
+            message,
+            is_after,
+            action,
+        }))?;
+        Ok(())
+    }
+
+    fn undo(&self, node: &Node<'_>) -> StepResult {
+        let Fault::Message { action, .. } = node.fault.resolved else { return Ok(()) };
+        request(&Request::Repair(node.fault_id().to_string()))?;
+        let Some(pid) = daemon_hit_at_message(node.fault_id()) else { return Ok(()) };
+        node.record_once(Effect::MessagesAffected {
+            messages: u64::from(node.fault.resolved.nodes()[0] == node.name),
+        });
+        // It may have hit another node, or a process that another fault has replaced since.
+        let Some(daemon) = node.host.daemon()?.filter(|daemon| daemon.pid == pid) else { return Ok(()) };
+        match action {
+            MessageAction::Kill => node.restart(),
+            MessageAction::Stall if !is_paused(node, daemon) => {
+                node.signal(daemon, Signal::Continue).map(drop)
+            }
+            MessageAction::Stall | MessageAction::Cut => Ok(()),
+        }
+    }
+
+    /// Another of these faults may hit the node at any moment, so it need not be running.
+    fn verify_undone(&self, _: &Node<'_>) -> StepResult {
+        Ok(())
+    }
+}
