@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail};
 use labrys_host::{LIBFAKETIME_FIX, find_libfaketime};
-use labrys_nemesis::{ClockChange, DiskKind, Family, Fault, RunTag, Schedule, Scheduled};
+use labrys_nemesis::{DiskKind, Family, RunTag, Schedule, Scheduled};
 use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
@@ -120,17 +120,12 @@ fn set_up(
     // In an attached cluster, the agents on the machines only inject faults. They start no nodes, so no uploaded files are used.
     let machines = if config.testbed == TestbedKind::Attached { None } else { testbed.machines.as_ref() };
     let program = machines.and_then(|machines| machines.program.clone()).unwrap_or(program);
-    // A system that reads a clock file gets the same faults as on real nodes, unless they set a clock back.
-    let sets_back =
-        |fault: &Scheduled| matches!(fault.fault, Fault::Clock { change: ClockChange::JumpBackMs(_), .. });
-    let has_virtual_clocks = config.is_simulated()
-        && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back));
     let settings = ClusterSettings {
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),
         consistency: config.consistency.clone(),
         defects: config.defect.clone(),
-        clock: (has(&[Family::Clock]) && !has_virtual_clocks)
+        clock: (has(&[Family::Clock]) && !has_virtual_clocks(config, system, schedule))
             .then(|| node_clock(config.clock_by))
             .transpose()?,
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
@@ -157,4 +152,20 @@ fn node_clock(by: ClockControl) -> Result<NodeClock> {
             not_found("libfaketime", &places, &format!("For clock faults {LIBFAKETIME_FIX}"))
         }),
     }
+}
+
+/// Returns whether clock faults act on the clocks of the simulator. A system that reads a clock file gets the same faults as on real nodes,
+/// unless they set a clock back.
+fn has_virtual_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
+    let sets_back = |it: &Scheduled| it.fault.clock_step_ms().is_some_and(i64::is_negative);
+    config.is_simulated()
+        && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back))
+}
+
+/// Returns whether the simulator steps wall clocks in this run, and changes no other clocks.
+pub fn only_steps_wall_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
+    let mut faults = schedule.faults.iter().filter(|it| it.fault.family() == Family::Clock).peekable();
+    has_virtual_clocks(config, system, schedule)
+        && faults.peek().is_some()
+        && faults.all(|it| it.fault.clock_step_ms().is_some())
 }

@@ -61,7 +61,7 @@ const REQUIREMENTS: &[Requirement] = &[
         partition(false, INSTALL_IPTABLES)?;
         Ok(attempt("iptables", &["--version"], INSTALL_IPTABLES)?.trim().to_owned())
     }),
-    ("xt_length", "the fault `partition-inbound-data`", false, || partition(true, &load("xt_length"))),
+    ("xt_length", "--inbound-cut", false, || partition(true, &load("xt_length"))),
     ("xt_statistic", "packet loss", false, || {
         let half = ["-m", "statistic", "--mode", "random", "--probability", "0.5", "-j", "DROP"];
         rule("xt_statistic", &half)

@@ -31,3 +31,5 @@ pub mod swarm;
 pub mod system;
 pub mod verdict;
 pub mod workload;
+
+pub use deployment::only_steps_wall_clocks;

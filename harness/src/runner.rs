@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::config::{ClockControl, ConfigError, InboundCut, TestConfig};
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, only_steps_wall_clocks};
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
     FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, announce, kept_faults, planned, start_nemesis,
@@ -270,7 +270,9 @@ async fn run_on(
     let mut active = ActiveRun::start(test, deployment, commands, stop)?;
     let client_nodes = deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
     active.record(announce(config, plan, client_nodes, start_time)?)?;
-    if config.clock_by == ClockControl::Libfaketime {
+    if config.clock_by == ClockControl::Libfaketime
+        || only_steps_wall_clocks(config, &deployment.cluster.system, &plan.schedule)
+    {
         active.record(Observation::MonotonicClocksSpared)?;
     }
     if config.workload == register::NAME && deployment.cluster.lacks_unannounced(COMPARE_AND_SET) {
@@ -309,11 +311,10 @@ async fn run_on(
     let (has_recovered, nemesis_error) =
         active.recover(&deployment.cluster, config, stop, &enter, &mut warnings).await?;
     enter(Phase::FinalReads);
-    if has_recovered {
-        active.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
-        active.interpreter.run(&mut active.again, stop).await?;
+    let serves = active.run_again(has_recovered, &deployment.cluster, stop).await?;
+    if serves {
         // Some replicas catch up only with a new write. But an update of an old key could repair it.
-        if !stop.is_requested() {
+        if has_recovered && !stop.is_requested() {
             let leaves_data = labrys_workloads::entry(&config.workload)
                 .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);
             let digests = deployment
@@ -324,7 +325,7 @@ async fn run_on(
         }
         active.interpreter.run(&mut active.old_keys, stop).await?;
     }
-    active.run_final_reads(has_recovered, stop).await?;
+    active.run_final_reads(serves, has_recovered, stop).await?;
     enter(Phase::TearingDown);
     active.stop_observing(&deployment.cluster, &mut warnings).await?;
     active.record_unprotected_data(&deployment.cluster, &mut warnings)?;
@@ -376,7 +377,7 @@ impl ActiveRun {
         commands: Option<Arc<Commands>>,
         stop: &Stop,
     ) -> Result<ActiveRun> {
-        let Test { config, workload, plan: Plan { schedule, .. }, directory } = test;
+        let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory } = test;
         let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
         let options = WorkloadOptions {
             compare_and_set,
@@ -443,6 +444,7 @@ impl ActiveRun {
         let steps = PlannedFaults::new(schedule, ends_ms, Arc::new(move || cluster.signals()))
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
+            .closing_at(plan.closing_ms())
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
             .noting(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
             .within(OutageBudget::of(config))
@@ -581,11 +583,24 @@ impl ActiveRun {
         Ok((has_recovered, nemesis_error))
     }
 
+    /// Runs the workload again, and returns whether the system serves. It may do so without a node that has crashed for good, and that
+    /// crash must not hide what the others have lost.
+    async fn run_again(&mut self, has_recovered: bool, cluster: &Cluster, stop: &Stop) -> Result<bool> {
+        if !has_recovered && !cluster.is_half_alive().await? {
+            return Ok(false);
+        }
+        let [successes_before, ..] = self.interpreter.counters().now();
+        self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
+        self.interpreter.run(&mut self.again, stop).await?;
+        let [successes, ..] = self.interpreter.counters().now();
+        Ok(has_recovered || successes > successes_before || self.session.is_some())
+    }
+
     /// Performs the final reads.
-    async fn run_final_reads(&mut self, has_recovered: bool, stop: &Stop) -> Result<()> {
+    async fn run_final_reads(&mut self, serves: bool, has_recovered: bool, stop: &Stop) -> Result<()> {
         let mut reads = std::mem::replace(&mut self.final_generator, from_iter([]).boxed());
         // The run cannot be valid any more, so it does not wait long. The nodes that do answer may still show lost writes.
-        if !has_recovered || stop.is_requested() {
+        if !serves || stop.is_requested() {
             reads = reads.patience(FINAL_READ_TIMEOUT).boxed();
         }
         self.record(Observation::FinalReads { is_custom: self.session.is_some() })?;

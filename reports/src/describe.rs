@@ -275,7 +275,8 @@ mod tests {
         assert_eq!(duration(830_400), "830 µs");
         assert_eq!(duration(5_123_000), "5.12 ms");
         assert_eq!(duration(12_300_000_000), "12.3 s");
-        assert_eq!(shortened("äöü", 2), "äö… (1 more characters)");
+        assert_eq!(shortened("äöü", 2), "äöü");
+        assert_eq!(shortened(&"äöü".repeat(10), 2), "äö… (28 more characters)");
         assert_eq!(wrapped("a bc defghi j", 4, 9), ["a bc", "def…", "j"]);
         assert_eq!(wrapped("a bc d e f", 4, 2), ["a bc", "d e …"]);
     }

@@ -5,6 +5,7 @@ use labrys_history::History;
 use serde::{Deserialize, Serialize};
 
 use crate::cause::Cause;
+use crate::problem::Problem;
 use crate::story::Story;
 
 /// Everything that a report depends on.
@@ -61,6 +62,8 @@ pub struct RunDescription {
     pub cause: Option<Cause>,
     /// The story of the failure, if the run was simulated.
     pub story: Option<Story>,
+    /// Why the run is not valid.
+    pub problems: Vec<Problem>,
 }
 
 /// A log file of a node.

@@ -36,6 +36,7 @@ mod page;
 mod partition;
 mod picture;
 mod plots;
+mod problem;
 mod proof;
 mod rate;
 pub mod report;
@@ -49,4 +50,5 @@ mod violations;
 
 pub use describe::wrapped;
 pub use inputs::{Inputs, NodeLog, RunDescription};
+pub use problem::Problem;
 pub use surviving::linearizations;

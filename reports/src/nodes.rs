@@ -195,14 +195,9 @@ impl Nodes {
         self.add_exits_during_disk_faults(sources);
         for (exit, name) in exits(sources.history, false) {
             let Some(position) = self.position(&name) else { continue };
-            let served = sources.operations.iter().zip(&self.of_operation).find(|(operation, node)| {
-                **node == Some(position as u8)
-                    && operation.invoke_time_ns() > exit.time_ns
-                    && matches!(operation.completion(), Completion::Ok { .. })
-            });
             let restarts = self.list[position].spans.iter().filter(|span| span.state == State::Down);
             let ends = restarts.map(|span| span.to_ns).filter(|to_ns| *to_ns > exit.time_ns);
-            let to_ns = ends.chain(served.map(|(operation, _)| operation.invoke_time_ns())).min();
+            let to_ns = ends.chain(self.next_success_ns(sources, position, exit.time_ns)).min();
             self.add(
                 &name,
                 State::Down,
@@ -210,6 +205,14 @@ impl Nodes {
                 "crashed".to_owned(),
             );
         }
+    }
+
+    /// Returns the start of the first operation after `time_ns` that a node has served.
+    fn next_success_ns(&self, sources: &Sources<'_>, position: usize, time_ns: u64) -> Option<u64> {
+        let served = sources.operations.iter().zip(&self.of_operation).filter(|(operation, node)| {
+            **node == Some(position as u8) && matches!(operation.completion(), Completion::Ok { .. })
+        });
+        served.map(|(operation, _)| operation.invoke_time_ns()).find(|start_ns| *start_ns > time_ns)
     }
 
     /// A disk fault can make a node exit at any moment. The node then counts as down until undoing the fault restarts it.
@@ -223,7 +226,10 @@ impl Nodes {
                 sources.faults.iter().filter(|fault| fault.kind == "disk" && fault.nodes.contains(&name));
             let mut active = faults.map(|fault| fault.apply_ns..fault.end_ns(sources.end_ns));
             if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
-                self.add(&name, State::Down, (exit.time_ns, active.end), "down".to_owned());
+                let to_ns = self
+                    .next_success_ns(sources, position, exit.time_ns)
+                    .map_or(active.end, |it| it.min(active.end));
+                self.add(&name, State::Down, (exit.time_ns, to_ns), "down".to_owned());
             }
         }
     }

@@ -135,6 +135,9 @@ fn title(out: &mut String, facts: &Facts<'_>, paint: Paint) {
         let _ = write!(line, "  seed {seed}");
     }
     let _ = writeln!(out, "{line}\n  {}", facts.reason());
+    for note in crate::problem::notes(&run.problems) {
+        let _ = writeln!(out, "  {note}");
+    }
 }
 
 fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {

@@ -27,6 +27,8 @@ pub struct Probes {
     pub watch: Option<RangeInclusive<Duration>>,
     /// The stalls of nodes that overlap one of these periods are recorded too.
     pub stalls: Vec<RangeInclusive<Duration>>,
+    /// Whether requests to step a clock are ignored.
+    pub has_steady_clocks: bool,
     /// When to stop all processes, for [`inspect`](crate::inspect).
     pub stop_at: Option<Duration>,
 }

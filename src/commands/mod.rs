@@ -42,5 +42,10 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
 
 /// Returns a runner that executes each run by starting another `labrys` process.
 fn runner() -> anyhow::Result<Runner> {
-    Ok(Runner { program: std::env::current_exe()?, log: crate::progress::log, replayed: setting::replayed() })
+    Ok(Runner {
+        program: std::env::current_exe()?,
+        log: crate::progress::log,
+        replayed: setting::replayed(),
+        seen: None,
+    })
 }

@@ -22,7 +22,7 @@ use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::Pipeline;
 
-/// The number of runs to suggest. `docs/results.md` shows how many bugs a series of this length finds.
+/// The number of runs to suggest.
 const RECOMMENDED_RUNS: usize = 10;
 
 /// The result of a single run.
@@ -47,6 +47,9 @@ pub(crate) struct RunSummary {
 
 /// Creates the run directory and prints its path.
 pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
+    if let Err(error) = labrys_systems::bugs::known(&config.system) {
+        warning!("known bugs will not be recognized: {:#}", anyhow::Error::from(error));
+    }
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
     directory.write_config(config)?;
     eprintln!("seed {}  {}", config.seed, directory.path().display());
@@ -103,7 +106,8 @@ pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &Sys
     };
     if runs.len() < RECOMMENDED_RUNS {
         println!(
-            "next    add --test-count {RECOMMENDED_RUNS}: each seed tests different faults, clients and options{others}"
+            "next    {} --test-count {RECOMMENDED_RUNS}: each seed tests different faults, clients and options{others}",
+            if runs.len() == 1 { "add" } else { "raise it to" }
         );
     } else if !not_drawn.is_empty() {
         println!("next    raise --test-count: other seeds add {}", not_drawn.join("; "));

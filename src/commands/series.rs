@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::anyhow;
-use labrys_campaign::runs::write_list;
+use anyhow::{Context, anyhow};
+use labrys_campaign::runs::{self, write_list};
 use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, configure};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
@@ -12,6 +12,7 @@ use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
 use labrys_reports::ci::Suite;
+use labrys_reports::runs::{Group, RunSummary, groups, problems};
 use labrys_seed::Seed;
 use serde_json::{Value, json};
 
@@ -94,17 +95,18 @@ fn align(first: Seed, count: u64) -> Seed {
     if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
 }
 
-/// Runs a series, and prints a summary followed by the details of its worst run.
+/// Runs a series. Prints the details of its worst run, and then a summary with the distinct problems.
 pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
     let first_seed = series.seeds.clone().next().unwrap_or_default();
     let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
     let started = Instant::now();
-    let runs = execute(options, series, &runner()?);
+    let seen = tempfile::tempfile().context("creating a temporary file")?;
+    let runs =
+        execute(options, series, &Runner { seen: Some(super::supervised::path_of(&seen)), ..runner()? });
     let elapsed = started.elapsed();
     let validity = validity_of(&runs);
-    println!("\n{}", summary_line(&runs, elapsed));
     // The first invalid run, or else the first unknown one.
     let worst =
         runs.iter().rev().filter(|run| run.validity > Some(Validity::Valid)).max_by_key(|run| run.validity);
@@ -119,7 +121,11 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
     let written = written.and(add_suites(others, &first, pipeline));
     let configs: Vec<_> =
         runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
+    println!("");
     run_output::print_reached(&configs, &system);
+    let summaries: Vec<RunSummary> =
+        runs.iter().filter_map(|run| runs::recorded(run.run_directory.as_ref()?)).collect();
+    print!("{}\n{}", summary_line(&runs, elapsed), problems(&summaries));
     if validity == Validity::Valid {
         run_output::print_more_seeds(options, &configs, &system);
     }
@@ -129,7 +135,7 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
         Err(error) => warning!("{error:#}"),
     }
     if json {
-        print_json(&to_json(&runs, first_seed, elapsed, directory.as_ref()))?;
+        print_json(&to_json(&runs, &summaries, first_seed, elapsed, directory.as_ref()))?;
     }
     let failed = runs.iter().find_map(|run| Some((run, run.error.as_ref()?)));
     let failed = if validity != Validity::Invalid && interrupt::received().is_none() { failed } else { None };
@@ -224,11 +230,22 @@ fn add_suites<'a>(
     Ok(())
 }
 
-fn to_json(runs: &[RunResult], first_seed: u64, elapsed: Duration, shown: Option<&RunDirectory>) -> Value {
+fn to_json(
+    runs: &[RunResult],
+    summaries: &[RunSummary],
+    first_seed: u64,
+    elapsed: Duration,
+    shown: Option<&RunDirectory>,
+) -> Value {
     let failures = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
     let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
+    let of_group = |Group { problem, smallest, members, .. }| {
+        let seeds = Vec::from_iter(members.iter().map(|position| summaries[*position].seed));
+        json!({ "problem": problem, "seeds": seeds, "command": smallest.command })
+    };
     json!({
         "schema": 1,
+        "problems": groups(summaries).into_iter().map(of_group).collect::<Vec<_>>(),
         "validity": validity_of(runs),
         "first_seed": first_seed,
         "runs": runs.len(),

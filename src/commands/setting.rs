@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 
 use anyhow::Result;
 use labrys_campaign::REPLAYED_VARIABLE;
+use labrys_campaign::problems::SEEN_VARIABLE;
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions};
 use labrys_harness::system::{System, find_programs, is_our_own};
 use labrys_sanitize::secrets;
@@ -20,8 +21,17 @@ use serde::{Deserialize, Serialize};
 const FILE: &str = "setting.json";
 
 /// The variables that hold paths. Programs get these and the [`SWITCHES`]. Others, such as `OLDPWD`, would make a run depend on the shell.
-const PATHS: [&str; 7] =
-    ["PATH", "HOME", "PYTHONPATH", "PYTHONHOME", "VIRTUAL_ENV", "JAVA_HOME", "LD_LIBRARY_PATH"];
+const PATHS: [&str; 9] = [
+    "PATH",
+    "HOME",
+    "PYTHONPATH",
+    "PYTHONHOME",
+    "VIRTUAL_ENV",
+    "JAVA_HOME",
+    "CLASSPATH",
+    "NODE_PATH",
+    "LD_LIBRARY_PATH",
+];
 
 /// The starts of the names of the variables that a user may set for a replay, e.g. for more logging.
 const SWITCHES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
@@ -152,7 +162,7 @@ fn inherited(here: &Path) -> BTreeMap<String, String> {
                 .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
             environment.insert(name, Vec::from_iter(paths).join(":"));
         } else if SWITCHES.iter().any(|start| name.starts_with(start))
-            && name != REPLAYED_VARIABLE
+            && ![REPLAYED_VARIABLE, SEEN_VARIABLE].contains(&name.as_str())
             && !name.ends_with("_BINARY")
         {
             environment.insert(name, value);

@@ -15,16 +15,17 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail};
+use labrys_campaign::problems::{self, Seen};
 use labrys_campaign::shrink::cause::{Continuation, Experiment};
 use labrys_campaign::{JSON_MESSAGES, Message, configure};
 use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, RecordedFailure, TestConfig, TestOptions, TestbedKind};
-use labrys_harness::faults::note_of_kept;
-use labrys_harness::interrupt;
+use labrys_harness::faults::{note_of_kept, planned};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, Recorded};
 use labrys_harness::system::System;
+use labrys_harness::{interrupt, only_steps_wall_clocks};
 use labrys_reports::story::Subject;
 use labrys_sanitize::secrets;
 use labrys_seed::Seed;
@@ -33,6 +34,7 @@ use labrys_simulator::trace::{Difference, first_difference, time_reached};
 use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
 use super::{kept_programs, run_output, steps};
 use crate::commands::setting;
@@ -80,7 +82,7 @@ struct Replay {
     inputs_crc32c: BTreeMap<String, u32>,
 }
 
-/// Performs a run, checks it, and returns its directory. A run that is not valid is repeated, to show that it replays and to tell its
+/// Performs a run, checks it, and returns its directory. A run with a new problem is repeated, to show that it replays and to tell its
 /// story. If the options come from the `file` of an earlier run, says whether that run was replayed.
 pub fn record(
     config: &TestConfig,
@@ -105,7 +107,8 @@ pub fn record(
     })?;
     let (virtual_s, real_s) = (summary.elapsed.as_secs_f64(), started.elapsed().as_secs_f64());
     eprintln!("simulated {virtual_s:.1} s in {real_s:.1} s: {} system calls", summary.calls);
-    let recorded = take_result(config, &directory, &summary)?;
+    let recorded = take_result(&directory, &summary, |text| warning!("{text}"))?;
+    labrys_harness::reached::move_records(directory.path(), &config.out);
     let outcome = runner::check_later(config, system, &directory, recorded).map_err(Failure::of_run)?;
     super::test::print_warnings(&outcome);
     if outcome.verdict.validity == Validity::Invalid
@@ -126,9 +129,10 @@ pub fn record(
     replay
         .inputs_crc32c
         .extend(summary.machine.iter().map(|(name, it)| (name.clone(), crc32c::crc32c(it.as_bytes()))));
+    let is_new = experiment.is_none() && executions.has_new_problem(config, system, &directory)?;
     let must_repeat = match earlier.map_or(Comparison::OtherRun, |earlier| replay.compare(&earlier)) {
         Comparison::Identical => outcome.verdict.validity == Validity::Invalid,
-        Comparison::OtherRun => outcome.verdict.validity != Validity::Valid,
+        Comparison::OtherRun => is_new,
         Comparison::Unexplained => true,
     };
     let wanted = experiment.and_then(|experiment| experiment.story.as_ref());
@@ -208,7 +212,7 @@ pub fn try_replay(options: TestOptions) -> Result<u64, Failure> {
     directory.write_config(&config)?;
     let executions = Executions::prepare(&config, &system, directory.path())?;
     let summary = supervise(&executions.first)?;
-    take_result(&config, &directory, &summary)?;
+    take_result(&directory, &summary, |text| warning!("{text}"))?;
     match executions.repeat(Probes::default())?.0 {
         None => Ok(summary.calls),
         Some(difference) => Err(anyhow!("two runs of one seed differ: {difference}").into()),
@@ -224,7 +228,7 @@ struct Executions {
     traces: [File; 2],
 }
 
-fn path_of(file: &File) -> PathBuf {
+pub(super) fn path_of(file: &File) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 
@@ -239,16 +243,54 @@ impl Executions {
         Ok(Executions { first: supervision(config, system, directory, path_of(&traces[0]))?, files, traces })
     }
 
-    /// Performs the second run in a directory that is thrown away, and compares it with the first.
-    fn repeat(&self, probes: Probes) -> Result<(Option<Difference>, Vec<Effect>), Failure> {
+    /// Prepares another execution, in a directory that is thrown away.
+    fn second(&self, probes: Probes) -> Result<(TempDir, Config), Failure> {
         let copy = tempfile::tempdir_in(&self.first.directory)?;
         self.files.iter().try_for_each(|(name, content)| std::fs::write(copy.path().join(name), content))?;
-        let second = Config {
-            directory: copy.path().to_owned(),
-            trace: path_of(&self.traces[1]),
-            probes,
-            ..self.first.clone()
-        };
+        let directory = copy.path().to_owned();
+        Ok((copy, Config { directory, trace: path_of(&self.traces[1]), probes, ..self.first.clone() }))
+    }
+
+    /// Returns whether the run is the first of its series with some problem. Finds out first which problems need its clock steps, unless
+    /// all have been seen without.
+    fn has_new_problem(
+        &self,
+        config: &TestConfig,
+        system: &System,
+        directory: &RunDirectory,
+    ) -> Result<bool, Failure> {
+        let seen = Seen::before(config);
+        if seen.lacks_any(&problems::of_run(config, directory))
+            && only_steps_wall_clocks(config, system, &planned(config)?.schedule)
+            && let Err(failure) = self.try_steady_clocks(config, system, directory)
+        {
+            warning!("it is not known whether this run needs its clock steps: {:#}", failure.error);
+        }
+        Ok(seen.add(&problems::of_run(config, directory))?)
+    }
+
+    /// Repeats the run, but the supervisor ignores its clock steps. Unlike a run without those faults, this one keeps all of its timing
+    /// until a program acts on the time of day.
+    fn try_steady_clocks(
+        &self,
+        config: &TestConfig,
+        system: &System,
+        directory: &RunDirectory,
+    ) -> Result<(), Failure> {
+        eprintln!("trying the same run with steady clocks");
+        let (copy, second) = self.second(Probes { has_steady_clocks: true, ..Probes::default() })?;
+        let steady = RunDirectory::open(copy.path())?;
+        let recorded = take_result(&steady, &supervise(&second)?, |_| ())?;
+        runner::check_later(config, system, &steady, recorded)?;
+        if interrupt::received().is_none() {
+            std::fs::rename(steady.verdict(), directory.steady_verdict())?;
+        }
+        Ok(())
+    }
+
+    /// Performs the second run, and compares it with the first.
+    fn repeat(&self, probes: Probes) -> Result<(Option<Difference>, Vec<Effect>), Failure> {
+        let (_copy, second) = self.second(probes)?;
         // If only this run fails, its trace ends early.
         let effects = supervise(&second).map_or(Vec::new(), |summary| summary.effects);
         Ok((first_difference(&self.first.trace, &second.trace)?, effects))
@@ -335,11 +377,7 @@ fn supervise(config: &Config) -> Result<Summary, Failure> {
 }
 
 /// Returns what the harness inside has recorded, or its error.
-fn take_result(
-    config: &TestConfig,
-    directory: &RunDirectory,
-    summary: &Summary,
-) -> Result<Recorded, Failure> {
+fn take_result(directory: &RunDirectory, summary: &Summary, warn: fn(&str)) -> Result<Recorded, Failure> {
     let take = |name: &str| {
         let path = directory.path().join(name);
         let content = std::fs::read(&path).with_context(|| path.display().to_string())?;
@@ -351,7 +389,7 @@ fn take_result(
             .replace(&format!("{}/cache/labrys", places::MOVED), &labrys_systems::cache().to_string_lossy());
         text.replace(&format!("{DIRECTORY}/"), &format!("{}/", directory.path().display()))
     };
-    let error = Message::receive(&take(OUTPUT)?, |text| warning!("{}", seen_from_outside(text)));
+    let error = Message::receive(&take(OUTPUT)?, |text| warn(&seen_from_outside(text)));
     if summary.exit_code != 0 {
         // The signal may have come before the harness could handle it.
         if error.is_none() && interrupt::received().is_some() {
@@ -364,7 +402,6 @@ fn take_result(
             if code == exit::USAGE { None } else { missing(summary).map(|note| format!("\nNote: {note}")) };
         return Err(Failure { code, error: anyhow!("{message}{}", note.unwrap_or_default()) });
     }
-    labrys_harness::reached::move_records(directory.path(), &config.out);
     Ok(serde_json::from_slice(&take(RECORDED)?)?)
 }
 

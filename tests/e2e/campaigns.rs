@@ -85,7 +85,7 @@ fn concurrent_repetitions_count_the_failures_and_show_the_first() {
         run(directory.path(), &format!("test --swarm false --nodes 3 {options}")).expect_code(INVALID);
     let printed = finished.expect_words(&["2 runs in ", "seed 5: 2 invalid"]).printed();
     assert_eq!(printed.matches("INVALID  labrys").count(), 1, "{printed}");
-    let names = crate::common::names_in(directory.path().join("labrys-runs/labrys"));
+    let names = crate::common::names_in(directory.path().join("labrys-runs/labrys-store"));
     assert_eq!(names.iter().filter(|name| *name != "runs.json").count(), 2);
 }
 

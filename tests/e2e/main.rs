@@ -11,6 +11,7 @@ mod campaigns;
 mod check;
 mod convert;
 mod crashes;
+mod defaults;
 mod directories;
 mod docs;
 mod ends;

@@ -108,9 +108,6 @@ fn a_standard_command_that_the_system_lacks_is_refused() {
     std::fs::write(directory.path().join("faults.toml"), format!("faults = [{fault}]")).unwrap();
     run(directory.path(), &format!("{test} --faults faults.toml"))
         .expect_one_clear_error(USAGE, &["has no command `defrag`"]);
-    std::fs::write(directory.path().join("own.toml"), "commands.snapshot = ['true']").unwrap();
-    run(directory.path(), &format!("{test} own.toml --nemesis application-defrag"))
-        .expect_one_clear_error(USAGE, &["has no `commands` for `application-defrag`"]);
 }
 
 #[requires("python3")]

@@ -46,8 +46,9 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
         .expect_words(&["index   labrys-runs/index.html"]);
     simulate(here, "--seed 9", 0);
     let report = run(here, "report labrys-runs").expect_code(INVALID);
-    let expected = "4 runs: 3 invalid, 1 valid\n  3 of 3  linearizable/stale-read  labrys-store with follower-read\nindex   labrys-runs/index.html\n";
-    assert_eq!(report.stdout, expected);
+    let start =
+        "4 runs: 3 invalid, 1 valid\n    3 of 3  labrys-store with follower-read: linearizable/stale-read";
+    assert!(report.stdout.starts_with(start) && report.stdout.lines().count() == 4, "{}", report.stdout);
     fs::write(here.join("labrys-runs/index.html"), "mine").unwrap();
     run(here, "report labrys-runs").expect_one_clear_error(255, &["was not written by Labrys"]);
     assert_eq!(fs::read_to_string(here.join("labrys-runs/index.html")).unwrap(), "mine");

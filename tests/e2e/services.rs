@@ -65,6 +65,12 @@ fn a_restart_policy_excuses_only_the_exits_that_a_fault_explains() {
         ("always", format!("{wait}; kill -SEGV $$"), INVALID, "(signal 11)"),
         ("always", format!("mkdir once && sleep 0.5 && exit 3; {wait}"), INVALID, "(exit code 3)"),
         ("always", format!("mkdir once && {wait}; exit 4"), INVALID, "(exit code 4)"),
+        (
+            "always",
+            format!("mkdir once && {wait} && exit; [ -e slow ] && sleep 8; : > slow; exit 5"),
+            INVALID,
+            "(exit code 5)",
+        ),
     ];
     for (policy, script, code, words) in table {
         let system =

@@ -14,7 +14,6 @@ mod nemesis;
 mod network;
 mod resource;
 mod scenario;
-mod sequences;
 mod store;
 mod testbed;
 mod triggers;
@@ -41,7 +40,6 @@ const FIXTURE_TESTS: &[(&[FixtureTest], NodeEnvironment, Outside)] = &[
     (application::TESTS, NodeEnvironment::Plain, store::in_directory),
     (membership::TESTS, NodeEnvironment::Plain, store::in_directory),
     (resource::TESTS, NodeEnvironment::Plain, store::in_directory),
-    (sequences::TESTS, NodeEnvironment::Plain, store::in_directory),
     (triggers::TESTS, NodeEnvironment::Plain, store::in_directory),
     (triggers::STABLE_LEADER_TESTS, NodeEnvironment::StableLeader, store::in_directory),
     (disk::TESTS, NodeEnvironment::Disks(DiskKind::Fuse), disk::in_directory),

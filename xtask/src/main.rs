@@ -1,6 +1,6 @@
 //! Tasks for developing Labrys: `cargo xtask TASK`.
 //!
-//! This package has almost no dependencies, so that it builds in seconds. Tasks that need the Labrys libraries are in `tools/`.
+//! This package has few dependencies, so that it builds quickly. Tasks that need the Labrys libraries are in `tools/`.
 
 mod book;
 mod demo;
@@ -8,6 +8,7 @@ mod dist;
 mod packages;
 mod tests;
 mod tools;
+mod yardstick;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ Usage: cargo xtask TASK [ARGS]
   book       Build the documentation in target/book, and check its links
   dist       Build the files of a release in target/dist
   setup      Install the system packages that Labrys and its tests need (uses sudo apt-get)
+  yardstick  Measure the CPU time in which default runs find published bugs (about an hour)
   store      Test the reference store in its own simulator: random runs, scenarios, model checking
   defects    Check that Labrys finds the known defects of the reference store
   bench      Measure the checker, the simulator or the reference store
@@ -49,6 +51,7 @@ fn run() -> Result<ExitCode> {
         "defects" | "bench" | "docs" => return run_tool(&task, &args),
         "store" => return run_store_simulator(&args),
         "test" => test(&args)?,
+        "yardstick" => yardstick::run(&args)?,
         "demo" if args.is_empty() => demo::run()?,
         "setup" if args.is_empty() => packages::install_for_tests(false)?,
         "book" if args.is_empty() => book::build()?,

@@ -1,8 +1,10 @@
 //! Runs `labrys test` as a child process. A run needs its own process, because only a single-threaded process can create the
 //! namespaces.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, anyhow};
@@ -17,6 +19,9 @@ use crate::shrink::cause::Experiment;
 use crate::{RunResult, Runner};
 
 const USAGE_EXIT_CODE: i32 = 254;
+
+/// The warnings that have been passed on. Most apply to every run of a series.
+static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// The option with which `labrys` writes only [`Message`]s to standard error, as JSON Lines. It precedes the command.
 pub const JSON_MESSAGES: &str = "--json-messages";
@@ -82,6 +87,7 @@ pub(crate) fn run_campaign(
         command.args(["--experiment", &serde_json::to_string(experiment)?]);
     }
     command.envs(runner.replayed.iter().map(|file| (REPLAYED_VARIABLE, file)));
+    command.envs(runner.seen.iter().map(|file| (crate::problems::SEEN_VARIABLE, file)));
     // Only the parent reports to GitHub.
     command.env_remove("GITHUB_ACTIONS");
     command.envs(secrets::environment()).stdin(Stdio::null());
@@ -90,7 +96,7 @@ pub(crate) fn run_campaign(
     let status = output.status;
     // The many experiments on one run would only repeat its warnings.
     let warn = |warning: &str| {
-        if experiment.is_none() {
+        if experiment.is_none() && WARNED.lock().is_ok_and(|mut all| all.insert(warning.to_owned())) {
             runner.warn(&format!("seed {}: {warning}", config.seed));
         }
     };

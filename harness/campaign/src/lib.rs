@@ -13,6 +13,7 @@ pub mod files;
 pub mod fix;
 pub mod gate;
 mod parallel;
+pub mod problems;
 mod result;
 mod runner;
 pub mod runs;

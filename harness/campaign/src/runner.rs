@@ -17,6 +17,8 @@ pub struct Runner {
     pub log: fn(&str),
     /// The options of a simulated run whose paths and environment all runs get.
     pub replayed: Option<PathBuf>,
+    /// An empty file, if only the first run with each problem is to be repeated: see [`Seen`](crate::problems::Seen).
+    pub seen: Option<PathBuf>,
 }
 
 impl Runner {

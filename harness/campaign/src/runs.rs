@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, ensure};
+use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::Verdict;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
@@ -19,7 +20,7 @@ use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
 use crate::files::{from_here, write_file};
-use crate::{RunResult, configure};
+use crate::{RunResult, configure, problems};
 
 const SUMMARY: &str = "report/summary.json";
 const LIST: &str = "runs.json";
@@ -39,6 +40,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
         history: from_here(directory.history()),
         started: directory.started(),
         story: read_json(&directory.story()),
+        problems: problems::of_run(config, directory),
         command: repeat_command(config.testbed, &directory.config()),
         configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         versions: vec![
@@ -97,6 +99,7 @@ pub fn write_report(
     let duration_ms = inputs.history.events().last().map(|event| event.time_ns / 1_000_000);
     let summary = RunSummary {
         duration_ms,
+        fault_count: Some(applied_faults(inputs.history).len()),
         ..with_verdict(
             RunSummary::of(RunDescription { cause: None, story: None, ..run }),
             config,
@@ -108,7 +111,7 @@ pub fn write_report(
 }
 
 /// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links and special files are skipped.
-fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
+pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
     let files = WalkDir::new(directory.nodes())
         .follow_root_links(false)
         .min_depth(2)
@@ -133,15 +136,12 @@ fn with_verdict(summary: RunSummary, config: &TestConfig, verdict: &Verdict) -> 
 }
 
 fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
-    let signatures: Vec<String> = result.violates.iter().map(|violation| violation.id.to_string()).collect();
-    // A result from a worker lacks the anomaly's name, which is not serialized, so fall back to the first signature.
-    let anomaly =
-        [Some(&result.anomaly), signatures.first()].into_iter().flatten().find(|name| !name.is_empty());
+    // A result from a worker lacks the anomaly's name, which is not serialized.
+    let unnamed = result.violates.first().filter(|_| result.anomaly.is_empty());
     RunSummary {
         validity: result.validity,
-        anomaly: anomaly.cloned().unwrap_or_default(),
+        anomaly: unnamed.map_or_else(|| result.anomaly.clone(), |violation| violation.id.to_string()),
         reason: result.error.clone().unwrap_or_else(|| result.reason.clone()),
-        signatures,
         ..summary
     }
 }
@@ -160,6 +160,7 @@ pub fn write_list(
             if result.error.is_none() { config.as_ref().map(|config| config.time_limit) } else { None };
         let summary = RunSummary {
             seed: Some(result.seed),
+            problems: problems::of_violations(&result.violates),
             duration_ms: length.map(|length| length.as_millis() as u64),
             command: campaign
                 .map(|file| {
@@ -203,12 +204,17 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
 }
 
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
+    serde_json::from_str(&read_text(file)?).ok()
+}
+
+/// Reads a file, unless it is a link or a special file.
+pub(crate) fn read_text(file: &Path) -> Option<String> {
     fs::symlink_metadata(file).ok().filter(fs::Metadata::is_file)?;
-    serde_json::from_slice(&fs::read(file).ok()?).ok()
+    fs::read_to_string(file).ok()
 }
 
 /// Returns the summary of the run in `path`, or `None` if it is not a run directory.
-fn recorded(path: &Path) -> Option<RunSummary> {
+pub fn recorded(path: &Path) -> Option<RunSummary> {
     if let Some(summary) = read_json(&path.join(SUMMARY)) {
         return Some(RunSummary { has_report: true, ..summary });
     }

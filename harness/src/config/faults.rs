@@ -57,7 +57,7 @@ pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
 }
 
 /// Kinds that can prevent a process from opening files.
-const KINDS_THAT_BLOCK_OPEN: [&str; 3] = ["resource", "resource-descriptors", "resource-memory"];
+const KINDS_THAT_BLOCK_OPEN: [&str; 2] = ["resource", "resource-memory"];
 
 /// Maximum drift under libfaketime. A larger drift could overflow the library's 64-bit product of the elapsed time and the rate.
 const MAX_LIBFAKETIME_DRIFT_PERCENT: i32 = 1_000;
@@ -242,11 +242,8 @@ impl TestConfig {
                 KINDS_THAT_BLOCK_OPEN.join(", ")
             )
         })?;
-        let sets_back =
-            planned.iter().any(FaultKind::needs_libfaketime)
-                || self.faults.0.iter().any(|timed| {
-                    matches!(timed.fault, Fault::Clock { change: ClockChange::JumpBackMs(_), .. })
-                });
+        let sets_back = planned.iter().any(FaultKind::needs_libfaketime)
+            || self.faults.0.iter().any(|timed| timed.fault.clock_step_ms().is_some_and(i64::is_negative));
         let can_set_back = self.clock_by == ClockControl::Libfaketime || self.testbed == TestbedKind::Sim;
         check(can_set_back || !sets_back, "clock-by", || {
             "only libfaketime can set a clock back. Remove that fault, or set clock-by = 'libfaketime' for local nodes".to_owned()

@@ -227,7 +227,7 @@ fn libfaketime_requires_the_local_testbed() {
         ("testbed = 'sim'", "clock-by: `libfaketime` works only with --testbed netns"),
         (TWO_MACHINES, "real-clock"),
         ("nemesis = ['resource']", "opens a file at each read of the clock"),
-        ("nemesis = ['resource-descriptors']", "opens a file at each read of the clock"),
+        ("nemesis = ['resource']", "opens a file at each read of the clock"),
         ("nemesis = ['resource-memory']", "opens a file at each read of the clock"),
         (&explicit_fault("kind = 'resource', target = 'one', fault = 'descriptors'"), "opens a file"),
         (
@@ -263,7 +263,7 @@ fn the_inventory_determines_the_nodes() {
     assert_eq!((config.nodes, config.node_names()), (2, vec!["a".to_owned(), "b".to_owned()]));
     let cases = [
         ("nodes = 3", "--nodes: 3 nodes need as many machines, but --hosts has 2"),
-        ("nemesis = ['partition-client-links']", "does not work with --testbed ssh"),
+        ("nemesis = ['partition-client-replies']", "does not work with --testbed ssh"),
         ("nemesis = ['membership']", "does not work with --testbed ssh"),
     ];
     assert_rejected(TWO_MACHINES, &cases);
@@ -286,7 +286,7 @@ fn a_running_cluster_has_only_the_faults_that_its_file_allows() {
         ("faults = true, ", "pause", "must say how to find the processes"),
         (with_process, "kill:leader", "must say how to find and start the processes"),
         (with_restart, "clock", "only partition, network, pause and kill"),
-        (with_restart, "partition-client-links", "does not work with --testbed attached"),
+        (with_restart, "partition-client-replies", "does not work with --testbed attached"),
     ] {
         assert_rejected("", &[(&attached(more, nemesis), expected)]);
     }
@@ -311,7 +311,7 @@ fn real_clock_faults_are_opt_in_and_limited() {
     let fault = |change: &str| explicit_fault(&format!("kind = 'clock', target = 'one', change = {change}"));
     let cases: [(&str, &str); 4] = [
         ("nemesis = ['clock-skew']", "`clock-skew` does not work with the real clocks of machines"),
-        ("nemesis = ['clock-strobe']", "--nemesis: `clock-strobe` does not work with the"),
+        ("nemesis = ['clock-partitioned']", "--nemesis: `clock-partitioned` does not work with the"),
         (&fault("'freeze'"), "--faults: a machine's own clock cannot be frozen"),
         (
             &fault("{ drift-percent = 11 }"),
@@ -349,7 +349,7 @@ fn ext4_supports_power_cuts_and_no_other_disk_fault() {
 
     let slow = "{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'all', fault = { slow-sync-ms = 3 } }";
     let cases: [(&str, &str); 6] = [
-        ("nemesis = ['power-cut-torn']", "disk: `ext4` does not support `power-cut-torn`."),
+        ("nemesis = ['power-cut-loop']", "disk: `ext4` does not support `power-cut-loop`."),
         ("nemesis = ['partition', 'disk-full=2s']", "disk: `ext4` does not support `disk-full`."),
         (&format!("faults = [{cut}, {slow}]"), "disk: `ext4` does not support fault 2 of the list."),
         (&format!("faults = [{}]", cut.replace("everything", "torn")), "fault 1 of the list."),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::{DiskKind, Family, FaultKind, MINIMUM_INTERVAL_MS, Window};
 use labrys_seed::{Rng, Seed};
-use labrys_workloads::{lease, lock, watch};
+use labrys_workloads::{lease, lock, register, watch};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
@@ -55,15 +55,7 @@ pub const DRAWN: &[&str] = &[
 pub const SEEDS_PER_BLOCK: u64 = 10;
 
 /// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions then fails, and the verdict is unknown.
-const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
-
-/// Fault kinds that are possible only if a family besides their own is supported. The first two drop only data packets. That needs a
-/// kernel module, which is probed together with those for network faults.
-const EXTRA_FAMILIES: [(&str, Family); 3] = [
-    ("partition-inbound-data", Family::Network),
-    ("membership-partitioned", Family::Network),
-    ("disk-error-power-cut", Family::PowerCut),
-];
+const COMPACTING: [&str; 2] = ["all", "application"];
 
 /// What the testbed's machine offers.
 #[derive(Clone, Copy, Debug)]
@@ -214,6 +206,7 @@ impl<'a> Swarm<'a> {
             key_count: Some(keys),
             ops_per_key: Some(match workload.as_deref() {
                 Some(lease::NAME) => tables::OPS_PER_LEASE,
+                Some(register::NAME) => self.pick("ops-per-key", tables::OPS_PER_REGISTER),
                 _ => self.pick("ops-per-key", tables::OPS_PER_KEY),
             }),
             unique_values: Some(self.pick("unique-values", tables::UNIQUE_VALUES)),
@@ -398,7 +391,10 @@ impl<'a> Swarm<'a> {
         {
             tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect()
         } else {
-            self.random_kinds(is_possible)
+            let mut kinds = self.random_kinds(nodes, is_possible);
+            kinds.extend(self.conditional_kinds().filter(|name| !excluded.contains(name)).map(str::to_owned));
+            kinds.extend(self.final_kinds(is_possible));
+            kinds
         };
         let mut further: Vec<(Family, String)> = Vec::new();
         if (has_leases || workload == Some(lock::NAME)) && !self.has_own_clock() {
@@ -420,6 +416,32 @@ impl<'a> Swarm<'a> {
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
     }
 
+    /// Picks the kinds that do not depend on the families which the description lists.
+    fn conditional_kinds(&self) -> impl Iterator<Item = &'static str> {
+        let is_simulated = self.testbed() == TestbedKind::Sim;
+        let steps_clocks = is_simulated && !self.description.relies_on_clocks && !self.has_own_clock();
+        let upgrades =
+            self.description.upgrade_to.is_some() && (is_simulated || self.testbed() == TestbedKind::Netns);
+        let steps =
+            if self.description.is_service() { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
+        let upgrade = (upgrades && self.pick("upgrade", tables::UPGRADES)).then_some("upgrade");
+        self.pick("clock-step", steps).filter(|_| steps_clocks).into_iter().chain(upgrade)
+    }
+
+    /// Picks how the run closes: with damage to the disks, as far as the system tolerates that, and then a restart.
+    fn final_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
+        if !self.description.has_data_directory() || !self.pick("closing", tables::CLOSES_WITH_RESTART) {
+            return Vec::new();
+        }
+        let one_of = |table: &[(u32, &str)]| {
+            let family = |name: &str| name.parse::<FaultKind>().ok()?.family();
+            let mut kinds = table.to_vec();
+            kinds.retain(|(_, name)| is_possible(name) && family(name).is_some_and(|it| self.has_family(it)));
+            (!kinds.is_empty()).then(|| self.pick(table[0].1, &kinds).to_owned())
+        };
+        [tables::FINAL_DAMAGE, tables::FINAL_RESTARTS].into_iter().filter_map(one_of).collect()
+    }
+
     fn add_message_kinds(&self, kinds: &mut Vec<String>) {
         let (is_favoured, is_service) =
             (self.pick("messages", tables::FAVOURS_MESSAGES), self.description.is_service());
@@ -436,7 +458,18 @@ impl<'a> Swarm<'a> {
     }
 
     /// Picks fault kinds from a random subset of the families.
-    fn random_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
+    fn random_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
+        let points =
+            tables::POINT_KINDS.iter().filter(|(family, name)| self.has_family(*family) && is_possible(name));
+        let points: Vec<String> = points.map(|(_, name)| (*name).to_owned()).collect();
+        if nodes == 1
+            && !points.is_empty()
+            && self.given.require_effect.is_none()
+            && self.pick("points", tables::ONLY_IO_POINTS)
+        {
+            // The node may turn out to write no file.
+            return [points, vec!["brief-pause".to_owned()]].concat();
+        }
         let mut offered = Vec::new();
         for &(family, percent, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
             let is_drawn = self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
@@ -497,7 +530,8 @@ impl<'a> Swarm<'a> {
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
             && (kind.family() != Some(Family::Clock) || is_clock_supported)
-            && EXTRA_FAMILIES.iter().all(|(what, family)| *what != kind.name() || self.has_family(*family))
+            // It drops only data packets. That needs a kernel module, which is probed together with those for network faults.
+            && (kind.name() != "membership-partitioned" || self.has_family(Family::Network))
             && (kind.family() != Some(Family::Disk) || self.has_disks())
             && (has_failpoints || kind.name() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()

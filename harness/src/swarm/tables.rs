@@ -27,6 +27,9 @@ pub const PROGRAMS_PER_CORE: usize = 12;
 /// Numbers of operations on a key before a new key replaces it.
 pub const OPS_PER_KEY: &[(u32, u64)] = &[(1, 50), (2, 200), (1, 500)];
 
+/// The same for a register, whose final read shows only the last write. With few operations, that is a good part of all writes.
+pub const OPS_PER_REGISTER: &[(u32, u64)] = &[(4, 10), (2, 50), (3, 200), (1, 500)];
+
 /// Operations per key for the `lease` workload: enough to observe a lease until it expires.
 pub const OPS_PER_LEASE: u64 = 2_000;
 
@@ -81,6 +84,33 @@ pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 /// Clock faults for every run of `lease` or `lock` under libfaketime. They expose a TTL that is measured by the wall clock.
 pub const CLOCK_KINDS_FOR_TTLS: [&str; 2] = ["clock-jump", "clock-jump-back"];
 
+/// How a simulated run steps wall clocks. Half do not, so that a system which fails at every step still shows its other bugs.
+pub const CLOCK_STEPS: &[(u32, Option<&str>)] =
+    &[(3, Some("clock-step")), (2, Some("clock-jump-far-back")), (5, None)];
+
+/// The same for a service. Its job queue rightly waits for the time of day at which a job is due, so its clocks are set right again.
+pub const SERVICE_CLOCK_STEPS: &[(u32, Option<&str>)] = &[(1, Some("clock-step")), (1, None)];
+
+/// Whether a run of a single node has only [`POINT_KINDS`]. Every fault stops such a system, so other runs reach one point at most.
+pub const ONLY_IO_POINTS: &[(u32, bool)] = &[(3, true), (7, false)];
+
+/// Crashes at I/O points, each with the family that a system must tolerate.
+pub const POINT_KINDS: [(Family, &str); 2] =
+    [(Family::Kill, "brief-disk-point-kill"), (Family::PowerCut, "brief-disk-point-power-cut")];
+
+/// Whether a run upgrades a system that names another version.
+pub const UPGRADES: &[(u32, bool)] = &[(3, true), (7, false)];
+
+/// Whether a run of a system that keeps files closes with one of [`FINAL_DAMAGE`], further writes, and one of [`FINAL_RESTARTS`].
+pub const CLOSES_WITH_RESTART: &[(u32, bool)] = &[(9, true), (1, false)];
+
+/// Writes that fail or are torn. They hit all nodes, because a node that was spared would repair the others.
+pub const FINAL_DAMAGE: &[(u32, &str)] =
+    &[(3, "final-disk-full:all"), (4, "final-disk-errors:all"), (3, "final-power-cut-syncing")];
+
+/// After these, only what the nodes have stored is left.
+pub const FINAL_RESTARTS: &[(u32, &str)] = &[(9, "final-power-cut-plain:all"), (1, "final-kill:all")];
+
 /// The faults of which a run aims one at each role.
 pub const KINDS_FOR_ROLES: &[(u32, Family)] = &[(2, Family::Kill), (1, Family::Pause)];
 
@@ -111,7 +141,7 @@ pub const FURTHER_KINDS: &[Kinds] = &[
     (Family::Kill, 60, &[(1, "disk-point-kill:all")]),
     (Family::Kill, 50, &[(1, "brief-kill:leader")]),
     (Family::PowerCut, 30, &[(1, "exposed-power-cut")]),
-    (Family::Disk, 60, &[(2, "exposed-disk-full"), (1, "exposed-disk-sync-fails")]),
+    (Family::Disk, 60, &[(2, "exposed-disk-full"), (1, "exposed-disk-errors")]),
     (Family::Restart, 60, &[(1, "restart-empty"), (1, "exposed-restart-empty")]),
 ];
 
@@ -121,7 +151,7 @@ pub const FURTHER_KINDS: &[Kinds] = &[
 /// so that most runs include them. Sequences never overlap in time, so they rarely mask each other. Application commands are rare because
 /// they delay the nemesis, and CPU limits because they find few bugs.
 ///
-/// A correct system tolerates all these kinds, except as stated by `unless` in its description. Clock jumps of hours are excluded,
+/// A correct system tolerates all these kinds, except as stated by `unless` in its description. Jumps of hours of a clock file are excluded,
 /// because a system may forget a client and execute its request again. Bit flips are excluded because they may destroy a snapshot that
 /// only the leader has, so that a lagging node can never catch up.
 pub const KINDS: &[Kinds] = &[
@@ -133,13 +163,8 @@ pub const KINDS: &[Kinds] = &[
             (2, "partition:one"),
             (2, "partition:minority"),
             (2, "partition-halves"),
-            (1, "partition-leader-minority"),
-            (1, "partition-bridge"),
-            (1, "partition-one-way"),
-            (1, "partition-inbound-data:leader"),
-            (1, "partition-outbound:leader"),
-            (1, "partition-swizzle"),
-            (1, "partition-flapping"),
+            (4, "partition"),
+            (2, "partition-one-way:leader"),
             (2, "partition-client-replies:leader"),
         ],
     ),
@@ -154,38 +179,18 @@ pub const KINDS: &[Kinds] = &[
             (2, "kill:majority"),
             (2, "kill:all"),
             (3, "kill-election"),
-            (1, "kill-loop"),
-            (1, "kill-rolling"),
+            (2, "brief-kill:one"),
         ],
     ),
     (Family::PowerCut, 75, &[(1, "power-cut-staggered")]),
     (Family::PowerCut, 60, &[(1, "power-cut-syncing")]),
     (Family::PowerCut, 90, &[(1, "power-cut-loop")]),
-    (
-        Family::PowerCut,
-        40,
-        &[(3, "power-cut:all"), (1, "power-cut:one"), (1, "power-cut-plain:all"), (1, "power-cut-torn:all")],
-    ),
-    (
-        Family::Network,
-        60,
-        &[
-            (3, "network"),
-            (2, "network-delay:leader"),
-            (4, "network-delay:all"),
-            (1, "network-reorder"),
-            (1, "network-duplicate"),
-        ],
-    ),
+    (Family::PowerCut, 40, &[(3, "power-cut:all"), (1, "power-cut:one"), (1, "power-cut-plain:all")]),
+    (Family::Network, 60, &[(3, "network"), (2, "network-delay:leader"), (4, "network-delay:all")]),
     (Family::Clock, 80, &[(1, "clock-partitioned")]),
-    (
-        Family::Clock,
-        50,
-        &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-strobe"), (1, "clock-jump-back")],
-    ),
+    (Family::Clock, 50, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-jump-back")]),
     // A system that tolerates power cuts tolerates them at any moment.
     (Family::PowerCut, 30, &[(1, "disk-point-power-cut:all")]),
-    (Family::Disk, 60, &[(1, "disk-error-power-cut")]),
     (Family::Disk, 50, &[(2, "disk"), (2, "disk-slow:all"), (1, "disk-slow:leader")]),
     (Family::Application, 30, &[(1, "application"), (1, "application-failpoint")]),
     (Family::Membership, 90, &[(1, "membership-partitioned")]),

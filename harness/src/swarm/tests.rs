@@ -305,11 +305,7 @@ fn only_supported_faults_are_chosen() {
     for seed in 0..200 {
         let options =
             randomize(TestOptions::default(), Seed(seed), &description, without(&[Family::Network]));
-        let drops_data = options
-            .nemesis
-            .iter()
-            .flatten()
-            .any(|kind| EXTRA_FAMILIES.contains(&(kind_name(kind), Family::Network)));
+        let drops_data = options.nemesis.iter().flatten().any(|kind| kind == "membership-partitioned");
         assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
         let options =
             randomize(TestOptions::default(), Seed(seed), &description, without(&[Family::PowerCut]));
@@ -395,5 +391,32 @@ fn a_long_partition_lasts_a_good_part_of_the_run() {
     for run in long {
         let faults = planned(run).expect("a plan").schedule.faults;
         assert!(faults.iter().any(|fault| fault.duration_ms >= 7_500), "{faults:?}");
+    }
+}
+
+#[test]
+fn half_of_the_simulated_runs_step_clocks_unless_the_system_relies_on_them() {
+    let plain = "port = 1\nclient = 'x'\nstart = ['x']\n";
+    for (more, testbed, expected) in
+        [("", "sim", 25), ("", "netns", 0), ("relies-on-clocks = true", "sim", 0)]
+    {
+        let runs = runs_of(&format!("{plain}{more}"), &format!("nodes = 2\ntestbed = '{testbed}'"));
+        assert_eq!(runs.iter().filter(|run| families(run).contains(&Family::Clock)).count(), expected);
+    }
+}
+
+#[test]
+fn nine_runs_in_ten_close_with_the_damage_that_a_system_tolerates_and_a_restart() {
+    let with_data = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\n";
+    for (faults, ending) in [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])] {
+        let closes = |run: &&TestConfig| {
+            let kinds = planned(run).expect("a plan").kinds;
+            Vec::from_iter(kinds.iter().skip_while(|kind| !kind.is_final()).filter_map(FaultKind::family))
+                == ending
+        };
+        assert_eq!(
+            runs_of(&format!("{with_data}faults = {faults}"), "nodes = 1").iter().filter(closes).count(),
+            45
+        );
     }
 }

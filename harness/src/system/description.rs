@@ -135,6 +135,9 @@ pub struct Description {
     /// Fault families that default runs may use, besides those that every system must tolerate.
     #[serde(default)]
     pub faults: Vec<Family>,
+    /// Whether the system's promises hold only with correct wall clocks. Otherwise default runs in the simulator step those clocks.
+    #[serde(default)]
+    pub relies_on_clocks: bool,
     /// Whether the cluster makes progress while one node can send but not receive. Default runs then include
     /// `--inbound-cut`.
     #[serde(default)]
@@ -161,7 +164,7 @@ fn register_only() -> Vec<String> {
     vec!["register".to_owned()]
 }
 
-/// How to install a version of the program. The variables are `{version}` and `{directory}`, an empty target directory. `install` can also
+/// How to install a version of the program. The variables are `{version}` and `{directory}`, the directory to create. `install` can also
 /// use `{system}`, the directory of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]

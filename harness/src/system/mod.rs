@@ -210,8 +210,7 @@ impl System {
         missing.retain(|name| !defined.contains(name));
         for kind in config.fault_kinds()? {
             let has_own = kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
-            let names_missing = missing.iter().any(|name| kind.name() == format!("application-{name}"));
-            if names_missing || !(has_own || self.has_commands_for(kind.family())) {
+            if !(has_own || self.has_commands_for(kind.family())) {
                 return invalid(
                     "--nemesis",
                     format!("`{}` has no `commands` for `{kind}` in its description", self.name),

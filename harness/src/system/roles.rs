@@ -196,7 +196,7 @@ impl Description {
             role: members[0].0.role.clone(),
             nodes: members.iter().map(|(_, node)| (*node).clone()).collect(),
         };
-        named.chunk_by(|a, b| a.0.group == b.0.group).map(group).collect()
+        named.chunk_by(|a, b| a.0.group == b.0.group && a.0.role == b.0.role).map(group).collect()
     }
 
     /// Returns one description for each role, or this one if there are no roles.

@@ -1,62 +1,88 @@
-//! Known bugs of a system, each with a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
+//! Known bugs of a system: how a run shows each, and mostly a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
 
 use std::fs;
 use std::path::Path;
 
 use labrys_harness::config::{ConfigError, TestOptions, invalid};
+use regex::Regex;
 use serde::Deserialize;
 
 /// The built-in system whose bugs are the scenarios of `docs/textbook.md`.
 pub const TEXTBOOK: &str = "textbook";
 
 /// A published bug, or a surprising behavior that a system permits.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Bug {
     /// The name of the system.
+    #[serde(skip)]
     pub system: String,
     /// The name of the bug, as given to `--bug`.
+    #[serde(skip)]
     pub name: String,
     /// The symptom that clients observe.
     pub summary: String,
     /// URL of the report, or its path in this repository.
     pub report: String,
+    /// The first version that has the fix.
+    pub fixed_in: Option<String>,
+    signature: Option<Signature>,
     /// How the control differs from the test. The control is a nearly identical test in which the bug must not appear.
+    #[serde(default)]
     pub control_is: String,
-    test: TestOptions,
+    /// The test that reproduces the bug.
+    test: Option<TestOptions>,
+    /// Overrides that turn the test into the control. A run of the control must have the verdict `valid`.
+    #[serde(default)]
     control: TestOptions,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct BugFile {
-    summary: String,
-    report: String,
-    control_is: String,
-    /// The test that reproduces the bug.
-    test: TestOptions,
-    /// Overrides that turn the test into the control. A run of the control must have the verdict `valid`.
-    control: TestOptions,
+/// Regular expressions by which a bug is recognized.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with `failure` and `with`")]
+struct Signature {
+    /// For the failure, as `CHECKER/ANOMALY: MESSAGE`.
+    failure: String,
+    /// Each must be found in the run's options, in its faults, or in a log of a node.
+    #[serde(default)]
+    with: Vec<String>,
 }
 
 impl Bug {
+    /// Returns whether a `failure` of a run with these `files` has the bug's signature.
+    pub fn looks_like(&self, failure: &str, files: &[String]) -> bool {
+        let Some(signature) = &self.signature else { return false };
+        let is_in = |pattern: &str, text: &str| Regex::new(pattern).is_ok_and(|it| it.is_match(text));
+        is_in(&signature.failure, failure)
+            && signature.with.iter().all(|pattern| files.iter().any(|file| is_in(pattern, file)))
+    }
+
     /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
     pub fn options(&self, is_control: bool) -> TestOptions {
         let system = TestOptions { system: Some(self.system.clone()), ..TestOptions::default() };
-        let test = self.test.clone().or(system);
+        let test = self.test.clone().unwrap_or_default().or(system);
         if is_control { self.control.clone().or(test) } else { test }
     }
 
     fn parse(system: &str, path: &Path, text: &str) -> Result<Bug, ConfigError> {
-        let parsed: BugFile = toml::from_str(text)
+        let parsed: Bug = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let BugFile { summary, report, control_is, test, control } = parsed;
-        Ok(Bug { system: system.to_owned(), name, summary, report, control_is, test, control })
+        for pattern in parsed.signature.iter().flat_map(|it| it.with.iter().chain([&it.failure])) {
+            Regex::new(pattern)
+                .map_err(|error| invalid("signature", format!("{}: {error}", path.display())))?;
+        }
+        Ok(Bug { system: system.to_owned(), name, ..parsed })
     }
 }
 
-/// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
+/// Returns those of a system's [`known`] bugs that have a test.
 pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
+    Ok(known(system)?.into_iter().filter(|bug| bug.test.is_some()).collect())
+}
+
+/// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
+pub fn known(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let unversioned = system.split('@').next().unwrap_or_default();
     let mut bugs =
         if super::names().contains(&unversioned) { embedded(unversioned) } else { on_disk(system) }?;
@@ -117,6 +143,7 @@ mod tests {
         for system in crate::names() {
             for bug in of(system).unwrap_or_else(|error| panic!("{error}")) {
                 count += 1;
+                assert!(bug.signature.is_some() || system == TEXTBOOK, "{}", bug.name);
                 let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
                 assert!(
                     bug.report.starts_with("https://") || repository.join(&bug.report).is_file(),

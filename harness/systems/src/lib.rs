@@ -390,8 +390,9 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let has_own_clock = system.description.clock_arguments.is_some();
     let is_local = options.testbed.is_none_or(|testbed| testbed == TestbedKind::Netns);
     let names = options.nemesis.iter().flatten();
-    let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock"))
-        || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
+    let has_clock_faults =
+        names.into_iter().any(|name| labrys_nemesis::FaultKind::name_in(name).starts_with("clock"))
+            || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockControl::Libfaketime);
     defaults.workload = if system.description.supports_register() {
         None

@@ -109,11 +109,11 @@ impl Injector for Links {
 /// The clocks of the node's machine. A jump moves only the wall clock, as setting the time does in Linux. A drift affects all of them.
 pub(super) struct Clock;
 
-/// Sets the rate that results from the node's other faults and `change`, and makes the jump of `change`. Returns the offset before.
-fn set_clock(node: &Node<'_>, change: Option<ClockChange>) -> Result<i64, StepError> {
+/// Sets the rate that results from the node's other faults and `change`, and makes a jump. Returns the offset before.
+fn set_clock(node: &Node<'_>, change: Option<ClockChange>, jump_ms: i64) -> Result<i64, StepError> {
     let machine = address_of(node.host)?;
     let before_ns = request(&Request::ClockOffset(machine))?;
-    let jump_ns = change.and_then(ClockChange::jump_ms).unwrap_or(0) * 1_000_000;
+    let jump_ns = jump_ms * 1_000_000;
     // A frozen clock gains a microsecond a second.
     let drift_ppm = (i64::try_from(rate_permille(node, change))? * 1_000).max(1) - 1_000_000;
     request(&Request::SetClock { machine, offset_ns: before_ns + jump_ns, drift_ppm })?;
@@ -123,7 +123,7 @@ fn set_clock(node: &Node<'_>, change: Option<ClockChange>) -> Result<i64, StepEr
 impl Injector for Clock {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::Clock { change, .. } = node.fault.resolved else { return Err("not a clock fault".into()) };
-        let from_us = set_clock(node, Some(change))? / 1_000;
+        let from_us = set_clock(node, Some(change), change.jump_ms().unwrap_or(0))? / 1_000;
         let within = if change.jump_ms().is_some() { Duration::ZERO } else { MEASUREMENT };
         wait_until_us(u64::MAX, within);
         let to_us = request(&Request::ClockOffset(address_of(node.host)?))? / 1_000;
@@ -137,7 +137,8 @@ impl Injector for Clock {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        set_clock(node, None).map(drop)
+        let Fault::Clock { change, .. } = node.fault.resolved else { return Ok(()) };
+        set_clock(node, None, change.correction_ms()).map(drop)
     }
 
     fn verify_undone(&self, _: &Node<'_>) -> StepResult {

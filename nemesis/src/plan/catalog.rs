@@ -35,64 +35,18 @@ pub(super) fn kinds_of(family: Family) -> &'static [KindSpec] {
 const PARTITION: &[KindSpec] = &[
     KindSpec::new("partition", "partitions of a random shape", any_partition),
     KindSpec::new("partition-halves", "two random halves", |_, chooser| cut(PartitionShape::Halves, chooser)),
-    KindSpec::new("partition-bridge", "two halves that share one node", |_, chooser| {
-        cut(PartitionShape::Bridge, chooser)
-    }),
-    KindSpec::new("partition-ring", "every node sees a different majority", |_, chooser| {
-        cut(PartitionShape::MajoritiesRing, chooser)
-    }),
-    KindSpec::new("partition-one-way", "one random side receives nothing from the other", |_, chooser| {
-        cut(PartitionShape::OneWay, chooser)
-    }),
     KindSpec::new(
-        "partition-minority-third",
-        "less than a third of the nodes are isolated from the rest",
-        |_, chooser| cut(PartitionShape::MinorityThird, chooser),
-    ),
-    KindSpec::new(
-        "partition-leader-minority",
-        "the leader and a minority are isolated from the majority",
-        |_, chooser| cut(PartitionShape::LeaderMinority, chooser),
-    ),
-    KindSpec::new(
-        "partition-inbound",
-        "nodes receive nothing from the others, but can send to them",
-        |rng, chooser| cut(PartitionShape::Inbound(chooser.any(rng)?), chooser),
-    ),
-    KindSpec::new(
-        "partition-inbound-data",
-        "nodes receive no data, but TCP acknowledgements pass",
-        |rng, chooser| cut(PartitionShape::InboundData(chooser.any(rng)?), chooser),
-    ),
-    KindSpec::new(
-        "partition-outbound",
-        "nodes receive from the others, but cannot send to them",
-        |rng, chooser| cut(PartitionShape::Outbound(chooser.any(rng)?), chooser),
-    ),
-    KindSpec::new(
-        "partition-client-requests",
-        "client requests to some nodes are lost (not over ssh)",
-        |rng, chooser| Some(Fault::partition(PartitionShape::ClientRequests(chooser.any(rng)?))),
+        "partition-one-way",
+        "nodes can only send to the others, or only receive",
+        |rng, chooser| {
+            let shape = if rng.random() { PartitionShape::Inbound } else { PartitionShape::Outbound };
+            cut(shape(chooser.any(rng)?), chooser)
+        },
     ),
     KindSpec::new(
         "partition-client-replies",
         "replies to clients are lost; the requests take effect (not over ssh)",
         |rng, chooser| Some(Fault::partition(PartitionShape::ClientReplies(chooser.any(rng)?))),
-    ),
-    KindSpec::new(
-        "partition-client-links",
-        "clients and some nodes receive nothing from each other (not over ssh)",
-        |rng, chooser| Some(Fault::partition(PartitionShape::ClientLinks(chooser.any(rng)?))),
-    ),
-    KindSpec::sequence(
-        "partition-swizzle",
-        "random nodes are isolated one by one, and reconnected in another order",
-        sequences::swizzle,
-    ),
-    KindSpec::sequence(
-        "partition-flapping",
-        "some nodes are repeatedly isolated and reconnected, for 50 to 400 ms each",
-        sequences::flapping,
     ),
 ];
 
@@ -139,16 +93,6 @@ const KILL: &[KindSpec] = &[
         Some(Fault::Kill { target: chooser.any(rng)? })
     }),
     KindSpec::sequence(
-        "kill-rolling",
-        "every node is killed and restarted in turn",
-        sequences::rolling_restart,
-    ),
-    KindSpec::sequence(
-        "kill-loop",
-        "one node or a minority is killed repeatedly, right after each restart",
-        sequences::crash_loop,
-    ),
-    KindSpec::sequence(
         "kill-election",
         "the leader is killed, and other nodes are killed and restarted during the election",
         sequences::kills_in_election,
@@ -160,11 +104,6 @@ const POWER_CUT: &[KindSpec] = &[
         "power-cut",
         "nodes lose power and a random part of their unsynced data",
         |rng, chooser| power_cut(PowerLoss::Reordered, rng, chooser),
-    ),
-    KindSpec::new(
-        "power-cut-torn",
-        "nodes lose power; a prefix of their unsynced data survives",
-        |rng, chooser| power_cut(PowerLoss::Torn, rng, chooser),
     ),
     KindSpec::new("power-cut-plain", "nodes lose power and all unsynced data", |rng, chooser| {
         power_cut(PowerLoss::Everything, rng, chooser)
@@ -202,25 +141,9 @@ const NETWORK: &[KindSpec] = &[
         let delay_ms = rng.random_range(range_ms);
         network(LinkFault { delay_ms, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-duplicate", "1 to 30 % of messages are duplicated", |rng, chooser| {
-        let duplicate_permille = rng.random_range(10..=300);
-        network(LinkFault { duplicate_permille, ..LinkFault::default() }, rng, chooser)
-    }),
-    KindSpec::new("network-reorder", "1 to 50 % of messages are reordered", |rng, chooser| {
-        let reorder_permille = rng.random_range(10..=500);
-        network(LinkFault { reorder_permille, ..LinkFault::default() }, rng, chooser)
-    }),
-    KindSpec::new("network-corrupt", "1 to 30 % of packets have a flipped bit", |rng, chooser| {
-        let corrupt_permille = rng.random_range(10..=300);
-        network(LinkFault { corrupt_permille, ..LinkFault::default() }, rng, chooser)
-    }),
     KindSpec::new("network-reset", "0.2 to 5 % of packets cause a connection reset", |rng, chooser| {
         let reset_permille = rng.random_range(2..=50);
         network(LinkFault { reset_permille, ..LinkFault::default() }, rng, chooser)
-    }),
-    KindSpec::new("network-bandwidth", "64 to 2,048 kbit/s to each node", |rng, chooser| {
-        let bandwidth_kbit = rng.random_range(64..=2_048);
-        network(LinkFault { bandwidth_kbit, ..LinkFault::default() }, rng, chooser)
     }),
 ];
 
@@ -254,6 +177,11 @@ fn network(fault: LinkFault, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Opti
 
 const CLOCK: &[KindSpec] = &[
     KindSpec::new("clock", "clock rates differ by less than 10 %", any_clock),
+    KindSpec::sequence(
+        "clock-step",
+        "wall clocks are seconds, minutes or hours behind for a while, often across a restart",
+        sequences::clock_step,
+    ),
     KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, chooser| {
         clock_jump(50..=5_000, rng, chooser)
     }),
@@ -263,6 +191,14 @@ const CLOCK: &[KindSpec] = &[
         |rng, chooser| {
             let target = chooser.any(rng)?;
             Some(Fault::Clock { target, change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)) })
+        },
+    ),
+    KindSpec::new(
+        "clock-jump-far-back",
+        "wall clocks are set back by minutes or hours, for good",
+        |rng, chooser| {
+            let by_ms = [60_000, HOUR_MS].choose(rng)? * rng.random_range(2..=9);
+            Some(Fault::Clock { target: chooser.any(rng)?, change: ClockChange::JumpBackMs(by_ms) })
         },
     ),
     KindSpec::new(
@@ -277,11 +213,6 @@ const CLOCK: &[KindSpec] = &[
             let change = ClockChange::DriftPercent(-rng.random_range(50..=90));
             Some(Fault::Clock { target: chooser.or(Target::Leader), change })
         },
-    ),
-    KindSpec::sequence(
-        "clock-strobe",
-        "clocks alternate between very fast and very slow, which breaks leases",
-        sequences::strobe,
     ),
     KindSpec::sequence(
         "clock-partitioned",
@@ -312,27 +243,11 @@ const DISK: &[KindSpec] = &[
     KindSpec::new("disk-full", "the disks of a minority are full", |_, chooser| {
         disk(chooser.or_minority(), DiskFault::Full)
     }),
-    KindSpec::new(
-        "disk-sync-fails",
-        "one sync fails on each node of a minority; later syncs succeed",
-        |_, chooser| disk(chooser.or_minority(), DiskFault::NextSyncFails),
-    ),
     KindSpec::new("disk-errors", "writes or syncs fail on a minority", |rng, chooser| {
-        disk(chooser.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
+        let faults =
+            [DiskFault::WritesFail, DiskFault::SyncsFail, DiskFault::SyncsFail, DiskFault::NextSyncFails];
+        disk(chooser.or_minority(), *faults.choose(rng)?)
     }),
-    KindSpec::sequence(
-        "disk-error-power-cut",
-        "a minority loses power soon after a full disk or a failed sync",
-        sequences::power_cut_after_error,
-    ),
-    KindSpec::new("disk-read-errors", "one read or all reads fail on a minority", |rng, chooser| {
-        disk(chooser.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?)
-    }),
-    KindSpec::new(
-        "disk-bit-flip",
-        "a bit of one node's disk is flipped; never on a majority in one run",
-        |_, chooser| disk(chooser.or(Target::One), DiskFault::FlipBit),
-    ),
     KindSpec::new(
         "disk-corruption",
         "bits are flipped, chunks stale or swapped on one node's disk; never on a majority in one run",
@@ -340,11 +255,6 @@ const DISK: &[KindSpec] = &[
             let faults = [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks];
             disk(chooser.or(Target::One), *faults.choose(rng)?)
         },
-    ),
-    KindSpec::new(
-        "disk-truncate",
-        "a file of one node is truncated: even a correct store may fail; never on a majority in one run",
-        |_, chooser| disk(chooser.or(Target::One), DiskFault::Truncate),
     ),
     KindSpec::new(
         "disk-point-kill",
@@ -360,16 +270,6 @@ const DISK: &[KindSpec] = &[
         "disk-point-error",
         "each distinct write, sync or rename in turn fails on a minority",
         |rng, chooser| io_point(PointAction::Error, rng, chooser),
-    ),
-    KindSpec::new(
-        "disk-point-delay",
-        "each distinct write, sync or rename in turn is delayed",
-        |rng, chooser| io_point(PointAction::Delay, rng, chooser),
-    ),
-    KindSpec::new(
-        "disk-point-corruption",
-        "a bit is flipped in each kind of file in turn, and the node restarts",
-        |rng, chooser| io_point(PointAction::Corrupt, rng, chooser),
     ),
 ];
 
@@ -388,11 +288,7 @@ fn disk(target: Target, fault: DiskFault) -> Option<Fault> {
 
 /// Plans a fault whose point is chosen when it starts.
 fn io_point(action: PointAction, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
-    let target = match action {
-        PointAction::Error => chooser.or_minority(),
-        PointAction::Corrupt => chooser.or(Target::One),
-        _ => chooser.any(rng)?,
-    };
+    let target = if action == PointAction::Error { chooser.or_minority() } else { chooser.any(rng)? };
     Some(Fault::IoPoint { target, action, point: None, restart_after_ms: None })
 }
 
@@ -419,17 +315,6 @@ const APPLICATION: &[KindSpec] = &[
         let name = NodeCommandName::STANDARD.choose(rng)?.clone();
         application(name, rng, chooser)
     }),
-    KindSpec::new("application-snapshot", "nodes take a snapshot", |rng, chooser| {
-        application(NodeCommandName::Snapshot, rng, chooser)
-    }),
-    KindSpec::new("application-compact", "nodes compact their old revisions", |rng, chooser| {
-        application(NodeCommandName::Compact, rng, chooser)
-    }),
-    KindSpec::new(
-        "application-defrag",
-        "nodes run the system's `defrag` command to release unused space",
-        |rng, chooser| application(NodeCommandName::Defrag, rng, chooser),
-    ),
     KindSpec::new(
         "application-command",
         "your own commands: the table `commands` of a campaign file",
@@ -461,14 +346,6 @@ const MEMBERSHIP: &[KindSpec] = &[
         "members are removed and re-added with new IDs (not over ssh)",
         |rng, chooser| membership(MembershipChange::Remove, rng, chooser),
     ),
-    KindSpec::new("membership-demote", "voters are demoted to learners (not over ssh)", |rng, chooser| {
-        membership(MembershipChange::Demote, rng, chooser)
-    }),
-    KindSpec::new(
-        "membership-replace",
-        "members are replaced in one joint change (not over ssh)",
-        |rng, chooser| membership(MembershipChange::Replace, rng, chooser),
-    ),
     KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, chooser| {
         membership(MembershipChange::Transfer, rng, chooser)
     }),
@@ -497,11 +374,6 @@ const RESOURCE: &[KindSpec] = &[
     KindSpec::new("resource", "processes have no file descriptors left (real nodes only)", |_, chooser| {
         resource(chooser.or_minority(), ResourceFault::Descriptors)
     }),
-    KindSpec::new(
-        "resource-descriptors",
-        "processes cannot open files or accept connections (real nodes only)",
-        |_, chooser| resource(chooser.or_minority(), ResourceFault::Descriptors),
-    ),
     KindSpec::new(
         "resource-processor",
         "processes get 2 to 20 % of a CPU (real nodes only)",
@@ -540,10 +412,5 @@ const RESTART: &[KindSpec] = &[
         "upgrade",
         "every node in turn restarts in its other version: a rolling upgrade, and the next time a downgrade",
         sequences::rolling_upgrade,
-    ),
-    KindSpec::new(
-        "upgrade-mixed",
-        "some nodes restart in their other version, so that versions mix",
-        |_, chooser| Some(Fault::Restart { target: chooser.or_minority(), data: RestartData::OtherVersion }),
     ),
 ];

@@ -14,7 +14,9 @@ use super::generate::{Generate, KindSpec, TargetChooser};
 use super::sequences::{self, SequenceStep, Window};
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::lines::serde_as_string;
-use crate::types::{Family, Target};
+use crate::types::{Family, Fault, Target};
+
+const TYPICAL_WINDOW: Window = Window { node_count: 5, duration_ms: 1_000 };
 
 static NONE: KindSpec = KindSpec::new("none", "no faults", |_, _| None);
 
@@ -31,6 +33,8 @@ enum Style {
     Brief,
     /// Each fault hits a minority, which is then [made to matter](sequences::exposed).
     Exposed,
+    /// The kind has one window, [at the end of the run](super::closing).
+    Final,
 }
 
 impl Style {
@@ -39,13 +43,17 @@ impl Style {
             Style::Plain => "",
             Style::Brief => "brief-",
             Style::Exposed => "exposed-",
+            Style::Final => "final-",
         }
     }
 
     /// Splits the name of a kind into its style and the rest.
     fn of(name: &str) -> (Style, &str) {
         let split = |style: Style| Some((style, name.strip_prefix(style.prefix())?));
-        split(Style::Brief).or_else(|| split(Style::Exposed)).unwrap_or((Style::Plain, name))
+        [Style::Brief, Style::Exposed, Style::Final]
+            .into_iter()
+            .find_map(split)
+            .unwrap_or((Style::Plain, name))
     }
 }
 
@@ -113,14 +121,24 @@ impl FaultKind {
         matches!(self.spec.generate, Generate::Sequence(_)) || self.style == Style::Exposed
     }
 
+    /// Returns whether it comes only at the end of a run.
+    pub fn is_final(&self) -> bool {
+        self.style == Style::Final
+    }
+
+    /// Returns whether a typical window has such a fault.
+    fn has(&self, is_such: impl Fn(&Fault) -> bool) -> bool {
+        self.generate(&mut Seed(0).rng(), TYPICAL_WINDOW).iter().any(|part| is_such(&part.fault))
+    }
+
     /// Returns whether its faults fire only when a node reaches an I/O point.
     pub fn waits_for_io_point(&self) -> bool {
-        self.name().starts_with("disk-point-")
+        self.has(|fault| matches!(fault, Fault::IoPoint { .. }))
     }
 
     /// Returns whether it sets clocks back, which the other ways to change a clock cannot do.
     pub fn needs_libfaketime(&self) -> bool {
-        self.name() == "clock-jump-back"
+        self.has(|fault| fault.clock_step_ms().is_some_and(i64::is_negative))
     }
 
     /// Returns whether its faults [work under the supervisor](Family::can_be_simulated).
@@ -130,7 +148,7 @@ impl FaultKind {
 
     /// Returns whether it cuts client links, which requires the clients to have their own network namespace.
     pub fn cuts_client_links(&self) -> bool {
-        self.name().starts_with("partition-client-")
+        self.has(|fault| matches!(fault, Fault::Partition(cut) if cut.shape.cuts_client_links()))
     }
 
     /// Returns whether agents, each acting only on its own node, can apply it.
@@ -140,13 +158,12 @@ impl FaultKind {
 
     /// Returns `false` for the kinds that need more drift than a machine's clock supports, or set it back.
     pub fn is_supported_by_machine_clocks(&self) -> bool {
-        !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.name())
-            && !self.needs_libfaketime()
+        !["clock-skew", "clock-partitioned"].contains(&self.name()) && !self.needs_libfaketime()
     }
 
     /// Returns whether it is a sequence about one leader and its majority, rather than one that visits every node.
     pub(crate) fn stays_in_group(&self) -> bool {
-        self.is_sequence() && !["kill-rolling", "upgrade"].contains(&self.name())
+        self.is_sequence() && self.name() != "upgrade"
     }
 
     /// Generates the faults of one window. The result is empty for the kind `none`, or if the cluster is too small.
@@ -171,7 +188,7 @@ impl FaultKind {
 
     /// Returns whether its faults use the user's target rather than choosing their own.
     fn takes_target(&self) -> bool {
-        let parts = self.generate(&mut Seed(0).rng(), Window { node_count: 5, duration_ms: 1_000 });
+        let parts = self.generate(&mut Seed(0).rng(), TYPICAL_WINDOW);
         !self.is_sequence() && matches!(&parts[..], [part] if part.fault.target() == self.target.as_ref())
     }
 }
@@ -197,6 +214,7 @@ impl FromStr for FaultKind {
         let kind = FaultKind { spec, target, style };
         let is_applicable = match style {
             Style::Plain => true,
+            Style::Final => kind.family().is_some(),
             Style::Brief => kind.family().is_some() && !kind.is_sequence(),
             Style::Exposed => {
                 FaultKind { spec, target: Some(Target::One), style: Style::Plain }.takes_target()
@@ -234,7 +252,6 @@ mod tests {
 
     use super::*;
     use crate::fake::kinds;
-    use crate::types::Fault;
 
     fn window(node_count: usize) -> Window {
         Window { node_count, duration_ms: 5_000 }
@@ -260,8 +277,7 @@ mod tests {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
                 "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
-                // The exception: support for disk faults does not imply power cuts, so default fault lists must request both families.
-                "disk-error-power-cut" => vec![Family::PowerCut],
+                "clock-step" => vec![Family::Kill],
                 _ => Vec::new(),
             };
             let families: BTreeSet<Family> =
@@ -299,8 +315,8 @@ mod tests {
             "brief-kill",
             "exposed-disk-full",
             "exposed-power-cut",
-            "brief-kill-loop",
-            "exposed-kill-loop",
+            "brief-kill-election",
+            "exposed-kill-election",
             "brief-none",
         ];
         assert_eq!(names.map(|name| accepted.contains(name)), [true, true, true, false, false, false]);
@@ -350,8 +366,8 @@ mod tests {
             ("partition:minority", "partition-minority", "minority"),
             ("partition:majority", "partition-majority", "majority"),
             (
-                "partition-inbound:leader + one of followers",
-                "partition-inbound-leader + one of followers",
+                "partition-one-way:leader + one of followers",
+                "partition-one-way-leader + one of followers",
                 "leader + one of followers",
             ),
             ("disk-full:n2", "disk-full-n2", "n2"),
@@ -370,8 +386,8 @@ mod tests {
             }
         }
         for (kind, problem) in [
-            ("partition-ring:leader", "takes no target"),
-            ("kill-rolling:leader", "takes no target"),
+            ("partition-halves:leader", "takes no target"),
+            ("kill-election:leader", "takes no target"),
             ("none:leader", "takes no target"),
             ("kill:leader +", "`leader +` is not a target"),
         ] {

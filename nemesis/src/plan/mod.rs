@@ -1,6 +1,7 @@
 //! The second layer: decides from a seed which faults happen and when. Targets stay symbolic, and everything here is pure.
 
 mod catalog;
+mod closing;
 mod config;
 mod generate;
 mod kinds;

@@ -294,10 +294,7 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
         },
         Fault::Network { fault, .. } if !is_severe(fault, config.failover_ms) => 0,
         Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } if *ms < config.failover_ms => 0,
-        Fault::Clock {
-            change: ClockChange::DriftPercent(_) | ClockChange::JumpMs(_) | ClockChange::JumpBackMs(_),
-            ..
-        } => 0,
+        Fault::Clock { change, .. } if *change != ClockChange::Freeze => 0,
         Fault::Application { .. } if !fault.is_failpoint() => 0,
         // Only the run learns whether it fires, and on which node.
         Fault::Message { .. } => 0,
@@ -458,7 +455,7 @@ mod tests {
 
     #[test]
     fn a_sequence_that_fills_much_of_a_run_leaves_room_for_other_faults() {
-        let config = PlanConfig { failover_ms: 6_000, ..config("partition-flapping,kill:one", 5) };
+        let config = PlanConfig { failover_ms: 6_000, ..config("power-cut-loop,kill:one", 5) };
         let with_both = (0..20).filter(|seed| {
             let faults = plan(Seed(*seed), &config).schedule.faults;
             let is_kill = |fault: &&Scheduled| matches!(fault.fault, Fault::Kill { .. });

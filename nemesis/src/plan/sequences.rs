@@ -15,7 +15,7 @@ use rand::seq::SliceRandom;
 
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::types::{
-    ClockChange, DiskFault, Fault, MembershipChange, PartitionShape, PowerLoss, RestartData, Target,
+    ClockChange, DiskFault, Fault, HOUR_MS, MembershipChange, PartitionShape, PowerLoss, RestartData, Target,
     largest_minority,
 };
 
@@ -42,74 +42,21 @@ pub struct SequenceStep {
     pub fault: Fault,
 }
 
-/// Isolates random nodes one by one in the first half of the window, and reconnects them in another order in the second half
-/// ("swizzle-clogging": Zhou et al., *FoundationDB*, SIGMOD 2021, section 4).
-pub(crate) fn swizzle(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    if window.node_count < 2 {
-        return Vec::new();
-    }
-    let nodes = random_nodes(rng, 2..=window.node_count, window.node_count);
-    let mut returns: Vec<usize> = (0..nodes.len()).collect();
-    returns.shuffle(rng);
-    if returns.is_sorted() {
-        returns.rotate_left(1);
-    }
-    let half_ms = window.duration_ms / 2;
-    let step = |position: usize| half_ms * position as u64 / nodes.len() as u64;
-    let parts = nodes.iter().zip(&returns).enumerate().map(|(position, (node, return_position))| {
-        let offset_ms = step(position);
-        let ends_ms = window.duration_ms - half_ms + step(return_position + 1);
-        let shape = PartitionShape::Apart(Target::Numbers(vec![*node]));
-        SequenceStep { offset_ms, duration_ms: ends_ms - offset_ms, fault: Fault::partition(shape) }
-    });
-    parts.collect()
-}
-
-/// Repeatedly cuts off the same nodes, at most half of the cluster, and reconnects them. They are cut off for half of the time.
-pub(crate) fn flapping(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    if window.node_count < 2 {
-        return Vec::new();
-    }
-    let nodes = random_nodes(rng, 1..=window.node_count / 2, window.node_count);
-    let half_ms = rng.random_range(50..=400);
-    let fault = Fault::partition(PartitionShape::Apart(Target::Numbers(nodes)));
-    periods(window, 2 * half_ms)
-        .map(|(offset_ms, period_ms)| part(offset_ms, period_ms.div_ceil(2), fault.clone()))
-        .collect()
-}
-
-/// Kills and restarts every node in random order. Each is down for half of its turn, and has the other half to catch up.
-pub(crate) fn rolling_restart(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
+/// Restarts every node in its other version, in random order. Each is down for half of its turn, and has the other half to catch up.
+pub(crate) fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let count = window.node_count as u64;
     let nodes = random_nodes(rng, window.node_count..=window.node_count, window.node_count);
     let turns = nodes.into_iter().zip(0..).map(|(node, turn): (usize, u64)| {
         let (from_ms, until_ms) =
             (window.duration_ms * turn / count, window.duration_ms * (turn + 1) / count);
         let target = Target::Numbers(vec![node]);
-        part(from_ms, ((until_ms - from_ms) / 2).max(1), Fault::Kill { target })
+        part(
+            from_ms,
+            ((until_ms - from_ms) / 2).max(1),
+            Fault::Restart { target, data: RestartData::OtherVersion },
+        )
     });
     turns.filter(|part| part.offset_ms + part.duration_ms <= window.duration_ms).collect()
-}
-
-/// Restarts every node in its other version, one at a time.
-pub(crate) fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    let upgrade = |step: SequenceStep| {
-        let target = step.fault.target()?.clone();
-        Some(SequenceStep { fault: Fault::Restart { target, data: RestartData::OtherVersion }, ..step })
-    };
-    rolling_restart(rng, window).into_iter().filter_map(upgrade).collect()
-}
-
-/// Repeatedly kills the same nodes, at most a minority. The time between kills is chosen at random: the shortest is about as long as a
-/// node's start-up, and the longest allows for an election.
-pub(crate) fn crash_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    let nodes = random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count);
-    let period_ms = rng.random_range(150..=900);
-    let fault = Fault::Kill { target: Target::Numbers(nodes) };
-    // Restart quickly, as a process supervisor would.
-    periods(window, period_ms)
-        .map(|(offset_ms, period_ms)| part(offset_ms, (period_ms / 10).max(1), fault.clone()))
-        .collect()
 }
 
 /// Kills the leader to force an election, and briefly kills other nodes meanwhile, to test that votes are durable. The time of
@@ -186,20 +133,6 @@ pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep>
         offset_ms += down_ms + rng.random_range(4 * sync_ms..=9 * sync_ms);
     }
     parts
-}
-
-/// Injects a brief disk error on a minority, lets the nodes write more, and cuts their power. A node that ignored the error
-/// continues from memory, so the damage shows only if it restarts before a snapshot replaces the damaged data (Rebello et al., *Can
-/// Applications Recover from fsync Failures?*, ATC 2020).
-pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    let target =
-        Target::Numbers(random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count));
-    let fault = if rng.random() { DiskFault::Full } else { DiskFault::NextSyncFails };
-    let step_ms = window.duration_ms.div_ceil(16);
-    vec![
-        part(0, step_ms, Fault::Disk { target: target.clone(), fault }),
-        part(window.duration_ms / 8, step_ms, Fault::PowerCut { target, loss: PowerLoss::Everything }),
-    ]
 }
 
 /// Lets `damage` hit a minority, and then makes those nodes matter, because a correct majority hides what is wrong with them. They restart
@@ -300,33 +233,18 @@ pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<Sequenc
     vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
 }
 
-/// Makes the same clocks alternately gain and lose equal amounts. Our clock faults never set a clock back, so this is the closest we can
-/// get to Jepsen's clock strobe, which jumps back and forth.
-pub(crate) fn strobe(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    let nodes = random_nodes(rng, 1..=window.node_count, window.node_count);
-    let percent = rng.random_range(50..=95);
-    let half_ms = rng.random_range(50..=400);
-    let change = |percent| Fault::Clock {
-        target: Target::Numbers(nodes.clone()),
-        change: ClockChange::DriftPercent(percent),
-    };
-    let turns = periods(window, 2 * half_ms).flat_map(|(offset_ms, period_ms)| {
-        let gains_ms = period_ms / 2;
-        [
-            part(offset_ms, gains_ms, change(percent)),
-            part(offset_ms + gains_ms, period_ms - gains_ms, change(-percent)),
-        ]
-    });
-    turns.filter(|part| part.duration_ms > 0).collect()
-}
-
-/// Divides a window into whole periods, as `(offset, length)`. A period lasts `period_ms`, or longer if the sequence would otherwise exceed
-/// `MAX_STEPS` faults. It is never longer than the window.
-fn periods(window: Window, period_ms: u64) -> impl Iterator<Item = (u64, u64)> {
-    // Up to two faults per period.
-    let shortest_ms = window.duration_ms.div_ceil(MAX_STEPS / 2);
-    let period_ms = period_ms.max(shortest_ms).clamp(1, window.duration_ms.max(1));
-    (0..window.duration_ms / period_ms).map(move |number| (number * period_ms, period_ms))
+/// Sets wall clocks back, and ahead again at the end of the window. A small step repeats times that the run has already seen, and a large
+/// one outlasts any tolerance. The nodes often restart meanwhile, and so forget the latest time that they had seen.
+pub(crate) fn clock_step(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
+    let target = if rng.random() { Target::All } else { Target::Leader };
+    let unit_ms = [1_000, 60_000, HOUR_MS][rng.random_range(0..3)];
+    let change = ClockChange::BehindMs(unit_ms * rng.random_range(2..=9));
+    let mut parts = vec![part(0, window.duration_ms, Fault::Clock { target: target.clone(), change })];
+    if rng.random_ratio(2, 3) {
+        let offset_ms = rng.random_range(0..=window.duration_ms / 4);
+        parts.push(part(offset_ms, window.duration_ms.div_ceil(50), Fault::Kill { target }));
+    }
+    parts
 }
 
 fn part(offset_ms: u64, duration_ms: u64, fault: Fault) -> SequenceStep {
@@ -356,7 +274,6 @@ mod tests {
     use super::*;
     use crate::plan::generate::Generate;
     use crate::plan::kinds::specs;
-    use crate::types::PlannedCut;
 
     fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<SequenceStep>)> {
         specs().filter_map(|spec| match spec.generate {
@@ -378,39 +295,6 @@ mod tests {
                     prop_assert!(part.duration_ms > 0, "{name}: {part:?}");
                     prop_assert!(part.offset_ms + part.duration_ms <= duration_ms, "{name}: {part:?}");
                 }
-            }
-        }
-
-        #[test]
-        fn a_swizzle_cuts_each_node_once_and_heals_in_another_order(
-            seed in any::<u64>(), node_count in 2..10_usize
-        ) {
-            let parts = swizzle(&mut Seed(seed).rng(), Window { node_count, duration_ms: 10_000 });
-            let node = |part: &SequenceStep| match &part.fault {
-                Fault::Partition(PlannedCut { shape: PartitionShape::Apart(Target::Numbers(numbers)), .. }) => numbers.clone(),
-                other => panic!("{other:?}"),
-            };
-            let cut: Vec<_> = parts.iter().map(node).collect();
-            let mut healed: Vec<_> = parts.iter().map(|part| (part.offset_ms + part.duration_ms, node(part))).collect();
-            healed.sort();
-            let healed: Vec<_> = healed.into_iter().map(|(_, node)| node).collect();
-            prop_assert!(cut != healed, "{cut:?}");
-            let mut sorted = cut;
-            sorted.sort();
-            sorted.dedup();
-            prop_assert_eq!(sorted.len(), parts.len());
-            // All of them are isolated in the middle of the window.
-            prop_assert!(parts.iter().all(|part| part.offset_ms < 5_000 && part.offset_ms + part.duration_ms > 5_000));
-        }
-
-        #[test]
-        fn a_flapping_partition_always_cuts_the_same_nodes(seed in any::<u64>(), node_count in 2..10_usize) {
-            let parts = flapping(&mut Seed(seed).rng(), Window { node_count, duration_ms: 5_000 });
-            prop_assert!(parts.len() >= 6, "{parts:?}");
-            for pair in parts.windows(2) {
-                prop_assert_eq!(&pair[0].fault, &pair[1].fault);
-                let healthy_ms = pair[1].offset_ms - pair[0].offset_ms - pair[0].duration_ms;
-                prop_assert!((50..=400).contains(&healthy_ms), "{pair:?}");
             }
         }
 
@@ -450,17 +334,6 @@ mod tests {
         }
 
         #[test]
-        fn a_minority_can_write_between_the_error_of_its_disks_and_the_power_cut(
-            seed in any::<u64>(), node_count in 3..10_usize, duration_ms in 500..20_000_u64
-        ) {
-            let parts = power_cut_after_error(&mut Seed(seed).rng(), Window { node_count, duration_ms });
-            let [error, cut] = &parts[..] else { panic!("{parts:?}") };
-            let Fault::PowerCut { target: Target::Numbers(nodes), .. } = &cut.fault else { panic!("{parts:?}") };
-            prop_assert!(2 * nodes.len() < node_count && error.fault.target() == cut.fault.target(), "{parts:?}");
-            prop_assert!(cut.offset_ms >= error.duration_ms + duration_ms / 20, "{parts:?}");
-        }
-
-        #[test]
         fn removed_nodes_and_restarted_ones_are_the_smallest_majority_and_never_reach_the_others(node_count in 5..10_usize) {
             let nodes: Vec<usize> = (1..=node_count).collect();
             let parts = restart_among_removed(&nodes, Window { node_count, duration_ms: 6_000 });
@@ -486,19 +359,6 @@ mod tests {
             if let Some(Target::Numbers(apart)) = cut.fault.target() {
                 prop_assert!(apart == changed || apart.contains(&1), "either the removed nodes or the leader are cut off: {parts:?}");
             }
-        }
-
-        #[test]
-        fn a_strobe_leaves_no_clock_offset(seed in any::<u64>(), node_count in 1..10_usize) {
-            let parts = strobe(&mut Seed(seed).rng(), Window { node_count, duration_ms: 5_000 });
-            prop_assert!(parts.len() >= 6, "{parts:?}");
-            let gained: i64 = parts.iter().map(|part| match part.fault {
-                Fault::Clock { change: ClockChange::DriftPercent(percent), .. } =>
-                    i64::from(percent) * part.duration_ms as i64,
-                _ => panic!("{part:?}"),
-            }).sum();
-            prop_assert_eq!(gained, 0);
-            prop_assert!(parts.windows(2).all(|pair| pair[0].fault != pair[1].fault));
         }
     }
 

@@ -16,8 +16,10 @@ pub enum ClockChange {
     DriftPercent(i32),
     /// The clock jumps ahead once, as after a suspend.
     JumpMs(u64),
-    /// The wall clock is set back once, as by a time service. Only libfaketime can do that.
+    /// The wall clock is set back once, as by a time service. On real nodes, only libfaketime can do that.
     JumpBackMs(u64),
+    /// The wall clock is set back, and ahead again when the fault ends.
+    BehindMs(u64),
     /// The clock stops.
     Freeze,
 }
@@ -37,15 +39,23 @@ impl ClockChange {
             ClockChange::DriftPercent(percent) => not_in("drift-percent", percent, DRIFT_PERCENT),
             ClockChange::JumpMs(ms) => not_in("jump-ms", ms, 1..=MAX_JUMP_MS),
             ClockChange::JumpBackMs(ms) => not_in("jump-back-ms", ms, 1..=MAX_JUMP_MS),
+            ClockChange::BehindMs(ms) => not_in("behind-ms", ms, 1..=MAX_JUMP_MS),
             ClockChange::Freeze => None,
         }
+    }
+
+    /// Returns by how much the clock jumps ahead when the fault ends.
+    pub(crate) fn correction_ms(self) -> i64 {
+        if let ClockChange::BehindMs(ms) = self { ms.cast_signed() } else { 0 }
     }
 
     /// Returns by how much the clock jumps; negative if it is set back.
     pub(crate) fn jump_ms(self) -> Option<i64> {
         match self {
             ClockChange::JumpMs(ms) => Some(0_i64.saturating_add_unsigned(ms)),
-            ClockChange::JumpBackMs(ms) => Some(0_i64.saturating_sub_unsigned(ms)),
+            ClockChange::JumpBackMs(ms) | ClockChange::BehindMs(ms) => {
+                Some(0_i64.saturating_sub_unsigned(ms))
+            }
             ClockChange::DriftPercent(_) | ClockChange::Freeze => None,
         }
     }
@@ -56,8 +66,17 @@ impl ClockChange {
             // A clock cannot run backwards.
             ClockChange::DriftPercent(percent) => (i64::from(percent) * 10).max(-1000),
             ClockChange::Freeze => -1000,
-            ClockChange::JumpMs(_) | ClockChange::JumpBackMs(_) => 0,
+            ClockChange::JumpMs(_) | ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_) => 0,
         }
+    }
+}
+
+/// Formats a duration in the largest unit that divides it.
+fn in_units(ms: u64) -> String {
+    match (ms % HOUR_MS, ms % 60_000) {
+        (0, _) => format!("{} h", ms / HOUR_MS),
+        (_, 0) => format!("{} min", ms / 60_000),
+        _ => format!("{ms} ms"),
     }
 }
 
@@ -66,7 +85,8 @@ impl fmt::Display for ClockChange {
         match self {
             ClockChange::DriftPercent(percent) => write!(formatter, "{percent:+} %"),
             ClockChange::JumpMs(ms) => write!(formatter, "{ms} ms ahead"),
-            ClockChange::JumpBackMs(ms) => write!(formatter, "{ms} ms back"),
+            ClockChange::JumpBackMs(ms) => write!(formatter, "{} back", in_units(*ms)),
+            ClockChange::BehindMs(ms) => write!(formatter, "{} behind", in_units(*ms)),
             ClockChange::Freeze => formatter.write_str("frozen"),
         }
     }

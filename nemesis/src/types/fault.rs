@@ -223,6 +223,11 @@ impl<On: Stage> Fault<On> {
         }
     }
 
+    /// Returns by how much the fault makes clocks jump, if it does; negative if it sets them back.
+    pub fn clock_step_ms(&self) -> Option<i64> {
+        if let Fault::Clock { change, .. } = self { change.jump_ms() } else { None }
+    }
+
     /// Returns whether it sets a failpoint.
     pub fn is_failpoint(&self) -> bool {
         matches!(self, Fault::Application { command, .. } if command.is_failpoint())

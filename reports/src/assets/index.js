@@ -31,7 +31,7 @@
     element("option", { value: "" }, "all verdicts"),
     ...options,
   );
-  const ungroup = element("button", { type: "button", onclick: () => change({ group: "" }) }, "One group of failures ✕");
+  const ungroup = element("button", { type: "button", onclick: () => change({ group: "" }) }, "One problem ✕");
   const summary = element("span", { id: "matches", class: "soft", "aria-live": "polite" });
   const headings = COLUMNS.map((name) =>
     element("th", { scope: "col" }, element("button", { type: "button", onclick: () => sortBy(name) }, name)),
@@ -68,7 +68,7 @@
     /** @type {(run: Run) => boolean} */
     const passes = (run) =>
       (!state.verdict || run.verdict === state.verdict) &&
-      (!state.group || String(run.group) === state.group) &&
+      (!state.group || run.groups.includes(Number(state.group))) &&
       words.every((word) => run.text.includes(word));
     const column = COLUMNS.find((name) => name === state.sort) ?? "verdict";
     const sign = state.order ? -1 : 1;

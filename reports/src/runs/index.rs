@@ -1,24 +1,23 @@
-//! Renders the index of many runs: their failures by signature, and a table that `assets/index.js` sorts and filters.
+//! Renders the index of many runs: their distinct problems, and a table that `assets/index.js` sorts and filters.
 
 use labrys_checker::verdict::Validity;
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
 
-use super::groups::by_frequency;
 use super::{Group, RunSummary, groups};
 use crate::columns::script_safe;
 use crate::describe::{count, display_name, plural, shortened};
 use crate::page::sections::head;
 use crate::page::{document, encoded_path, validity_class};
-use crate::summary;
+use crate::{Problem, summary};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
 /// Maximum length of a reason or a command, in characters.
 const TEXT_LIMIT: usize = 400;
 /// Maximum number of groups that are listed.
 const GROUPS_LIMIT: usize = 200;
-/// Maximum number of anomalies or signatures that a group lists besides its main one.
-const NAMES_LIMIT: usize = 6;
+/// Maximum number of groups on the terminal.
+const GROUPS_ON_A_SCREEN: usize = 8;
 
 /// The pages that the index can link to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,11 +32,11 @@ pub enum Links {
 #[must_use]
 pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     let groups = groups(runs);
-    let mut group_of = vec![None; runs.len()];
+    let mut group_of = vec![Vec::new(); runs.len()];
     for (number, group) in groups.iter().enumerate() {
-        group.members.iter().for_each(|position| group_of[*position] = Some(number));
+        group.members.iter().for_each(|position| group_of[*position].push(number));
     }
-    let rows: Vec<Value> = runs.iter().zip(group_of).map(|(run, group)| row(run, group, links)).collect();
+    let rows: Vec<Value> = runs.iter().zip(&group_of).map(|(run, group)| row(run, group, links)).collect();
     let data = json!({ "served": links == Links::Server, "runs": rows });
     let validity =
         runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
@@ -52,7 +51,7 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
                 }
             }
             main {
-                @if !groups.is_empty() { (failures(runs, &groups, links)) }
+                @if !groups.is_empty() { (failures(&groups, links)) }
                 section #runs { h2 { "Runs" } div #table { noscript { p { "The table of runs needs JavaScript." } } } }
             }
             script type="application/json" id="runs-data" { (PreEscaped(script_safe(&data.to_string()))) }
@@ -62,16 +61,41 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     document(&title, &body)
 }
 
-/// Summarizes the index for the terminal: the number of runs with each verdict, and one line for each group of failures.
+/// Summarizes the index for the terminal: the number of runs with each verdict, and their [`problems`].
 #[must_use]
 pub fn text(runs: &[RunSummary]) -> String {
-    let mut text = format!("{}: {}\n", plural(runs.len() as u64, "run"), counts(runs));
-    for group in groups(runs).iter().take(GROUPS_LIMIT) {
-        let (size, out_of) = (count(group.members.len() as u64), count(group.out_of as u64));
-        let (signature, subject) = (display_name(group.signature), subject(&runs[group.members[0]]));
-        text += &format!("  {size} of {out_of}  {signature}  {subject}\n");
+    format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), problems(runs))
+}
+
+/// Lists the distinct problems of `runs` for the terminal: how many runs show each, and the smallest of those.
+#[must_use]
+pub fn problems(runs: &[RunSummary]) -> String {
+    let groups = groups(runs);
+    let mut text = String::new();
+    for Group { problem, smallest, members, out_of } in groups.iter().take(GROUPS_ON_A_SCREEN) {
+        let share = format!("{} of {out_of}", members.len());
+        let of = if *out_of < runs.len() { format!("{}: ", subject(smallest)) } else { String::new() };
+        text += &format!("{share:>10}  {of}{}\n", headline(problem, 140));
+        let example = format!("smallest: {}: {}", size(smallest), shortened(&smallest.command, TEXT_LIMIT));
+        text.extend(problem.labels().chain([example]).map(|line| format!("{:12}{line}\n", "")));
+    }
+    if groups.len() > GROUPS_ON_A_SCREEN {
+        text += &format!(
+            "  … and {} in the index\n",
+            plural((groups.len() - GROUPS_ON_A_SCREEN) as u64, "more problem")
+        );
     }
     text
+}
+
+fn headline(problem: &Problem, limit: usize) -> String {
+    format!("{}{}", if problem.is_undecided { "unknown: " } else { "" }, shortened(&problem.message, limit))
+}
+
+/// `seed 7, 3 faults`.
+fn size(run: &RunSummary) -> String {
+    let faults = run.fault_count.map(|count| format!(", {}", plural(count as u64, "fault")));
+    format!("seed {}{}", run.seed.unwrap_or_default(), faults.unwrap_or_default())
 }
 
 fn state(run: &RunSummary) -> &'static str {
@@ -110,7 +134,7 @@ fn subject(run: &RunSummary) -> String {
     shortened(&format!("{}{defects}", run.system), 200)
 }
 
-fn row(run: &RunSummary, group: Option<usize>, links: Links) -> Value {
+fn row(run: &RunSummary, groups: &[usize], links: Links) -> Value {
     json!({
         "verdict": state(run),
         "anomaly": display_name(&run.anomaly),
@@ -125,53 +149,39 @@ fn row(run: &RunSummary, group: Option<usize>, links: Links) -> Value {
         "started": display_name(&run.started),
         "reason": shortened(&run.reason, TEXT_LIMIT),
         "command": if run.has_report { String::new() } else { shortened(&run.command, TEXT_LIMIT) },
-        "group": group,
+        "groups": groups,
         "link": link(run, links),
         "path": encoded_path(&run.path),
     })
 }
 
-fn failures(runs: &[RunSummary], groups: &[Group<'_>], links: Links) -> Markup {
+fn failures(groups: &[Group<'_>], links: Links) -> Markup {
     html! {
         section #failures {
-            h2 { "Failures" }
+            h2 { "Problems" }
             div.scroll { table.groups {
-                caption { "Grouped by signature. Each invalid run is in one group." }
-                thead { (head(&["runs", "anomaly", "system", "signature", "example"])) }
-                tbody { @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) { (group_row(runs, number, group, links)) } }
+                caption { "A run can have several." }
+                thead { (head(&["runs", "problem", "system", "smallest run"])) }
+                tbody { @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) { (group_row(number, group, links)) } }
             } }
             @if groups.len() > GROUPS_LIMIT { p { "… and " (plural((groups.len() - GROUPS_LIMIT) as u64, "more group")) } }
         }
     }
 }
 
-fn group_row(runs: &[RunSummary], number: usize, group: &Group<'_>, links: Links) -> Markup {
-    let members = || group.members.iter().map(|position| &runs[*position]);
-    let Some(example) = members().min_by_key(|run| !run.has_report) else { return html! {} };
-    let anomalies = by_frequency(members().map(|run| &run.anomaly));
-    let others =
-        by_frequency(members().flat_map(|run| &run.signatures).filter(|name| *name != group.signature));
-    let (size, link) = (group.members.len(), link(example, links));
+fn group_row(number: usize, group: &Group<'_>, links: Links) -> Markup {
+    let Group { problem, smallest, members, out_of } = group;
+    let link = link(smallest, links);
     html! { tr {
         td.number {
-            a href={ "#group=" (number) } { strong { (count(size as u64)) } " of " (count(group.out_of as u64)) }
-            br; progress value=(size) max=(group.out_of) aria-hidden="true" {}
+            a href={ "#group=" (number) } { strong { (count(members.len() as u64)) } " of " (count(*out_of as u64)) }
+            br; progress value=(members.len()) max=(out_of) aria-hidden="true" {}
         }
-        td { strong { (display_name(anomalies[0].0)) } (also(&anomalies[1..])) }
-        td { (subject(example)) }
-        td { code { (display_name(group.signature)) } (also(&others)) }
+        td { (headline(problem, TEXT_LIMIT)) @for label in problem.labels() { br; strong { (label) } } }
+        td { (subject(smallest)) }
         td {
-            @let seed = format!("seed {}", example.seed.unwrap_or_default());
-            @if link.is_empty() { (seed) } @else { a href=(link) { (seed) } }
-            ": " (shortened(&example.reason, TEXT_LIMIT))
+            @if link.is_empty() { (size(smallest)) } @else { a href=(link) { (size(smallest)) } }
+            br; code { (shortened(&smallest.command, TEXT_LIMIT)) }
         }
     } }
-}
-
-/// Lists further names with their counts.
-fn also(names: &[(&str, usize)]) -> Markup {
-    let listed =
-        names.iter().take(NAMES_LIMIT).map(|(name, number)| format!("{} ({number})", display_name(name)));
-    let listed: Vec<String> = listed.chain((names.len() > NAMES_LIMIT).then(|| "…".to_owned())).collect();
-    html! { @if !listed.is_empty() { br; span.soft { "also " (listed.join(", ")) } } }
 }

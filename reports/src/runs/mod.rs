@@ -8,9 +8,9 @@ use labrys_checker::verdict::{Validity, Verdict};
 use serde::{Deserialize, Serialize};
 
 pub use self::groups::{Group, groups};
-pub use self::index::{Links, index, text};
+pub use self::index::{Links, index, problems, text};
 pub use self::live::live;
-use crate::RunDescription;
+use crate::{Problem, RunDescription};
 
 /// One row of the index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +40,10 @@ pub struct RunSummary {
     pub anomaly: String,
     /// Why the run is not valid.
     pub reason: String,
-    /// The distinct violations, each as its checker and its anomaly, e.g. `linearizable/stale-read`.
-    pub signatures: Vec<String>,
+    /// Its distinct problems.
+    pub problems: Vec<Problem>,
+    /// Number of faults in the run, if it is known.
+    pub fault_count: Option<usize>,
     /// The command that repeats the run; empty if unknown.
     pub command: String,
     /// The run directory relative to the index; empty if the run has none.
@@ -60,7 +62,17 @@ impl RunSummary {
     #[must_use]
     pub fn of(run: RunDescription) -> RunSummary {
         let RunDescription {
-            name, system, defects, workload, faults, testbed, seed, started, command, ..
+            name,
+            system,
+            defects,
+            workload,
+            faults,
+            testbed,
+            seed,
+            started,
+            command,
+            problems,
+            ..
         } = run;
         RunSummary {
             name,
@@ -72,6 +84,7 @@ impl RunSummary {
             seed,
             started,
             command,
+            problems,
             ..RunSummary::default()
         }
     }

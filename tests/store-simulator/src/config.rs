@@ -128,8 +128,7 @@ fn expanded(entry: &str) -> Vec<String> {
 }
 
 fn has_kind(kind: &FaultKind) -> bool {
-    kind.name() != "disk-read-errors"
-        && !kind.waits_for_io_point()
+    !kind.waits_for_io_point()
         && !kind.needs_libfaketime()
         && kind.family().is_none_or(|family| !MISSING_FAMILIES.contains(&family))
 }
@@ -137,7 +136,7 @@ fn has_kind(kind: &FaultKind) -> bool {
 fn has_fault(fault: &Fault) -> bool {
     match fault {
         Fault::IoPoint { .. }
-        | Fault::Clock { change: ClockChange::JumpBackMs(_), .. }
+        | Fault::Clock { change: ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_), .. }
         | Fault::Disk {
             fault: DiskFault::ReadsFail | DiskFault::NextReadFails | DiskFault::NextWriteFails,
             ..

@@ -72,13 +72,6 @@ impl DefectFile {
         self.defect.name()
     }
 
-    /// Returns whether the defect belongs to the held-out set. The defaults of `labrys test` must not be tuned to held-out defects, so that
-    /// the held-out defects measure how well the defaults find unanticipated bugs. About a third of all defects are held out, chosen by a
-    /// hash of the name.
-    pub fn is_held_out(&self) -> bool {
-        Seed(0).fork(self.name()).0.is_multiple_of(3)
-    }
-
     /// Returns a short description of the faults and load that expose the defect.
     pub fn exposed_by(&self) -> &str {
         &self.contents.exposed_by

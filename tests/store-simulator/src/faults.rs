@@ -300,7 +300,7 @@ impl World {
         match change {
             ClockChange::DriftPercent(percent) => clock.drift(now_ns, percent),
             ClockChange::JumpMs(ms) => clock.jump(now_ns, ms.saturating_mul(1_000_000)),
-            ClockChange::JumpBackMs(_) => {
+            ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_) => {
                 unreachable!("a configuration that sets clocks back needs libfaketime")
             }
             ClockChange::Freeze => clock.drift(now_ns, -100),

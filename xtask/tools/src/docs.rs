@@ -19,8 +19,6 @@ const SERIES: &str = "--swarm false --name nightly --checks black-box --rate 100
 
 #[derive(clap::Subcommand)]
 pub enum Target {
-    /// Reproduce all published bugs and write their table into docs/results.md. Installs missing versions
-    Bugs,
     /// Draw each scenario with its first defect into docs/images/scenarios/
     Scenarios,
     /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs Chromium
@@ -31,11 +29,6 @@ pub enum Target {
 
 pub fn run(target: &Target) -> anyhow::Result<()> {
     match target {
-        Target::Bugs => {
-            let table = labrys(&["system", "bugs", "--install", "--test-count", "2"])?;
-            ensure!(!table.contains("Not tested:"), "the table needs all systems:{table}");
-            replace(Path::new("docs/results.md"), "cargo xtask docs bugs", &table_for_docs(&table))
-        }
         Target::Textbook => draw_textbook(),
         Target::Scenarios => SCENARIOS.iter().try_for_each(|(name, _)| {
             let (scenario, file) = (Scenario::named(name)?, format!("docs/images/scenarios/{name}.svg"));
@@ -44,12 +37,6 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
         }),
         Target::Reports => screenshots(),
     }
-}
-
-/// Keeps only the table of what `labrys system bugs` prints, and makes its links relative to `docs/`.
-fn table_for_docs(output: &str) -> String {
-    let rows = output.lines().filter(|line| line.starts_with('|'));
-    rows.map(|row| row.replace("](docs/", "](") + "\n").collect()
 }
 
 fn screenshots() -> anyhow::Result<()> {
@@ -136,12 +123,6 @@ pub fn replace(file: &Path, command: &str, text: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_table_of_bugs_has_no_paths_of_this_machine() {
-        let output = "\n| bug |\n| --- |\n| [a](docs/findings/a.md) |\n\nindex   labrys-runs/index.html\n";
-        assert_eq!(table_for_docs(output), "| bug |\n| --- |\n| [a](findings/a.md) |\n");
-    }
 
     #[test]
     fn replaces_only_the_section_of_the_command() {

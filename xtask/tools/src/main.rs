@@ -47,7 +47,7 @@ fn main() -> ExitCode {
 
 fn runner() -> Runner {
     let program = std::env::current_exe().unwrap_or_default().with_file_name("labrys");
-    Runner { program, log: |line| eprintln!("{line}"), replayed: None }
+    Runner { program, log: |line| eprintln!("{line}"), replayed: None, seen: None }
 }
 
 /// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on standard error.

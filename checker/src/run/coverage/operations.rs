@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_history::{Operation, Value, is_lost_result, shows_final_state};
+use labrys_history::{Completion, Operation, Value, is_lost_result, shows_final_state};
 
 use super::run::{Run, attempts, count, error_of, is_answered, is_ok, keys_of, kind_of, node_of};
 use crate::types::account::{FunctionCoverage, Gap};
@@ -57,6 +57,7 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
         functions.iter().filter_map(|(name, function)| function_gap(run, name, function, during_faults)),
     );
     gaps.extend(mixed_transactions(run));
+    gaps.extend(deliveries(run));
     gaps.extend(final_reads(run));
     gaps.extend(failing_nodes(run, functions));
     gaps.extend(idle_nodes(run));
@@ -97,6 +98,18 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
     let mixed: Vec<&Operation<'_>> = run.operations.iter().filter(is_mixed).collect();
     (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| is_ok(operation))).then(|| {
         Gap::NeverSucceeded { function: "txn that reads and writes".to_owned(), attempts: attempts(mixed) }
+    })
+}
+
+/// A dequeue with an unknown outcome explains any missing element, so a queue that only answers when it is empty would pass.
+fn deliveries(run: &Run<'_>) -> Option<Gap> {
+    let finds_nothing =
+        |it: &Operation<'_>| matches!(it.completion(), Completion::Ok { value: Value::Nil, .. });
+    let others =
+        Vec::from_iter(run.operations.iter().filter(|it| kind_of(it) == "dequeue" && !finds_nothing(it)));
+    (!others.is_empty() && !others.iter().any(|operation| is_ok(operation))).then(|| Gap::NeverSucceeded {
+        function: "dequeue of an element".to_owned(),
+        attempts: attempts(others),
     })
 }
 

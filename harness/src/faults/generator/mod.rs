@@ -73,6 +73,8 @@ pub struct PlannedFaults {
     ends_ns: u64,
     /// The time of the last planned step, if spacing is preserved.
     last_step_ns: Option<u64>,
+    /// The start of the faults that close the run.
+    closing_ns: u64,
     /// Whether the outage budget was spent at the last check.
     is_suspended: bool,
     /// Whom to ask for withheld faults, until there are some, and when to ask next.
@@ -174,6 +176,7 @@ impl PlannedFaults {
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
             last_step_ns: None,
+            closing_ns: u64::MAX,
             is_suspended: false,
             asks: None,
             has_fired: None,
@@ -189,6 +192,14 @@ impl PlannedFaults {
     pub fn preserve_spacing(self, preserves_spacing: bool) -> PlannedFaults {
         let last_step_ns = if preserves_spacing { self.steps.back().map(|(at_ns, _)| *at_ns) } else { None };
         PlannedFaults { last_step_ns, ..self }
+    }
+
+    /// Sets from when faults close the run. Those are neither delayed nor skipped, and the others end before them. Call it after
+    /// [`PlannedFaults::preserve_spacing`].
+    pub(crate) fn closing_at(self, closing_ms: Option<u64>) -> PlannedFaults {
+        let Some(closing_ns) = closing_ms.map(|ms| ms * NANOSECONDS_PER_MILLISECOND) else { return self };
+        let last_step_ns = self.steps.iter().map(|(at_ns, _)| *at_ns).rfind(|at_ns| *at_ns < closing_ns);
+        PlannedFaults { closing_ns, last_step_ns, ..self }
     }
 
     /// If the next step is late, delays the remaining steps by as much as its lateness exceeds `MAX_LATENESS_NS`. O(steps) if it is late,
@@ -302,7 +313,8 @@ impl PlannedFaults {
     /// Suspends or resumes faults according to the budget. Returns when to check again.
     fn check_budget(&mut self, now_ns: u64) -> Option<u64> {
         let budget = lock(&self.tally).budget?;
-        let was_suspended = std::mem::replace(&mut self.is_suspended, budget.is_spent(now_ns));
+        let was_suspended =
+            std::mem::replace(&mut self.is_suspended, now_ns < self.closing_ns && budget.is_spent(now_ns));
         if self.is_suspended && !was_suspended {
             let steps = self.steps.iter().filter_map(|(_, op)| step_of(&op.value));
             let later: BTreeSet<u64> =
@@ -325,7 +337,8 @@ impl PlannedFaults {
             |id: &u64| self.all.get(id).is_some_and(|it| it.sequence_at_ms == fault.sequence_at_ms);
         let has_begun =
             || fault.sequence_at_ms.is_some() && lock(&self.tally).applied.iter().any(is_in_sequence);
-        let is_too_late = self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
+        let is_closing = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND) >= self.closing_ns;
+        let is_too_late = !is_closing && self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
         fault.trigger.is_none() && (self.is_suspended || (is_too_late && !has_begun()))
     }
 

@@ -76,6 +76,16 @@ impl Cluster {
         }
     }
 
+    /// Returns whether at least half of the nodes are running.
+    pub(crate) async fn is_half_alive(&self) -> Result<bool> {
+        let is_half_alive = |processes: &Processes| {
+            let daemons: Vec<_> =
+                (0..processes.nodes.len()).map(|node| processes.live_daemon(node)).collect::<Result<_>>()?;
+            Ok(2 * daemons.iter().flatten().count() >= daemons.len())
+        };
+        Ok(self.is_attached || self.blocking(is_half_alive).await?)
+    }
+
     /// Checks a condition on the statuses of each group that has them.
     async fn groups_agree(
         &self,

@@ -42,7 +42,7 @@ pub use health::{ClusterSignals, Readiness};
 /// An unexpected exit of a node is treated as a bug in the system, unless the exit code or signal indicates a problem with the
 /// environment.
 pub struct Cluster {
-    pub(super) system: System,
+    pub(crate) system: System,
     pub(super) processes: Arc<Processes>,
     /// The role and group of each node.
     pub(super) members: Vec<Member>,

@@ -68,8 +68,8 @@ fn everything_that_is_left_out_is_reported() {
         r#"
 name: shop
 services:
-  redis1: { image: redis, ports: ["6379"], volumes: ["all:/data"], cap_add: [NET_ADMIN], restart: always }
-  redis2: { image: redis, ports: ["6379"], volumes: ["all:/data"], command: "--replicaof redis1 ${PORT}" }
+  redis1: { image: redis, ports: ["6379"], volumes: ["files:/data"], cap_add: [NET_ADMIN], restart: always }
+  redis2: { image: redis, ports: ["6379"], volumes: ["files:/data"], command: "--replicaof redis1 ${PORT}" }
   leader: { build: ., depends_on: { init: { condition: service_completed_successfully } } }
   init: { image: redis }
   debug: { image: redis, profiles: [debug] }
@@ -82,7 +82,7 @@ services:
     let redis = &roles(&translation)["redis1"];
     assert_eq!(
         (&redis["restart"], &redis["container"]["shared"]),
-        (&"always".into(), &expected("'/data' = 'all'"))
+        (&"always".into(), &expected("'/data' = 'files'"))
     );
     assert!(translation.description.contains("\n[jobs.init]\n"));
     let notes = [
@@ -90,7 +90,7 @@ services:
         "redis1: ignored: `cap_add`",
         "leader: Labrys does not build images. Run `docker compose build`, which creates `shop-leader`",
         "debug: left out",
-        "the volume `all` is shared",
+        "the volume `files` is shared",
         "redis1, redis2: separate roles, because `restart` differs",
         "clients connect to `redis2`",
     ];

@@ -37,7 +37,7 @@ const REQUIREMENTS: &[Requirement] = &[
 const MODULES: &[(&str, &str, &str, &str)] = &[
     (
         "xt_length",
-        "faults `partition-inbound-data`",
+        "--inbound-cut",
         "filter",
         "-p tcp -m tcp ! --tcp-flags SYN SYN -m length --length 53:65535 -j DROP",
     ),
@@ -355,7 +355,7 @@ mod tests {
         let text = COMPLETE.replace("modules all", "modules xt_length xt_TEE");
         let modules = probes_of(&text).into_iter().find(|probe| probe.name == "n1: packet-modules");
         let detail = modules.expect("probed").detail;
-        assert!(detail.contains("xt_length (faults `partition-inbound-data`), xt_TEE"), "{detail}");
+        assert!(detail.contains("xt_length (--inbound-cut), xt_TEE"), "{detail}");
     }
 
     #[test]

@@ -10,7 +10,7 @@
 use labrys_host::{FakeTime, Libfaketime, ProcessState, is_go};
 
 use super::control::{DaemonClock, Measurement};
-use super::rate::NORMAL_PERMILLE;
+use super::rate::{NORMAL_PERMILLE, change};
 use crate::files;
 use crate::inject::injector::{Node, StepError, StepResult};
 
@@ -82,7 +82,10 @@ impl DaemonClock for Clock<'_> {
         match jump_ms {
             Some(by_ms) => next = next.jumped(self.node.fault_id(), by_ms),
             None => {
-                next.jumps.remove(&self.node.fault_id());
+                if next.jumps.remove(&self.node.fault_id()).is_some() {
+                    next.ahead_ns +=
+                        change(&self.node.fault.resolved).map_or(0, |it| it.correction_ms() * 1_000_000);
+                }
             }
         }
         Ok(self.node.host.write_file(&self.libfaketime.file, next.text().as_bytes())?)

@@ -43,7 +43,9 @@ fn why_unsupported(change: ClockChange) -> Option<String> {
         ClockChange::DriftPercent(_) => {
             Some(format!("a machine's own clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most"))
         }
-        ClockChange::JumpBackMs(_) => Some("a machine's own clock cannot be set back".to_owned()),
+        ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_) => {
+            Some("a machine's own clock cannot be set back".to_owned())
+        }
         ClockChange::Freeze => Some("a machine's own clock cannot be frozen".to_owned()),
     }
 }

@@ -353,11 +353,11 @@ fn sharded_view() -> View {
 fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
     let config = crate::PlanConfig {
         groups: crate::fake::groups(),
-        ..crate::PlanConfig::new(crate::fake::kinds("power-cut-staggered,kill-rolling"), 1_000, 60_000, 7)
+        ..crate::PlanConfig::new(crate::fake::kinds("power-cut-staggered,upgrade"), 1_000, 60_000, 7)
     };
     let (mut resolver, mut hit) = (Resolver::new(Seed(1)), BTreeMap::<_, BTreeSet<String>>::new());
     for step in crate::plan(Seed(1), &config).schedule.faults {
-        if let Fault::PowerCut { target, .. } | Fault::Kill { target } =
+        if let Fault::PowerCut { target, .. } | Fault::Restart { target, .. } =
             resolver.resolve(&step, sharded_view())
         {
             hit.entry((step.fault.family().name(), step.sequence_at_ms)).or_default().extend(target);
@@ -369,7 +369,7 @@ fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
         .collect();
     assert_eq!(
         Vec::from_iter(outcomes),
-        ["kill n1 n2 n3 n4 n5 n6 n7", "power-cut n1 n2 n3", "power-cut n4 n5 n6"]
+        ["power-cut n1 n2 n3", "power-cut n4 n5 n6", "restart n1 n2 n3 n4 n5 n6 n7"]
     );
     assert_eq!(View { leader_of_sequence: Some(5), ..sharded_view() }.numbered(), [5, 3, 4, 6, 0, 1, 2]);
 }

@@ -43,6 +43,7 @@ use std::fmt;
 
 use labrys_seed::Seed;
 
+use super::closing::closing;
 use super::config::{NO_LIMIT, PlanConfig};
 use super::kinds::FaultKind;
 use super::outage::{is_exclusive, within_budget};
@@ -59,6 +60,13 @@ pub struct Plan {
     pub kinds: Vec<FaultKind>,
     /// The requested kinds that have no fault.
     pub left_out: Vec<(FaultKind, LeftOut)>,
+}
+
+impl Plan {
+    /// Returns when the first fault of a [final](FaultKind::is_final) kind begins, if there is one.
+    pub fn closing_ms(&self) -> Option<u64> {
+        Some(self.schedule.faults[self.kinds.iter().position(FaultKind::is_final)?].at_ms)
+    }
 }
 
 /// Why a plan has no fault of a requested kind.
@@ -110,7 +118,13 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     let seed = seed.fork("plan");
     let kinds =
         config.kinds.iter().enumerate().filter(|(position, kind)| !config.kinds[..*position].contains(kind));
-    let (in_rotation, others): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| is_in_rotation(kind, config));
+    let (finals, kinds): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| kind.is_final());
+    let (mut faults, end_ms) = closing(&finals, seed.fork("closing"), config);
+    let mut before = PlanConfig { fault_free_end_ms: config.time_limit_ms - end_ms, ..config.clone() };
+    before.kinds.retain(|kind| !kind.is_final());
+    let config = &before;
+    let (in_rotation, others): (Vec<_>, Vec<_>) =
+        kinds.into_iter().partition(|(_, kind)| is_in_rotation(kind, config));
     let mut windows = rotation(in_rotation, seed.fork("rotation"), config);
     for (position, kind) in others {
         for window in plan_kind(kind, seed.fork(&kind.stream()), config) {
@@ -122,7 +136,7 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
         }
     }
     windows.sort_by_key(|(position, window)| (window.first().map(|fault| fault.at_ms), *position));
-    let mut faults = within_budget(windows, config);
+    faults.extend(within_budget(windows, config));
     faults.sort_by_key(|(position, fault)| (fault.at_ms, *position));
     faults
 }

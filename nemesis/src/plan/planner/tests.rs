@@ -7,7 +7,6 @@ use proptest::prelude::*;
 use super::*;
 use crate::fake::kinds;
 use crate::plan::outage::ends_ms;
-use crate::plan::sequences::Window;
 use crate::plan::timeline::MAXIMUM_STEPS_PER_KIND;
 use crate::types::Family;
 
@@ -69,7 +68,7 @@ fn many_kinds_take_turns_at_the_fault_rate_of_three() {
 #[test]
 fn nearly_every_run_has_each_sequence_despite_the_budget() {
     let names = "pause-partitioned,kill-election,power-cut-staggered,power-cut-syncing,power-cut-loop,clock-partitioned,\
-                 disk-error-power-cut,membership-partitioned,partition:leader,kill:leader";
+                 membership-partitioned,partition:leader,kill:leader";
     let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
     let missing = (0..50).flat_map(|seed| kinds_without_faults(Seed(seed), &config));
     let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
@@ -136,15 +135,14 @@ fn one_kind_of_sequence_leaves_half_of_the_time_to_other_kinds() {
 
 #[test]
 fn a_sequence_is_repeated_and_always_complete() {
-    let config = config("partition-swizzle", 4_000, 60_000);
+    let config = config("pause-partitioned", 4_000, 60_000);
     let faults = schedule_of(Seed(3), &config).faults;
-    // In the middle of a swizzle all its nodes are isolated; between two swizzles none is.
     let active_faults_at = |at_ms: u64| {
         faults.iter().filter(|fault| (fault.at_ms..fault.at_ms + fault.duration_ms).contains(&at_ms)).count()
     };
     let counts: Vec<usize> = (0..60_000).step_by(10).map(active_faults_at).collect();
-    let swizzles = counts.windows(2).filter(|pair| pair[0] == 0 && pair[1] > 0).count();
-    assert!(swizzles >= 4, "{swizzles}: {faults:?}");
+    let sequences = counts.windows(2).filter(|pair| pair[0] == 0 && pair[1] > 0).count();
+    assert!(sequences >= 4, "{sequences}: {faults:?}");
     assert!(counts.iter().max() >= Some(&2), "{faults:?}");
 }
 
@@ -264,12 +262,25 @@ proptest! {
             let is_named = missing.iter().any(|(named, _)| named == kind);
             prop_assert_eq!(alone.faults.is_empty(), is_named || kind.name() == "none");
             // Single faults of one kind must not overlap.
-            let window = Window { node_count: 5, duration_ms: 1_000 };
-            if kind.generate(&mut Seed(seed).rng(), window).len() == 1 {
+            if !kind.is_sequence() {
                 for pair in alone.faults.windows(2) {
                     prop_assert!(pair[0].at_ms + pair[0].duration_ms < pair[1].at_ms);
                 }
             }
         }
+    }
+}
+
+#[test]
+fn final_kinds_come_once_in_their_order_and_apart_from_all_others() {
+    for (seed, node_count) in (0..50).zip([1, 3, 5].into_iter().cycle()) {
+        let unlimited = config("final-disk-full:all,pause,kill,final-kill:all", 1_000, 30_000);
+        let plan = plan(Seed(seed), &PlanConfig { node_count, outage_percent: 10, ..unlimited });
+        let [others @ .., damage, restart] = &plan.schedule.faults[..] else { panic!("{plan:?}") };
+        assert_eq!([damage, restart].map(|it| it.fault.family().name()), ["disk", "kill"]);
+        assert_eq!(plan.closing_ms(), Some(damage.at_ms));
+        let precedes =
+            |one: &Scheduled, other: &Scheduled| one.at_ms + one.duration_ms + 1_500 <= other.at_ms;
+        assert!(precedes(damage, restart) && others.iter().all(|it| precedes(it, damage)), "{plan:?}");
     }
 }

@@ -53,6 +53,8 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         Request::SlowFromTheStart => world.is_slow_from_the_start = true,
         Request::SetClock { machine, offset_ns, drift_ppm } => {
             let clock = &mut world.machines.get_mut(&machine).ok_or(Errno::INVAL)?.clock;
+            let present_ns = clock.read(Scale::Wall, now_ns) - world.epoch_ns - now_ns;
+            let offset_ns = if world.probes.has_steady_clocks { present_ns } else { offset_ns };
             *clock = clock.adjusted(now_ns, offset_ns, drift_ppm).ok_or(Errno::INVAL)?;
         }
         Request::ClockOffset(machine) => {

@@ -60,21 +60,14 @@ fn a_correct_store_is_valid_under_all_faults_and_every_kind_has_an_effect() {
 #[test]
 fn a_correct_store_is_valid_under_each_of_these_kinds_and_they_have_effects() {
     let kinds = [
-        "partition-swizzle",
-        "partition-flapping",
-        "clock-strobe",
         "clock-partitioned",
         "power-cut-loop",
-        "disk-error-power-cut",
-        "partition-leader-minority",
-        "partition-inbound:leader",
-        "partition-outbound:leader",
-        "partition-client-requests",
+        "disk-errors",
+        "final-disk-full:all",
+        "partition-one-way:leader",
         "partition-client-replies",
-        "partition-client-links",
+        "membership",
         "membership-remove",
-        "membership-demote",
-        "membership-replace",
         "membership-transfer",
     ];
     for kind in kinds {
@@ -205,8 +198,7 @@ fn a_cluster_that_makes_no_progress_is_unavailable() {
 fn a_correct_store_is_valid_under_disk_corruption_and_recovers_from_it() {
     let mut corrupted = 0;
     for seed in 0..seeds(30) {
-        let toml =
-            r#"nemesis = ["disk-bit-flip", "disk-corruption", "kill", "power-cut:one", "partition:leader"]"#;
+        let toml = r#"nemesis = ["disk-corruption", "kill", "power-cut:one", "partition:leader"]"#;
         let simulated = simulate(toml, seed);
         assert_valid(&simulated, &format!("seed {seed}"));
         let took_effect = simulated

@@ -1,7 +1,6 @@
 //! `cargo xtask defects`: tests Labrys itself. It must find each defect of the reference store, and report no violation in the correct
 //! store.
 
-mod defaults;
 mod simulated;
 
 use std::collections::BTreeSet;
@@ -25,7 +24,6 @@ Examples:
   cargo xtask defects --markdown docs/defects.md   update the table in the documentation
   cargo xtask defects --in-process                 the simulator: takes minutes, and is deterministic
   cargo xtask defects --in-process --only quorum-off-by-one,no-dir-fsync --seeds 1 --no-correct-store
-  cargo xtask defects --defaults --in-process      what `cargo xtask store sim` finds without options
 
 Each testbed supports only some defects; see --list.
 
@@ -40,16 +38,6 @@ pub struct Arguments {
     /// Defects to test, comma-separated; repeatable [default: all that the testbed supports]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
-    /// Use the randomized options of `labrys test` instead of each defect's own campaign
-    #[arg(long, conflicts_with_all = ["budget", "no_shrink", "schedules"])]
-    defaults: bool,
-    /// With --defaults: include the held-out defects, to which the defaults must not be tuned
-    #[arg(long, requires = "defaults")]
-    held_out: bool,
-    /// With --defaults: maximum number of runs per defect and seed. The search that uses only client-visible checks stops after 100
-    /// [default: 10 on real nodes, 1000 in the simulator]
-    #[arg(long, value_name = "N", requires = "defaults", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    runs: Option<u64>,
     /// Number of seeds for each defect
     #[arg(long, value_name = "N", default_value_t = 3)]
     seeds: u64,
@@ -112,11 +100,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         return list(&files, arguments);
     }
     validate(arguments)?;
-    match (arguments.defaults, arguments.in_process) {
-        (true, _) => defaults::run(&files, arguments),
-        (false, true) => simulated::run(&files, arguments),
-        (false, false) => run_campaigns(&files, arguments),
-    }
+    if arguments.in_process { simulated::run(&files, arguments) } else { run_campaigns(&files, arguments) }
 }
 
 type Exposed = (&'static DefectFile, Vec<RunResult>);

@@ -56,10 +56,6 @@ fn a_table_of_runs_that_failed_is_not_written() {
     let table = finished.expect_words(&[&expected]).json();
     assert_eq!(fs::read_to_string(&file).unwrap(), page, "the old table must be kept");
     assert_eq!(table["false_alarms"], 0, "a run without a verdict raises no alarm");
-    let mut command =
-        tools(directory.path(), "defects --defaults --only follower-read --runs 2 --no-correct-store");
-    let finished = finish(command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store"));
-    finished.expect_code(ENVIRONMENT).expect_words(&["follower-read, seed 1000000: "]);
 }
 
 #[test]

@@ -1,0 +1,118 @@
+//! Sorts the failures of a run into [`Problem`]s, and remembers which of those a series has [`Seen`]. Nothing here changes a verdict.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+
+use labrys_checker::Checker as _;
+use labrys_checker::failure::{Failure, FailureId};
+use labrys_checker::invariants::RECOVERY;
+use labrys_checker::verdict::{Anomaly, Validity, Verdict};
+use labrys_harness::config::TestConfig;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_reports::Problem;
+use labrys_systems::bugs::{self, Bug};
+
+use crate::runs::{node_logs, read_json, read_text};
+
+/// The environment variable in which a child gets [`Runner::seen`](crate::Runner::seen).
+pub const SEEN_VARIABLE: &str = "LABRYS_SEEN_PROBLEMS";
+
+/// Returns the problems of a recorded run; none if it is valid or has no verdict.
+pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<Problem> {
+    let verdict = read_json::<Verdict>(&directory.verdict()).filter(|it| it.validity != Validity::Valid);
+    let Some(verdict) = verdict else { return Vec::new() };
+    // The run may come from another machine, without its system.
+    let bugs = bugs::known(&config.system).unwrap_or_default();
+    let mut files = vec![config.to_toml()];
+    if !bugs.is_empty() {
+        files.extend(read_text(&directory.schedule()));
+        files.extend(node_logs(directory).into_iter().map(|log| log.text));
+    }
+    let of_steady_run = read_json(&directory.steady_verdict()).as_ref().map(failures);
+    let own_path = format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
+    let describe = |failure: &Failure| {
+        let plain = Problem {
+            needs_clock_step: of_steady_run
+                .as_ref()
+                .is_some_and(|all| !all.iter().any(|it| it.id.is_alike(&failure.id))),
+            is_undecided: verdict.validity == Validity::Unknown,
+            message: failure.to_string().replace(&own_path, ""),
+            ..of_failure(failure)
+        };
+        match bugs.iter().find(|bug| bug.looks_like(&plain.message, &files)) {
+            Some(bug) => Problem { name: bug.name.clone(), known: Some(reference(bug)), ..plain },
+            None => plain,
+        }
+    };
+    distinct(failures(&verdict).iter().map(describe))
+}
+
+/// Returns the problems of a run of which only the violations are known.
+pub(crate) fn of_violations(violations: &[Failure]) -> Vec<Problem> {
+    distinct(violations.iter().map(of_failure))
+}
+
+fn of_failure(failure: &Failure) -> Problem {
+    let name = FailureId { anomaly: None, ..failure.id.clone() }.to_string();
+    Problem { name, message: failure.to_string(), ..Problem::default() }
+}
+
+fn distinct(problems: impl Iterator<Item = Problem>) -> Vec<Problem> {
+    let mut names = std::collections::BTreeSet::new();
+    problems.filter(|problem| names.insert(problem.name.clone())).collect()
+}
+
+/// Returns the violations, or else the first undecided check. That a crashed node does not recover is no further failure.
+fn failures(verdict: &Verdict) -> Vec<Failure> {
+    let mut failures = Failure::all(verdict);
+    if failures.iter().any(|failure| failure.id.anomaly == Some(Anomaly::NodeCrash)) {
+        failures.retain(|failure| failure.id.checker != RECOVERY.name());
+    }
+    if failures.is_empty() {
+        failures.extend(
+            verdict.checks.iter().find(|check| check.validity == Validity::Unknown).map(Failure::from),
+        );
+    }
+    failures
+}
+
+/// `ZOOKEEPER-4394, fixed in 3.9.3 (https://…)`.
+fn reference(bug: &Bug) -> String {
+    let fix = bug.fixed_in.as_ref().map(|version| format!(", fixed in {version}"));
+    format!("{}{} ({})", bug.name, fix.unwrap_or_default(), bug.report)
+}
+
+/// The problems of the other runs of a series, in a file that the runs share. Only lower seeds count, so that the first run with a
+/// problem is the same whatever the number of jobs.
+pub struct Seen {
+    /// `None` for a run that is not part of a series.
+    file: Option<PathBuf>,
+    seed: u64,
+}
+
+impl Seen {
+    /// Returns what the series of this process has seen before the run of `config`.
+    pub fn before(config: &TestConfig) -> Seen {
+        Seen { file: std::env::var_os(SEEN_VARIABLE).map(PathBuf::from), seed: config.seed.0 }
+    }
+
+    /// Returns whether one of `problems` is new.
+    pub fn lacks_any(&self, problems: &[Problem]) -> bool {
+        let text = self.file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+        let runs = text.lines().filter_map(|line| serde_json::from_str::<(u64, Vec<Problem>)>(line).ok());
+        let seen: Vec<Problem> =
+            runs.filter(|(seed, _)| *seed <= self.seed).flat_map(|(_, all)| all).collect();
+        problems.iter().any(|problem| seen.iter().all(|it| it.identity() != problem.identity()))
+    }
+
+    /// Adds the problems of this run, and returns whether one of them is new.
+    pub fn add(&self, problems: &[Problem]) -> io::Result<bool> {
+        let is_new = self.lacks_any(problems);
+        if let Some(file) = self.file.as_ref().filter(|_| is_new) {
+            let line = serde_json::to_string(&(self.seed, problems))? + "\n";
+            File::options().append(true).open(file)?.write_all(line.as_bytes())?;
+        }
+        Ok(is_new)
+    }
+}

@@ -1,0 +1,137 @@
+//! What default runs find in a store that they were not written for, and how a series reports it.
+
+use std::fs;
+
+use labrys_prerequisites::requires;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::common::{INVALID, UNKNOWN, names_in, run};
+
+const SYSTEM: &str = "
+port = 8080
+start = ['python3', '-S', '{system}/log_store.py', '{data}', '{bug}']
+options.bug = { help = 'the planted bug', default = 'none' }
+client.http = { read = 'GET /{key}', write = 'PUT /{key}={value}' }
+faults = ['disk', 'power-cut']
+";
+const ONE_NODE: &str = "defaults = { nodes = 1, rate = 60.0, time-limit = '6s', failover-time = '200ms' }";
+
+fn store(rest: &str) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("log_store.py"), include_str!("log_store.py")).unwrap();
+    fs::write(directory.path().join("system.toml"), format!("{SYSTEM}{rest}")).unwrap();
+    directory
+}
+
+fn problems(store: &TempDir, options: &str) -> Vec<Value> {
+    let finished = run(store.path(), &format!("sim --system . --jobs 1 --json {options}"));
+    assert_eq!(finished.json()["errors"], json!([]));
+    finished.json()["problems"].as_array().unwrap().clone()
+}
+
+#[requires("python3")]
+#[test]
+#[ignore = "takes minutes: cargo xtask test --all"]
+fn twenty_default_runs_find_each_planted_bug_and_nothing_else() {
+    let store = store(&ONE_NODE.replace("6s", "15s"));
+    for bug in [
+        "keeps-partial-write",
+        "keeps-torn-tail",
+        "ignores-failed-write",
+        "ignores-failed-sync",
+        "orders-by-clock",
+    ] {
+        let found = problems(&store, &format!("--test-count 20 --option bug={bug}"));
+        assert_eq!(found[0]["problem"]["name"], "linearizable", "{bug}");
+        assert_eq!(found[0]["problem"]["needs_clock_step"], bug == "orders-by-clock", "{bug}");
+    }
+    assert_eq!(problems(&store, "--test-count 20"), Vec::<Value>::new());
+}
+
+#[requires("python3")]
+#[test]
+fn a_failure_is_labelled_only_if_it_needs_its_clock_step() {
+    let store = store(ONE_NODE);
+    let faults = "faults = [
+        { at-ms = 300, duration-ms = 2600, kind = 'clock', target = 'all', change = { behind-ms = 3600000 } },
+        { at-ms = 400, duration-ms = 300, kind = 'disk', target = 'all', fault = 'full' },
+        { at-ms = 1200, duration-ms = 300, kind = 'kill', target = 'all' },
+    ]";
+    fs::write(store.path().join("faults.toml"), faults).unwrap();
+    for (bug, labels) in [("none", &[][..]), ("keeps-partial-write", &[false]), ("orders-by-clock", &[true])]
+    {
+        let options = "--test-count 1 --time-limit 3s --faults faults.toml --concurrency 6 --key-count 6 --ops-per-key 200";
+        let found = problems(&store, &format!("{options} --option bug={bug}"));
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|it| it["problem"]["needs_clock_step"] == true)),
+            labels,
+            "{bug}"
+        );
+    }
+}
+
+#[requires("python3")]
+#[test]
+fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
+    // After a restart, one node is gone for good. The other one takes its time, and has lost its log.
+    let store = store(
+        "roles.db = { clients = true, start = ['sh', '-c', 'rm {data}/log && sleep 5; exec python3 -S {system}/log_store.py {data} none'] }
+         roles.side = { port = 0, start = ['sh', '-c', 'mkdir lock && exec sleep 99'] }",
+    );
+    let known = "summary = 'a stale lock'\nreport = 'https://example.org/7'\nfixed-in = '2.0'\n";
+    fs::create_dir(store.path().join("bugs")).unwrap();
+    for (name, with) in [("BUG-6", "No space left"), ("BUG-7", "File exists")] {
+        let signature = format!("signature = {{ failure = 'node-crash', with = ['{with}'] }}");
+        fs::write(store.path().join(format!("bugs/{name}.toml")), format!("{known}{signature}")).unwrap();
+    }
+    let line = "sim --system . --jobs 1 --test-count 2 --keep-going --time-limit 1s --rate 50 --nemesis final-kill:all";
+    let stdout = run(store.path(), line).expect_code(INVALID).stdout;
+    let ending = Vec::from_iter(
+        stdout.lines().skip_while(|line| !line.starts_with("2 runs in")).skip(1).map(str::trim),
+    );
+    let starts = [
+        "2 of 2  no-crashes/node-crash",
+        "looks like BUG-7, fixed in 2.0 (https://example.org/7)",
+        "smallest: seed ",
+        "2 of 2  linearizable/",
+        "smallest: seed ",
+        "index ",
+    ];
+    assert!(
+        ending.len() == starts.len()
+            && ending.iter().zip(starts).all(|(line, start)| line.starts_with(start)),
+        "{stdout}"
+    );
+    let latest = store.path().join("labrys-runs/latest").canonicalize().unwrap();
+    let has_story =
+        |run: &&String| *run != "latest" && latest.with_file_name(run).join("story.json").exists();
+    assert_eq!(names_in(latest.parent().unwrap()).iter().filter(has_story).count(), 1);
+    run(store.path(), "sim labrys-runs/latest/test.toml").expect_words(&["identical to the recorded run\n"]);
+    assert!(
+        fs::read_to_string(store.path().join("labrys-runs/index.html")).unwrap().contains("looks like BUG-7")
+    );
+}
+
+#[requires("python3")]
+#[test]
+fn a_queue_that_answers_only_when_it_is_empty_is_not_valid() {
+    let client = "import labrys
+lengths = {}
+def execute(op):
+    length = lengths.get(op.key, 0)
+    lengths[op.key] = length + 1 if op.f == 'enqueue' else max(length - 1, 0)
+    if op.f == 'dequeue' and length:
+        raise OSError('the element is taken, but the reply is lost')
+labrys.client(execute)";
+    let system = "port = 1\nstart = ['sleep', '99']\nready = ['true']\nclient = ['python3', 'client.py']\nworkloads = ['queue']";
+    let store = store("");
+    fs::write(store.path().join("system.toml"), system).unwrap();
+    fs::write(store.path().join("client.py"), client).unwrap();
+    run(
+        store.path(),
+        "sim --system . --seed 1 --nodes 1 --concurrency 1 --nemesis none --time-limit 1s --rate 20",
+    )
+    .expect_code(UNKNOWN)
+    .expect_words(&["`dequeue of an element` never succeeded"]);
+}

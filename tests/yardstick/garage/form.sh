@@ -1,0 +1,1 @@
+../../../systems/garage/form.sh

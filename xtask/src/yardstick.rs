@@ -1,0 +1,161 @@
+//! Measures how much CPU time default simulated runs need to show each published bug in `tests/yardstick/bugs.toml`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use regex::bytes::Regex;
+use serde::Deserialize;
+
+const USAGE: &str = "Usage: cargo xtask yardstick [--labrys PATH] [--bug NAME]... [--budget SECONDS]";
+
+/// An entry of `bugs.toml`, which explains the fields.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct Bug {
+    program: String,
+    report: String,
+    needs: String,
+    install: Vec<String>,
+    test: String,
+    control: String,
+    signature: BTreeMap<String, String>,
+    set_aside: bool,
+}
+
+pub fn run(args: &[String]) -> Result<()> {
+    let bugs: BTreeMap<String, Bug> = toml::from_str(&fs::read_to_string("tests/yardstick/bugs.toml")?)?;
+    let (mut labrys, mut names, mut budget_s) = (crate::built("release/labrys"), Vec::new(), 300.0);
+    for pair in args.chunks(2) {
+        match (pair[0].as_str(), pair.get(1)) {
+            ("--labrys", Some(path)) => labrys = PathBuf::from(path),
+            ("--bug", Some(name)) if bugs.contains_key(name) => names.push(name),
+            ("--bug", Some(name)) => bail!("unknown bug `{name}`; choose from {:?}", bugs.keys()),
+            ("--budget", Some(seconds)) => budget_s = seconds.parse().context(USAGE)?,
+            _ => bail!(USAGE),
+        }
+    }
+    ensure!(labrys.exists(), "{} is missing: run `cargo build --release`", labrys.display());
+    if names.is_empty() {
+        names.extend(bugs.keys());
+    }
+    println!("| bug | program | needs | set aside | found | CPU time | runs | control |");
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+    let mut found = Vec::new();
+    for &name in &names {
+        if measure(&labrys, name, &bugs[name], budget_s)? {
+            found.push(name);
+        }
+    }
+    for (part, set_aside) in [("Used for tuning", false), ("Set aside", true)] {
+        let count = |names: &[&String]| names.iter().filter(|&&it| bugs[it].set_aside == set_aside).count();
+        println!("\n{part}: {} of {} found within {budget_s} CPU seconds.", count(&found), count(&names));
+    }
+    Ok(())
+}
+
+/// Prints the row of a bug, and returns whether it showed within the budget while its control did not.
+fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> {
+    for system in &bug.install {
+        crate::succeed(Command::new(labrys).args(["system", "install", system]).stdout(std::io::stderr()))?;
+    }
+    let start_s = cpu_seconds()?;
+    let (mut seed, mut spent_s, mut outcome) = (0, 0.0, Ok(false));
+    while matches!(outcome, Ok(false)) && spent_s < budget_s {
+        seed += 1;
+        outcome = shows(labrys, name, bug, &bug.test, seed);
+        spent_s = cpu_seconds()? - start_s;
+        // Only an error in the first run suggests that the system cannot run at all.
+        if let (Err(error), 2..) = (&outcome, seed) {
+            eprintln!("{name}, seed {seed}: {error:#}");
+            outcome = Ok(false);
+        }
+    }
+    let report_error = |error: anyhow::Error| {
+        eprintln!("{name}, seed {seed}: {error:#}");
+        "error"
+    };
+    let (found, control) = match outcome {
+        Ok(true) if spent_s > budget_s => ("too late", ""),
+        Ok(true) => match shows(labrys, &format!("{name}-control"), bug, &bug.control, seed) {
+            Ok(false) => ("yes", "does not show it"),
+            Ok(true) => ("unclear", "shows it too"),
+            Err(error) => ("unclear", report_error(error)),
+        },
+        Ok(false) => ("no", ""),
+        Err(error) => (report_error(error), ""),
+    };
+    let Bug { program, report, needs, .. } = bug;
+    let aside = if bug.set_aside { "yes" } else { "" };
+    print!("| [{name}]({report}) | {program} | {needs} | {aside} ");
+    println!("| {found} | {spent_s:.0} s | {seed} | {control} |");
+    Ok(found == "yes")
+}
+
+/// Simulates one run, and returns whether it failed with the bug's signature. If not, removes its directory.
+fn shows(labrys: &Path, name: &str, bug: &Bug, args: &str, seed: u64) -> Result<bool> {
+    let out = crate::built("yardstick").join(format!("{name}-{seed}-{}", std::process::id()));
+    let mut command = Command::new(labrys);
+    command.arg("sim").args(args.split_whitespace()).arg(format!("--seed={seed}")).arg("--out").arg(&out);
+    // An empty experiment is an ordinary run, except that it is not repeated if it fails.
+    let output = command.arg("--experiment={}").output()?;
+    let run = out.join("latest");
+    ensure!(run.join("verdict.json").exists(), "no verdict:\n{}", String::from_utf8_lossy(&output.stderr));
+    let mut shown = !output.status.success();
+    for (path, pattern) in &bug.signature {
+        shown = shown && contains(&run.join(path), &Regex::new(pattern)?)?;
+    }
+    if !shown {
+        fs::remove_dir_all(out)?;
+    }
+    Ok(shown)
+}
+
+/// Returns whether a file, or any log below a directory, has a match.
+fn contains(path: &Path, pattern: &Regex) -> Result<bool> {
+    if !path.is_dir() {
+        return Ok(pattern.is_match(&fs::read(path).with_context(|| format!("reading {}", path.display()))?));
+    }
+    for entry in fs::read_dir(path)? {
+        let path = entry?.path();
+        if (path.is_dir() || path.extension() == Some("log".as_ref())) && contains(&path, pattern)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the CPU time of all descendants that have been waited for. That includes the simulated
+/// processes, except those that are still alive when their simulation ends.
+fn cpu_seconds() -> Result<f64> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    Ok((usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 1000.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_list_is_well_formed() {
+        let bugs: BTreeMap<String, Bug> =
+            toml::from_str(include_str!("../../tests/yardstick/bugs.toml")).unwrap();
+        let programs: BTreeSet<_> = bugs.values().map(|bug| bug.program.split(' ').next()).collect();
+        assert!(bugs.len() >= 15 && programs.len() >= 8);
+        for (index, (name, bug)) in bugs.iter().enumerate() {
+            assert_eq!(bug.set_aside, index % 3 == 2, "{name}");
+            assert_ne!(bug.test, bug.control, "{name}");
+            for flag in bug.test.split_whitespace().step_by(2) {
+                assert!(["--system", "--workload", "--option", "--nodes"].contains(&flag), "{name}: {flag}");
+            }
+            assert!(bug.signature.contains_key("verdict.json"), "{name}");
+            assert!(bug.signature.values().all(|pattern| Regex::new(pattern).is_ok()), "{name}");
+        }
+    }
+}
