@@ -127,7 +127,8 @@ fn with_catalog(command: Command) -> Command {
     let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
     command.after_long_help(format!(
         "Fault kinds (docs/faults.md). Each can have a target, e.g. kill:leader or pause:\"one of followers\":\n{kinds}\
-         Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then restarts twice and gets to lead.\n\n\
+         Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then restarts twice and gets to lead.\n\
+         final-KIND comes once, at the end of the run.\n\n\
          Workloads (docs/workloads.md):\n{workloads}\n{examples}"
     ))
 }

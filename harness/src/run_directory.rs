@@ -58,8 +58,8 @@ files! {
     cause: "cause.json";
     /// The steps that concern the failure of a simulated run.
     story: "story.json";
-    /// The verdict of the same run with steady clocks, if a simulated run with clock steps was not valid.
-    steady_verdict: "verdict-with-steady-clocks.json";
+    /// The verdicts of the same run with steady clocks, if a simulated run with clock steps was not valid.
+    steady_verdicts: "verdicts-with-steady-clocks.json";
     /// What the nodes did before that failure, one step on each line.
     steps: "steps.txt";
     report: "report";

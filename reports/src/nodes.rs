@@ -82,10 +82,10 @@ pub(crate) struct Sources<'a> {
 }
 
 /// Returns the first 200 exits that were expected, or that were not, each with the name of its node.
-fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event, String)> {
+fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event, String, bool)> {
     let exits = observations(history).filter_map(move |(event, seen)| {
-        let Observation::Exit { node, expected, .. } = seen else { return None };
-        (expected == are_expected).then_some((event, node))
+        let Observation::Exit { node, expected, is_restarted, .. } = seen else { return None };
+        (expected == are_expected).then_some((event, node, is_restarted))
     });
     exits.take(200)
 }
@@ -190,14 +190,17 @@ impl Nodes {
         self.list.iter().filter_map(cut_off_label).collect()
     }
 
-    /// After an unexpected exit, a node counts as down until it serves an operation or a later fault restarts it.
+    /// After an unexpected exit, a node counts as down until it serves an operation or its policy or a later fault restarts it.
     fn add_crashes(&mut self, sources: &Sources<'_>) {
+        const RESTART_DELAY_NS: u64 = 1_000_000_000;
         self.add_exits_during_disk_faults(sources);
-        for (exit, name) in exits(sources.history, false) {
+        for (exit, name, is_restarted) in exits(sources.history, false) {
             let Some(position) = self.position(&name) else { continue };
             let restarts = self.list[position].spans.iter().filter(|span| span.state == State::Down);
             let ends = restarts.map(|span| span.to_ns).filter(|to_ns| *to_ns > exit.time_ns);
-            let to_ns = ends.chain(self.next_success_ns(sources, position, exit.time_ns)).min();
+            let by_policy = is_restarted.then(|| exit.time_ns.saturating_add(RESTART_DELAY_NS));
+            let to_ns =
+                ends.chain(by_policy).chain(self.next_success_ns(sources, position, exit.time_ns)).min();
             self.add(
                 &name,
                 State::Down,
@@ -217,7 +220,7 @@ impl Nodes {
 
     /// A disk fault can make a node exit at any moment. The node then counts as down until undoing the fault restarts it.
     fn add_exits_during_disk_faults(&mut self, sources: &Sources<'_>) {
-        for (exit, name) in exits(sources.history, true) {
+        for (exit, name, _) in exits(sources.history, true) {
             let Some(position) = self.position(&name) else { continue };
             let is_down = self.list[position]
                 .during(exit.time_ns, exit.time_ns.saturating_add(1))

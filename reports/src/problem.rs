@@ -43,7 +43,10 @@ pub(crate) fn notes(problems: &[Problem]) -> impl Iterator<Item = String> {
         let subject = if problems.len() == 1 {
             "This".to_owned()
         } else {
-            format!("`{}`", shortened(problem.message.split(':').next().unwrap_or_default(), 60))
+            format!(
+                "`{}`",
+                shortened(problem.message.split_once(": ").map_or(&problem.message, |(_, what)| what), 80)
+            )
         };
         problem.labels().map(move |label| format!("{subject} {label}"))
     })

@@ -48,7 +48,7 @@ pub(crate) struct RunSummary {
 /// Creates the run directory and prints its path.
 pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
     if let Err(error) = labrys_systems::bugs::known(&config.system) {
-        warning!("known bugs will not be recognized: {:#}", anyhow::Error::from(error));
+        warning!("known bugs will not be recognized: {error}");
     }
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
     directory.write_config(config)?;

@@ -54,6 +54,9 @@ const REPLAY: &str = "replay.json";
 /// The file of a run directory that holds what each program has [cost](Summary::costs).
 const COSTS: &str = "costs.json";
 
+/// A new problem needs a clock step if it shows in none of so many runs with steady clocks.
+const STEADY_RUNS: u32 = 4;
+
 const SPIN_LIMIT: Duration = Duration::from_secs(10);
 
 /// A run that is this many times slower than real time gets a hint.
@@ -277,13 +280,24 @@ impl Executions {
         system: &System,
         directory: &RunDirectory,
     ) -> Result<(), Failure> {
-        eprintln!("trying the same run with steady clocks");
-        let (copy, second) = self.second(Probes { has_steady_clocks: true, ..Probes::default() })?;
-        let steady = RunDirectory::open(copy.path())?;
-        let recorded = take_result(&steady, &supervise(&second)?, |_| ())?;
-        runner::check_later(config, system, &steady, recorded)?;
-        if interrupt::received().is_none() {
-            std::fs::rename(steady.verdict(), directory.steady_verdict())?;
+        let mut verdicts = Vec::new();
+        for number in 0..STEADY_RUNS {
+            eprintln!("trying the same run with steady clocks");
+            let (copy, mut second) = self.second(Probes { has_steady_clocks: true, ..Probes::default() })?;
+            // A program that seeds its random choices with the time may pass by luck.
+            second.date += number * Duration::from_secs(61);
+            let steady = RunDirectory::open(copy.path())?;
+            let recorded = take_result(&steady, &supervise(&second)?, |_| ())?;
+            verdicts.push(runner::check_later(config, system, &steady, recorded)?.verdict);
+            if interrupt::received().is_some() {
+                return Err(Failure::interrupted());
+            }
+            std::fs::write(directory.steady_verdicts(), serde_json::to_vec(&verdicts)?)?;
+            let mut labelled = problems::of_run(config, directory);
+            labelled.retain(|problem| problem.needs_clock_step);
+            if !Seen::before(config).lacks_any(&labelled) {
+                break;
+            }
         }
         Ok(())
     }

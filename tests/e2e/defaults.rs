@@ -81,7 +81,7 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
     );
     let known = "summary = 'a stale lock'\nreport = 'https://example.org/7'\nfixed-in = '2.0'\n";
     fs::create_dir(store.path().join("bugs")).unwrap();
-    for (name, with) in [("BUG-6", "No space left"), ("BUG-7", "File exists")] {
+    for (name, with) in [("BUG-6", "No space left"), ("BUG-7", "^mkdir.*File exists$")] {
         let signature = format!("signature = {{ failure = 'node-crash', with = ['{with}'] }}");
         fs::write(store.path().join(format!("bugs/{name}.toml")), format!("{known}{signature}")).unwrap();
     }

@@ -104,7 +104,7 @@ fn a_full_disk_is_an_environment_failure() {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("small")).unwrap();
     let script = format!(
-        "mount -t tmpfs -o size=1M none small && cd small && exec {} test --swarm false --time-limit 20s --nemesis none",
+        "mount -t tmpfs -o size=1M none small && cd small && exec {} test --swarm false --time-limit 90s --nemesis none",
         binary("labrys").display()
     );
     run_unshared(directory.path(), &script).expect_one_clear_error(ENVIRONMENT, &["No space left on device"]);

@@ -94,7 +94,7 @@ fn junit_has_every_real_run_and_environment_failures() {
         fs::read_to_string(directory.path().join("junit.xml")).unwrap()
     };
     let valid = junit(0);
-    for name in ["labrys: linearizable", "labrys: linearizable (2)"] {
+    for name in ["labrys-store: linearizable", "labrys-store: linearizable (2)"] {
         assert!(valid.contains(&format!("name=\"{name}\"></testcase>")), "{valid}");
     }
     let failed = junit(ENVIRONMENT);
@@ -104,7 +104,7 @@ fn junit_has_every_real_run_and_environment_failures() {
     );
     let left = names_in(directory.path().join("labrys-runs")).into_iter();
     let left: Vec<String> = left
-        .filter(|name| !["labrys", "latest", "index.html", ".reached.jsonl"].contains(&name.as_str()))
+        .filter(|name| !["labrys-store", "latest", "index.html", ".reached.jsonl"].contains(&name.as_str()))
         .collect();
     assert!(left.is_empty(), "{left:?}");
 }

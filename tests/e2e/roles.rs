@@ -96,7 +96,7 @@ fn a_wrong_target_or_number_of_nodes_is_explained() {
     let test = format!("test --system {}", root().join("tests/sample/sharded").display());
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), &format!("{test} --nemesis kill:shard-3"))
-        .expect_one_clear_error(USAGE, &["gateway, shard, shard-1, shard-2"]);
+        .expect_one_clear_error(USAGE, &["gateway, shard, shard-1, shard-1-1"]);
     run(directory.path(), &format!("{test} --nodes 3")).expect_one_clear_error(USAGE, &["have 6 nodes"]);
 }
 

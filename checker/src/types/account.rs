@@ -243,9 +243,8 @@ impl fmt::Display for Gap {
                     "`{function}` on key {key} after the last fault: it failed to the end, in {attempts}"
                 )
             }
-            Gap::NoFinalPhase => {
-                out.write_str("the run has no final phase, because it ended before the system had recovered")
-            }
+            Gap::NoFinalPhase => out
+                .write_str("the run has no final phase with all nodes, because the system had not recovered"),
             Gap::FinalPhaseAbandoned { reason } => {
                 write!(out, "the workload's final phase is incomplete: {reason}")
             }

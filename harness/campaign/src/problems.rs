@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use labrys_checker::Checker as _;
 use labrys_checker::failure::{Failure, FailureId};
-use labrys_checker::invariants::RECOVERY;
+use labrys_checker::invariants::{RECOVERY, RUN_COMPLETED};
 use labrys_checker::verdict::{Anomaly, Validity, Verdict};
 use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
@@ -29,11 +29,12 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<Problem> {
         files.extend(read_text(&directory.schedule()));
         files.extend(node_logs(directory).into_iter().map(|log| log.text));
     }
-    let of_steady_run = read_json(&directory.steady_verdict()).as_ref().map(failures);
+    let of_steady_runs = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
+        .map(|all| Vec::from_iter(all.iter().flat_map(failures)));
     let own_path = format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
     let describe = |failure: &Failure| {
         let plain = Problem {
-            needs_clock_step: of_steady_run
+            needs_clock_step: of_steady_runs
                 .as_ref()
                 .is_some_and(|all| !all.iter().any(|it| it.id.is_alike(&failure.id))),
             is_undecided: verdict.validity == Validity::Unknown,
@@ -63,13 +64,15 @@ fn distinct(problems: impl Iterator<Item = Problem>) -> Vec<Problem> {
     problems.filter(|problem| names.insert(problem.name.clone())).collect()
 }
 
-/// Returns the violations, or else the first undecided check. That a crashed node does not recover is no further failure.
+/// Returns the violations, or else the first undecided check of a complete run. That a crashed node does not recover is no further failure.
 fn failures(verdict: &Verdict) -> Vec<Failure> {
     let mut failures = Failure::all(verdict);
     if failures.iter().any(|failure| failure.id.anomaly == Some(Anomaly::NodeCrash)) {
         failures.retain(|failure| failure.id.checker != RECOVERY.name());
     }
-    if failures.is_empty() {
+    let was_cut_short =
+        verdict.checks.iter().any(|it| it.checker == RUN_COMPLETED.name() && it.validity != Validity::Valid);
+    if failures.is_empty() && !was_cut_short {
         failures.extend(
             verdict.checks.iter().find(|check| check.validity == Validity::Unknown).map(Failure::from),
         );
@@ -80,7 +83,8 @@ fn failures(verdict: &Verdict) -> Vec<Failure> {
 /// `ZOOKEEPER-4394, fixed in 3.9.3 (https://…)`.
 fn reference(bug: &Bug) -> String {
     let fix = bug.fixed_in.as_ref().map(|version| format!(", fixed in {version}"));
-    format!("{}{} ({})", bug.name, fix.unwrap_or_default(), bug.report)
+    let more = if bug.report.is_empty() { &bug.summary } else { &bug.report };
+    format!("{}{} ({more})", bug.name, fix.unwrap_or_default())
 }
 
 /// The problems of the other runs of a series, in a file that the runs share. Only lower seeds count, so that the first run with a

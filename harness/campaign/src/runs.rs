@@ -64,7 +64,7 @@ fn describe_config(config: &TestConfig) -> RunDescription {
     };
     RunDescription {
         name: config.name.clone(),
-        system: config.system.clone(),
+        system: if config.system == "." { &config.name } else { &config.system }.clone(),
         defects: config.defect.clone(),
         workload: if config.has_command() { config.command.join(" ") } else { config.workload.clone() },
         nodes: config.node_names(),

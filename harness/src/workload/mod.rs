@@ -21,6 +21,7 @@ const PROBE_KEY: i64 = 1 << 30;
 
 /// Where the operations of a run come from.
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "there is one for each run")]
 pub enum Source {
     /// A row of the table of workloads.
     BuiltIn(&'static WorkloadEntry),

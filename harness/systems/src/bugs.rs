@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use labrys_harness::config::{ConfigError, TestOptions, invalid};
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 
 /// The built-in system whose bugs are the scenarios of `docs/textbook.md`.
@@ -23,6 +23,7 @@ pub struct Bug {
     /// The symptom that clients observe.
     pub summary: String,
     /// URL of the report, or its path in this repository.
+    #[serde(default)]
     pub report: String,
     /// The first version that has the fix.
     pub fixed_in: Option<String>,
@@ -52,7 +53,9 @@ impl Bug {
     /// Returns whether a `failure` of a run with these `files` has the bug's signature.
     pub fn looks_like(&self, failure: &str, files: &[String]) -> bool {
         let Some(signature) = &self.signature else { return false };
-        let is_in = |pattern: &str, text: &str| Regex::new(pattern).is_ok_and(|it| it.is_match(text));
+        let is_in = |pattern: &str, text: &str| {
+            RegexBuilder::new(pattern).multi_line(true).build().is_ok_and(|it| it.is_match(text))
+        };
         is_in(&signature.failure, failure)
             && signature.with.iter().all(|pattern| files.iter().any(|file| is_in(pattern, file)))
     }

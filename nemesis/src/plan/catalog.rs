@@ -176,7 +176,7 @@ fn network(fault: LinkFault, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Opti
 }
 
 const CLOCK: &[KindSpec] = &[
-    KindSpec::new("clock", "clock rates differ by less than 10 %", any_clock),
+    KindSpec::new("clock", "clocks drift by up to 4 %", any_clock),
     KindSpec::sequence(
         "clock-step",
         "wall clocks are seconds, minutes or hours behind for a while, often across a restart",
@@ -185,14 +185,10 @@ const CLOCK: &[KindSpec] = &[
     KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, chooser| {
         clock_jump(50..=5_000, rng, chooser)
     }),
-    KindSpec::new(
-        "clock-jump-back",
-        "wall clocks are set back by up to 5 s; needs libfaketime",
-        |rng, chooser| {
-            let target = chooser.any(rng)?;
-            Some(Fault::Clock { target, change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)) })
-        },
-    ),
+    KindSpec::new("clock-jump-back", "wall clocks are set back by up to 5 s, for good", |rng, chooser| {
+        let target = chooser.any(rng)?;
+        Some(Fault::Clock { target, change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)) })
+    }),
     KindSpec::new(
         "clock-jump-far-back",
         "wall clocks are set back by minutes or hours, for good",

@@ -131,7 +131,7 @@ type RunColumn = "verdict" | "anomaly" | "name" | "system" | "workload" | "fault
 /** A row of `row` in src/runs/index.rs. */
 interface Run extends Record<Exclude<RunColumn, "duration"> | "testbed" | "reason" | "command" | "link" | "path", string> {
   duration: number | null;
-  group: number | null;
+  groups: number[];
   /** All that the filter searches, in lower case. index.js adds it. */
   text?: string;
 }

@@ -75,7 +75,7 @@ pub fn problems(runs: &[RunSummary]) -> String {
     for Group { problem, smallest, members, out_of } in groups.iter().take(GROUPS_ON_A_SCREEN) {
         let share = format!("{} of {out_of}", members.len());
         let of = if *out_of < runs.len() { format!("{}: ", subject(smallest)) } else { String::new() };
-        text += &format!("{share:>10}  {of}{}\n", headline(problem, 140));
+        text += &format!("{share:>10}  {of}{}\n", headline(problem, 200));
         let example = format!("smallest: {}: {}", size(smallest), shortened(&smallest.command, TEXT_LIMIT));
         text.extend(problem.labels().chain([example]).map(|line| format!("{:12}{line}\n", "")));
     }

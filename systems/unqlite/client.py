@@ -1,0 +1,1 @@
+../zodb/client.py
