@@ -273,7 +273,9 @@ fn one_command_leads_from_a_real_failure_to_its_cause() {
     }
 
     // Before the kill, the server is stopped, and its file lacks the writes that the history has.
-    let look = "grep -c write history.jsonl; wc -c < nodes/n1/data/values; grep -l stopped /proc/*/status | wc -l; exit 7";
+    // A process with a pending SIGSTOP shows as stopped only once it gets a CPU.
+    let look = "stopped() { grep -l stopped /proc/*/status | wc -l; }; for try in $(seq 300); do [ $(stopped) -gt 2 ] && break; sleep 0.1; done; \
+        grep -c write history.jsonl; wc -c < nodes/n1/data/values; stopped; exit 7";
     let mut inspect =
         crate::common::labrys(home, "inspect labrys-runs/latest/shrunk.cause --at 900ms -- sh -c");
     let inside = crate::common::finish(inspect.arg(look)).expect_code(7);
