@@ -122,7 +122,7 @@ fn aftermaths_ns(history: &History) -> Vec<(u64, u64)> {
     merged(
         active
             .map(|(from_ns, to_ns)| {
-                (from_ns, to_ns.saturating_add(to_ns - from_ns).saturating_add(recovery_ns))
+                (from_ns, to_ns.saturating_add(to_ns.saturating_sub(from_ns)).saturating_add(recovery_ns))
             })
             .collect(),
     )
