@@ -83,6 +83,19 @@ fn a_restart_policy_excuses_only_the_exits_that_a_fault_explains() {
     }
 }
 
+#[test]
+fn a_slow_crash_loop_does_not_hide_behind_a_fault() {
+    let faults = "faults = [{ at-ms = 19000, duration-ms = 1500, kind = 'pause', target = 'other' }]";
+    for (script, code) in [("sleep 20; exit 3", INVALID), ("mkdir once || sleep 999; sleep 20; exit 3", 0)] {
+        let system = format!(
+            "roles.other.start = ['sleep', '999']\nroles.worker = {{ restart = 'always', start = ['sh', '-c', '{script}'] }}"
+        );
+        let project = project(&[("system.toml", &system), ("faults.toml", faults)]);
+        run(project.path(), "sim --system . --seed 1 --time-limit 22s --workload none --faults faults.toml")
+            .expect_code(code);
+    }
+}
+
 #[requires("redis-server")]
 #[test]
 fn every_partition_cuts_a_link_in_use() {
@@ -115,6 +128,7 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
         ("echo FAILED test_a; exit 3", "", INVALID, "exited with code 3 without any fault: FAILED test_a"),
         ("[ $(redis-cli -h $DB incr runs) = 1 ]", "", INVALID, "a second time"),
         ("[ $(redis-cli -h $DB get seed) = 1 ]", "", INVALID, "Failed command"),
+        ("echo 2 skipped in 0.01s", "", UNKNOWN, "skipped them all; see nodes/clients/commands.log"),
         ("sleep 99", "--recovery-timeout 3s", UNKNOWN, "was cut off"),
     ];
     for (script, options, code, words) in table {

@@ -15,7 +15,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// A node counts as being in a crash loop until this long after its last exit.
 const STABLE_TIME: Duration = Duration::from_secs(5);
 
-/// After the faults, a node is watched until this long after its last exit. Docker takes a start to have succeeded after ten seconds.
+/// After the faults, a node is watched at least this long after its last exit. Docker takes a start to have succeeded after ten seconds.
 const PROBATION: Duration = Duration::from_secs(12);
 
 /// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet.
@@ -64,12 +64,24 @@ impl Processes {
     }
 
     /// Returns the node with a policy that was the last to exit, and how much longer it must be watched, if at all.
-    pub(super) fn on_probation(&self) -> Result<Option<(Duration, String)>> {
+    ///
+    /// A node may exit at the same age each time, so it must outlive each of its processes that has exited by itself, up to `longest`.
+    pub(super) fn on_probation(&self, longest: Duration) -> Result<Option<(Duration, String)>> {
         let mut last = None;
         for (node, process) in self.nodes.iter().enumerate().filter(|(_, it)| it.restart != RestartPolicy::No)
         {
-            let exited_at = self.exits(node)?.last().map(time_of);
-            let rest = exited_at.and_then(|at| PROBATION.checked_sub(at.elapsed().ok()?));
+            let mut probation = PROBATION;
+            let mut exited_at = None;
+            for exit in self.exits(node)? {
+                let began = exited_at.or(self.set_up_at.get().copied());
+                if !exit.expected
+                    && let Some(age) = began.and_then(|at| time_of(&exit).duration_since(at).ok())
+                {
+                    probation = probation.max(longest.min(age + STABLE_TIME));
+                }
+                exited_at = Some(time_of(&exit));
+            }
+            let rest = exited_at.and_then(|at| probation.checked_sub(at.elapsed().ok()?));
             last = last.max(rest.map(|rest| (rest, process.host.name().to_owned())));
         }
         Ok(last)

@@ -1,6 +1,5 @@
 //! Polls a [`Cluster`] until it is ready, with a deadline.
 
-use std::future::Future;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
@@ -32,13 +31,8 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
     jobs.sort_by_key(|(_, job)| job.order);
     for (node, member) in cluster.members.iter().enumerate() {
         if node == 0 || cluster.members[node - 1].order < member.order {
-            run_jobs(
-                cluster,
-                node,
-                jobs.extract_if(.., |(_, job)| job.order <= member.order).collect(),
-                within,
-            )
-            .await?;
+            let due = jobs.extract_if(.., |(_, job)| job.order <= member.order).collect();
+            run_jobs(cluster, node, due, within).await?;
         }
         cluster.set_up(node).await?;
         cluster.start(node).await?;
@@ -88,7 +82,7 @@ pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result
 pub async fn wait_until_stable(cluster: &Cluster, within: Duration) -> Result<()> {
     const MOST_EXITS: usize = 3;
     let mut exits = 0;
-    while let Some((rest, node)) = tokio::task::block_in_place(|| cluster.processes.on_probation())? {
+    while let Some((rest, node)) = tokio::task::block_in_place(|| cluster.processes.on_probation(within))? {
         exits += 1;
         if exits > MOST_EXITS {
             return Err(Unhealthy(format!("{node} keeps exiting")).into());

@@ -4,6 +4,7 @@
 //! configuration to run code (SECURITY.md).
 
 mod commands;
+mod skipped;
 mod template;
 
 use anyhow::{Result, bail};

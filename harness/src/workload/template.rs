@@ -88,12 +88,12 @@ fn kind_of(name: &str, file: &Path) -> Result<Option<Kind>, ConfigError> {
         starts()
             .any(|start| prefix.starts_with(start) || strsim::osa_distance(start, prefix) <= prefix.len() / 4)
     };
-    match PREFIXES.iter().map(|(prefix, _)| *prefix).find(is_close).filter(|_| is_executable) {
-        Some(prefix) => Err(invalid(
+    match PREFIXES.iter().map(|(prefix, _)| *prefix).find(is_close) {
+        Some(prefix) if is_executable => Err(invalid(
             "command",
             format!("`{name}` would never run. Begin its name with `{prefix}`, or with `helper_`"),
         )),
-        None => Ok(None),
+        _ => Ok(None),
     }
 }
 

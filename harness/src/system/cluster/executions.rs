@@ -52,6 +52,7 @@ pub(crate) struct Execution {
 pub(crate) struct Executed {
     /// `None` if it was cut off.
     pub exit_code: Option<i32>,
+    pub output: String,
     /// The end of its output.
     pub log: Vec<String>,
     /// The file with all of that, in the run directory.
@@ -162,9 +163,11 @@ impl Cluster {
             fs::remove_file(&log)?;
         }
         let (assertions, histories) = results_in(&output).with_context(|| output.display().to_string())?;
-        let log_file = format!("nodes/{}/command-{number}.log", host.name());
+        let name = if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
+        let log_file = format!("nodes/{}/{name}.log", host.name());
         Ok(Executed {
             exit_code,
+            output: String::from_utf8_lossy(&text).into_owned(),
             log: last_lines(&text),
             log_file,
             assertions: self.deduplicate(assertions),
