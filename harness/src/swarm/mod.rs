@@ -78,6 +78,17 @@ pub fn randomize(
     given.or(drawn)
 }
 
+/// Returns the rate of a simulated run, given its randomized `options` with a default rate.
+///
+/// A system that is slow to fail over needs a longer run for the same number of faults. Waiting costs little in the simulator, but each
+/// operation costs CPU time. So such a run has only as many operations as a usual one. `docs/results.md` has the measurements.
+pub fn simulated_rate(options: &TestOptions) -> Option<f64> {
+    let rate = options.rate?;
+    let time_per_failover = options.failover_time?.min(options.time_limit? / tables::TIME_LIMIT);
+    let stretch = time_per_failover.div_duration_f64(tables::FAILOVER_TIME);
+    Some((rate / stretch).ceil().max(tables::LOWEST_RATE).min(rate))
+}
+
 /// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
 pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
@@ -93,7 +104,7 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
         ("key-count", given.key_count.is_none(), config.key_count.to_string()),
         ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
         ("unique-values", given.unique_values.is_none() && config.unique_values, "true".to_owned()),
-        ("rate", given.rate.is_none(), config.rate.to_string()),
+        ("rate", given.rate != Some(config.rate), config.rate.to_string()),
         ("operation-timeout", given.operation_timeout.is_none(), duration(config.operation_timeout)),
         ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
         ("inbound-cut", given.inbound_cut.is_none() && has_inbound_cut, config.inbound_cut.name().to_owned()),
@@ -425,7 +436,8 @@ impl<'a> Swarm<'a> {
         let steps =
             if self.description.is_service() { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
         let upgrade = (upgrades && self.pick("upgrade", tables::UPGRADES)).then_some("upgrade");
-        self.pick("clock-step", steps).filter(|_| steps_clocks).into_iter().chain(upgrade)
+        let step = if steps_clocks { self.pick("clock-step", steps) } else { None };
+        step.into_iter().chain(upgrade)
     }
 
     /// Picks how the run closes: with damage to the disks, as far as the system tolerates that, and then a restart.

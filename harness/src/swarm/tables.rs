@@ -43,6 +43,9 @@ pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 /// Total operations per second in the simulator, where each operation costs CPU time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
 
+/// The lowest rate to which a long simulated run is [slowed down](super::simulated_rate).
+pub const LOWEST_RATE: f64 = 10.0;
+
 /// Operation timeouts, in multiples of the failover time.
 pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(3, 1), (2, 3), (1, 10)];
 

@@ -192,11 +192,7 @@ fn run(line: &[String]) -> Result<(), String> {
 
 fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     if name == NO_SYSTEM {
-        return system(
-            name,
-            Description::parse(IDLE_NODE, Path::new(name))?,
-            (PathBuf::from("."), Vec::new()),
-        );
+        return system(name, Description::parse(IDLE_NODE, Path::new(name))?, PathBuf::from("."), Vec::new());
     }
     let built_in =
         DIRECTORIES.get_file(Path::new(name).join(DESCRIPTION)).and_then(|file| file.contents_utf8());
@@ -204,7 +200,7 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
         let path = Path::new("systems").join(name).join(DESCRIPTION);
         let is_used = |name: &str| name != DESCRIPTION && !name.ends_with(".md");
         let files = files(name)?.into_iter().filter(|(name, _)| is_used(name)).collect();
-        return system(name, Description::parse(text, &path)?, (PathBuf::from("."), files));
+        return system(name, Description::parse(text, &path)?, PathBuf::from("."), files);
     }
     let given = Path::new(name);
     if !given.exists() {
@@ -216,7 +212,7 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)
         .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
-    system(name, Description::parse_with(&text, &path, &shipped_roles())?, (absolute, Vec::new()))
+    system(name, Description::parse_with(&text, &path, &shipped_roles())?, absolute, Vec::new())
 }
 
 /// Returns the descriptions of the built-in systems that can be a role of another system, by name.
@@ -245,13 +241,11 @@ fn unknown(name: &str) -> ConfigError {
     )
 }
 
-/// A system's directory, and the embedded files to unpack into it.
-type Location = (PathBuf, Vec<(&'static str, &'static [u8])>);
-
 fn system(
     name: &str,
     mut description: Description,
-    (directory, files): Location,
+    directory: PathBuf,
+    files: Vec<(&'static str, &'static [u8])>,
 ) -> Result<System, ConfigError> {
     // A built-in system has no directory until a run unpacks it, so its paths start with the placeholder `{system}`.
     description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
@@ -361,6 +355,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.settle_date();
     }
     let has_own_kinds = options.nemesis.is_some();
+    let has_own_rate = options.rate.is_some();
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;
     // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
@@ -376,6 +371,9 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         };
         options =
             swarm::randomize(options, seed, &system.description, swarm::Machine { missing: &missing, cores });
+        if options.testbed == Some(TestbedKind::Sim) && !has_own_rate {
+            options.rate = swarm::simulated_rate(&options).or(options.rate);
+        }
     }
     if has_own_kinds && options.faults.as_ref().is_none_or(|faults| faults.0.is_empty()) {
         options
@@ -394,11 +392,9 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         names.into_iter().any(|name| labrys_nemesis::FaultKind::name_in(name).starts_with("clock"))
             || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockControl::Libfaketime);
-    defaults.workload = if system.description.supports_register() {
-        None
-    } else {
-        system.description.workloads.first().cloned()
-    };
+    if !system.description.supports_register() {
+        defaults.workload = system.description.workloads.first().cloned();
+    }
     let mut options = options.or(defaults);
     let workload = options.workload.clone().unwrap_or_else(|| TestConfig::defaults().workload);
     options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
@@ -427,6 +423,23 @@ mod tests {
     fn of(text: &str) -> Result<System, ConfigError> {
         let options = TestOptions::parse(text, Path::new("campaign.toml")).expect(text);
         resolve(options, Seed(1)).map(|(_, system)| system)
+    }
+
+    #[test]
+    fn only_a_simulated_run_that_is_long_because_of_its_failovers_has_a_lower_rate() {
+        // NATS has a rate of 200 and a failover time of 5 s.
+        for (given, rate) in [
+            ("testbed = 'sim'", 40.0),
+            ("testbed = 'sim'\ntime-limit = '1h'", 40.0),
+            ("testbed = 'sim'\ntime-limit = '60s'", 100.0),
+            ("testbed = 'sim'\ntime-limit = '20s'", 200.0),
+            ("testbed = 'sim'\nfailover-time = '200ms'", 200.0),
+            ("testbed = 'sim'\nrate = 300.0", 300.0),
+            ("testbed = 'netns'", 200.0),
+        ] {
+            let options = toml::from_str(&format!("system = 'nats'\nswarm = true\n{given}")).unwrap();
+            assert_eq!(Some(resolve(options, Seed(1)).unwrap().0.rate), Some(rate), "{given}");
+        }
     }
 
     #[test]
