@@ -2,15 +2,16 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::Arc;
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use serde::de::DeserializeOwned;
 
 use crate::row_process::{Job, Reply};
 
@@ -22,78 +23,73 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Exit code after a second signal.
 const INTERRUPTED: i32 = 255;
 
-/// How a job ended without a reply.
-#[derive(Debug)]
+static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// How a job ended without a result.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Ended {
+    #[error("not measured: {0}")]
+    Failed(String),
     /// The child was killed after this time.
+    #[error("> {0:?}")]
     TimedOut(Duration),
+    #[error("ran out of memory")]
+    OutOfMemory,
+    #[error("ran out of CPU time")]
+    OutOfCpuTime,
+    #[error("ended with {0}")]
     Exited(ExitStatus),
 }
 
-impl Ended {
-    pub fn is_out_of_cpu_time(&self) -> bool {
-        matches!(self, Ended::Exited(status) if status.signal() == Some(Signal::SIGXCPU as i32))
-    }
-
-    pub fn describe(&self) -> String {
-        match self {
-            Ended::TimedOut(limit) => format!("timed out after {limit:?}"),
-            Ended::Exited(status) if status.signal() == Some(Signal::SIGABRT as i32) => {
-                "ran out of memory".to_owned()
-            }
-            Ended::Exited(status) => format!("ended with {status}"),
-        }
-    }
-}
-
-/// Returns a flag that is set on SIGINT, SIGTERM or SIGHUP. On a second signal this process exits at once. That closes the children's
-/// standard input, so they exit too.
-pub(crate) fn interrupted() -> anyhow::Result<Arc<AtomicBool>> {
-    let flag = Arc::new(AtomicBool::new(false));
+/// Makes [`execute`] fail on SIGINT, SIGTERM or SIGHUP. On a second signal this process exits at once. That closes the children's standard
+/// input, so they exit too. Call it only once.
+pub(crate) fn handle_signals() -> anyhow::Result<()> {
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
-        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, Arc::clone(&flag))?;
-        signal_hook::flag::register(signal, Arc::clone(&flag))?;
+        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, IS_INTERRUPTED.clone())?;
+        signal_hook::flag::register(signal, IS_INTERRUPTED.clone())?;
     }
-    Ok(flag)
+    Ok(())
 }
 
-/// Runs `job` in a child process. `limit` starts when the child reports that it is ready.
-pub(crate) fn execute(
-    job: &Job,
-    limit: Duration,
-    interrupted: &AtomicBool,
-) -> anyhow::Result<Result<Reply, Ended>> {
+/// Runs `job` in a child process. `T` is the type that the job returns. `limit` starts when the child reports that it is ready.
+pub(crate) fn execute<T: DeserializeOwned>(job: &Job, limit: Duration) -> anyhow::Result<Result<T, Ended>> {
     let mut process = Process::start(job)?;
-    let (mut begun, mut limit_now) = (Instant::now(), PREPARATION_LIMIT);
-    loop {
-        if interrupted.load(Ordering::Relaxed) {
-            bail!("interrupted");
-        }
+    let stdout = process.child.stdout.take().context("opening its standard output")?;
+    let (sender, replies) = mpsc::channel();
+    // Exits when the child and its descendants have closed their output.
+    std::thread::spawn(move || BufReader::new(stdout).lines().try_for_each(|line| sender.send(line)));
+    let mut begun = Instant::now();
+    let mut limit_now = PREPARATION_LIMIT;
+    while !IS_INTERRUPTED.load(Ordering::Relaxed) {
         let left = limit_now.saturating_sub(begun.elapsed());
-        match process.replies.recv_timeout(left.min(POLL_INTERVAL)) {
-            Ok(Reply::Ready) => (begun, limit_now) = (Instant::now(), limit),
-            Ok(reply) => return Ok(Ok(reply)),
-            Err(RecvTimeoutError::Disconnected) => return Ok(Err(Ended::Exited(process.status()?))),
+        match replies.recv_timeout(left.min(POLL_INTERVAL)) {
+            Ok(line) => match serde_json::from_str::<Reply>(&line?)? {
+                Reply::Ready => {
+                    begun = Instant::now();
+                    limit_now = limit;
+                }
+                Reply::Done(result) => return Ok(Ok(serde_json::from_value(result)?)),
+                Reply::Failed(reason) => return Ok(Err(Ended::Failed(reason))),
+            },
+            Err(RecvTimeoutError::Disconnected) => return Ok(Err(process.wait()?)),
             Err(RecvTimeoutError::Timeout) if left.is_zero() => return Ok(Err(Ended::TimedOut(limit_now))),
             Err(RecvTimeoutError::Timeout) => {}
         }
     }
+    bail!("interrupted")
 }
 
 /// A child process. Dropping it kills its process group.
 struct Process {
+    /// It exits when its standard input is closed.
     child: Child,
-    /// The child exits when this is closed.
-    _stdin: ChildStdin,
-    replies: Receiver<Reply>,
     /// Whether the child has been reaped. After that its PID may be reused, so it must not be signalled.
     is_reaped: bool,
 }
 
 impl Process {
     fn start(job: &Job) -> anyhow::Result<Process> {
-        let program = std::env::current_exe().context("finding this program")?;
-        let mut child = Command::new(program)
+        let child = Command::new(std::env::current_exe().context("finding this program")?)
             .arg(crate::ROW_COMMAND)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -101,40 +97,21 @@ impl Process {
             .process_group(0)
             .spawn()
             .context("starting a process for a row")?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
-        let (sender, replies) = mpsc::channel();
-        let mut stdin = stdin.context("opening its standard input")?;
-        let stdout = stdout.context("opening its standard output")?;
-        // Exits when the child and its descendants have closed their output.
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                let Ok(reply) = serde_json::from_str(&line) else { return };
-                if sender.send(reply).is_err() {
-                    return;
-                }
-            }
-        });
-        let written = serde_json::to_string(job).map_err(std::io::Error::other).and_then(|line| {
-            stdin.write_all(line.as_bytes())?;
-            stdin.write_all(b"\n")?;
-            stdin.flush()
-        });
-        let process = Process { child, _stdin: stdin, replies, is_reaped: false };
-        written.context("sending the job")?;
+        let mut process = Process { child, is_reaped: false };
+        let stdin = process.child.stdin.as_mut().context("opening its standard input")?;
+        writeln!(stdin, "{}", serde_json::to_string(job)?).context("sending the job")?;
         Ok(process)
     }
 
-    /// Returns the exit status of a child that has closed its output.
-    fn status(&mut self) -> anyhow::Result<ExitStatus> {
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(5) {
-            if let Some(status) = self.child.try_wait()? {
-                self.is_reaped = true;
-                return Ok(status);
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        bail!("a process for a row closed its output but did not exit")
+    /// Waits for a child that has closed its output. This closes its input, so it exits if it has not yet.
+    fn wait(&mut self) -> anyhow::Result<Ended> {
+        let status = self.child.wait()?;
+        self.is_reaped = true;
+        Ok(match status.signal().map(Signal::try_from) {
+            Some(Ok(Signal::SIGABRT)) => Ended::OutOfMemory,
+            Some(Ok(Signal::SIGXCPU)) => Ended::OutOfCpuTime,
+            _ => Ended::Exited(status),
+        })
     }
 }
 

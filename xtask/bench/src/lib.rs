@@ -21,9 +21,18 @@ pub mod simulation;
 pub mod store;
 mod table;
 
-pub use measure::Report;
-pub use options::{AFTER_HELP, BenchError, CheckOptions, run};
+pub use options::{AFTER_HELP, CheckOptions, run};
 pub use row_process::serve_row;
 
 /// The hidden command that must call [`serve_row`].
 pub const ROW_COMMAND: &str = "bench-row";
+
+/// The results of a benchmark.
+pub struct Report {
+    /// The output of `--json`.
+    pub results: serde_json::Value,
+    /// The same figures for a reader.
+    pub table: String,
+    /// Whether any verdict is wrong.
+    pub is_wrong: bool,
+}

@@ -3,23 +3,18 @@
 //! A *row* is one benchmark case, and one line of the printed table: the parameters of a generated history, such as its length and its
 //! number of clients. A *series* is a list of rows that differ in one parameter. A *target* is a row with a bound on its time or memory.
 
-use std::collections::BTreeMap;
-use std::io::IsTerminal;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
 use labrys_checker::verdict::Validity;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::against::{Comparison, Run};
-use crate::jobs;
+use crate::against::{self, Run};
+use crate::jobs::{self, Ended};
 use crate::options::CheckOptions;
-use crate::row_process::{Checked, Job, Reply};
+use crate::row_process::{Checked, Job};
 use crate::rows::{Axis, Bound, Row, Series, Target};
-use crate::table::{self, Table};
+use crate::table::Table;
 
 /// The result of checking the history of one row.
 #[derive(Clone, Debug, Serialize)]
@@ -88,127 +83,43 @@ impl Checked {
     }
 }
 
-/// The results of a benchmark.
-#[derive(Clone, Debug)]
-pub struct Report {
-    /// JSON with `schema`, `machine`, `seed`, `series`, `targets` and `own_models`.
-    pub results: serde_json::Value,
-    /// The printed table.
-    pub table: String,
-    /// Whether any verdict is wrong: valid for a history with a planted violation, or invalid for a history without one.
+/// The last cell of a row whose verdict is wrong.
+pub(crate) const WRONG_VERDICT: &str = "WRONG VERDICT, please report it";
+
+pub(crate) struct Session<'a> {
+    pub options: &'a CheckOptions,
+    pub table: Table,
+    /// Whether any verdict so far was wrong.
     pub is_wrong: bool,
 }
 
-/// Measures and prints all series and targets.
-pub(crate) fn all(options: &CheckOptions, series: &[Series], targets: &[Target]) -> anyhow::Result<Report> {
-    let rows = series.iter().map(|series| series.rows.len()).sum::<usize>() + targets.len();
-    let mut bench = Session::new(options, rows)?;
-    let machine = table::machine();
-    let against =
-        bench.comparison.as_ref().map_or_else(Vec::new, |comparison| comparison.commands().to_vec());
-    if rows > 0 {
-        bench.table.begin(&machine, options.seed, &against);
-    }
-    let in_series: Vec<Value> = series.iter().map(|series| bench.series(series)).collect::<Result<_, _>>()?;
-    if !targets.is_empty() {
-        bench.table.begin_targets();
-    }
-    let of_targets: Vec<Value> =
-        targets.iter().map(|target| bench.target(target)).collect::<Result<_, _>>()?;
-    bench.bar.finish_and_clear();
-    let results = json!({
-        "schema": 1,
-        "labrys_version": env!("CARGO_PKG_VERSION"),
-        "machine": machine,
-        "seed": options.seed,
-        "row_time_limit_ms": options.time_limit().as_millis() as u64,
-        "row_memory_limit_bytes": options.memory_limit_bytes(),
-        "against": against,
-        "series": in_series,
-        "targets": of_targets,
-    });
-    Ok(Report { results, is_wrong: bench.is_wrong, table: bench.table.into_text() })
-}
-
-struct Session<'a> {
-    options: &'a CheckOptions,
-    comparison: Option<Comparison>,
-    interrupted: Arc<AtomicBool>,
-    bar: ProgressBar,
-    table: Table,
-    /// A cache, because a row can appear in several series.
-    measured: BTreeMap<Row, Measurement>,
-    is_wrong: bool,
-}
-
-impl<'a> Session<'a> {
-    fn new(options: &'a CheckOptions, rows: usize) -> anyhow::Result<Session<'a>> {
-        let comparison = (!options.against.is_empty()).then(|| {
-            let (time_limit, memory_limit_bytes) = (options.time_limit(), options.memory_limit_bytes());
-            Comparison::new(&options.against, options.against_format, time_limit, memory_limit_bytes)
-        });
-        let bar = ProgressBar::new(rows as u64);
-        if let Ok(style) = ProgressStyle::with_template("{spinner} {pos}/{len} {wide_msg}") {
-            bar.set_style(style);
-        }
-        bar.enable_steady_tick(Duration::from_millis(200));
-        Ok(Session {
-            options,
-            comparison: comparison.transpose()?,
-            interrupted: jobs::interrupted()?,
-            table: Table::new(bar.clone(), options.json),
-            bar,
-            measured: BTreeMap::new(),
-            is_wrong: false,
-        })
-    }
-
+impl Session<'_> {
     /// Measures a series. Each row also reports its slope: the exponent with which the time grew since the previous row.
-    fn series(&mut self, series: &Series) -> anyhow::Result<Value> {
-        self.table.begin_series(series);
-        let (mut rows, mut before): (Vec<Value>, Option<Measurement>) = (Vec::new(), None);
-        // The rows grow, so a checker that gives up on one row skips the rest. Each `--against` command is tracked separately.
-        let mut checker_gave_up = false;
-        let commands = self.comparison.as_ref().map_or(0, |comparison| comparison.commands().len());
-        let mut commands_gave_up = vec![false; commands];
+    pub fn series(&mut self, series: &Series) -> anyhow::Result<Value> {
+        self.print_heading(&series.title(), "slope");
+        let options = self.options;
+        let mut rows: Vec<Measurement> = Vec::new();
         for row in &series.rows {
-            self.progress(row);
-            let measurement = match self.measured.get(row) {
-                Some(measurement) => measurement.clone(),
-                None if checker_gave_up => {
-                    Measurement::without_verdict(row, None, "skipped: the previous row was unknown")
-                }
-                None => {
-                    let (time_limit, memory_limit) =
-                        (self.options.time_limit(), self.options.memory_limit_bytes());
-                    let mut measurement = self.check_row(row, time_limit, memory_limit)?;
-                    if let (Some(comparison), Some(_)) = (&self.comparison, measurement.validity) {
-                        measurement.against =
-                            comparison.run(row, self.options.seed, &commands_gave_up, &self.interrupted)?;
-                    }
-                    self.measured.insert(*row, measurement.clone());
-                    measurement
-                }
-            };
-            checker_gave_up |= measurement.validity == Some(Validity::Unknown);
-            for (gave_up, run) in commands_gave_up.iter_mut().zip(&measurement.against) {
-                *gave_up |= run.gave_up();
+            let mut measurement = self.check_row(row, options.time_limit(), options.memory_limit_bytes())?;
+            if !options.against.is_empty() && measurement.validity.is_some() {
+                let before = rows.last().map(|before| before.against.as_slice());
+                measurement.against = against::run(options, row, before.unwrap_or_default())?;
             }
-            let slope = before.as_ref().and_then(|before| slope(series.along, before, &measurement));
-            self.table.series_row(&measurement, slope);
-            let mut row = serde_json::to_value(&measurement)?;
-            row["slope"] = slope.into();
-            rows.push(row);
-            before = Some(measurement);
-            self.bar.inc(1);
+            let slope = rows.last().and_then(|before| slope(series.along, before, &measurement));
+            self.print(&measurement, slope.map_or("-".to_owned(), |slope| format!("{slope:.2}")));
+            let gave_up = measurement.validity == Some(Validity::Unknown);
+            rows.push(measurement);
+            // The remaining rows are larger.
+            if gave_up {
+                break;
+            }
         }
         Ok(json!({ "along": series.along, "rows": rows }))
     }
 
-    fn target(&mut self, target: &Target) -> anyhow::Result<Value> {
-        self.progress(&target.row);
-        let (mut time_limit, mut memory_limit_bytes) =
-            (self.options.time_limit(), self.options.memory_limit_bytes());
+    pub fn target(&mut self, target: &Target) -> anyhow::Result<Value> {
+        let mut time_limit = self.options.time_limit();
+        let mut memory_limit_bytes = self.options.memory_limit_bytes();
         match target.bound {
             Bound::Decided { .. } => {}
             Bound::MemoryLimit { bytes } => memory_limit_bytes = bytes,
@@ -218,51 +129,61 @@ impl<'a> Session<'a> {
         }
         let measurement = self.check_row(&target.row, time_limit, memory_limit_bytes)?;
         let met = measurement.meets(&target.bound, time_limit);
-        self.table.target_row(&measurement, &target.bound, met);
-        self.bar.inc(1);
-        let mut row = serde_json::to_value(&measurement)?;
-        (row["bound"], row["met"]) = (target.bound.to_string().into(), met.into());
-        Ok(row)
+        let word = met.map_or("-", |met| if met { "met" } else { "NOT met" });
+        self.print(&measurement, format!("{word:>14} ({})", target.bound));
+        Ok(json!({ "measurement": measurement, "bound": target.bound.to_string(), "met": met }))
     }
 
-    fn progress(&self, row: &Row) {
-        self.bar.set_message(row.to_string());
-        if !std::io::stderr().is_terminal() {
-            let (position, rows) = (self.bar.position() + 1, self.bar.length().unwrap_or(0));
-            eprintln!("{position}/{rows} {row}");
-        }
-    }
-
-    fn check_row(
-        &mut self,
-        row: &Row,
-        time_limit: Duration,
-        memory_limit_bytes: usize,
-    ) -> anyhow::Result<Measurement> {
-        let job = Job::Check { row: *row, seed: self.options.seed, time_limit, memory_limit_bytes };
+    fn check_row(&self, row: &Row, time_limit: Duration, memory_bytes: usize) -> anyhow::Result<Measurement> {
+        let job =
+            Job::Check { row: *row, seed: self.options.seed, time_limit, memory_limit_bytes: memory_bytes };
         // The check enforces its own time limit; this is a backstop.
         let kill_after = time_limit * 3 / 2 + Duration::from_secs(5);
-        let measurement = match jobs::execute(&job, kill_after, &self.interrupted)? {
-            Ok(Reply::Checked(checked)) => Measurement {
-                row: *row,
-                validity: Some(checked.validity),
-                note: if checked.validity == Validity::Unknown {
-                    checked.reason.clone()
-                } else {
-                    String::new()
-                },
-                checked: Some(checked),
-                against: Vec::new(),
-            },
-            Ok(Reply::Failed(reason)) => {
-                Measurement::without_verdict(row, None, format!("not measured: {reason}"))
+        Ok(match jobs::execute::<Checked>(&job, kill_after)? {
+            Ok(checked) => {
+                let validity = Some(checked.validity);
+                let is_unknown = checked.validity == Validity::Unknown;
+                let note = if is_unknown { checked.reason.clone() } else { String::new() };
+                Measurement { row: *row, validity, note, checked: Some(checked), against: Vec::new() }
             }
-            Ok(other) => Measurement::without_verdict(row, None, format!("not measured: {other:?}")),
-            Err(ended) => Measurement::without_verdict(row, Some(Validity::Unknown), ended.describe()),
-        };
-        self.is_wrong |= measurement.is_wrong();
-        Ok(measurement)
+            Err(failed @ Ended::Failed(_)) => Measurement::without_verdict(row, None, failed.to_string()),
+            Err(ended) => Measurement::without_verdict(row, Some(Validity::Unknown), ended.to_string()),
+        })
     }
+
+    pub fn print_heading(&mut self, title: &str, last_column: &str) {
+        self.table.line("");
+        self.table.row(title, &["verdict", "ms", "cpu ms", "peak MB", "own MB", last_column]);
+    }
+
+    /// Prints a row, and below it a line for each `--against` command. Records a wrong verdict.
+    fn print(&mut self, measurement: &Measurement, last_column: String) {
+        let mut cells = vec![measurement.validity.map_or("-".to_owned(), |validity| format!("{validity:?}"))];
+        if let Some(checked) = &measurement.checked {
+            cells.extend(cost_cells(checked.milliseconds, checked.cpu_milliseconds, checked.peak_bytes));
+            cells.push(format!("{:.1}", checked.own_bytes() as f64 / 1e6));
+        }
+        cells.push(last_column);
+        cells.extend(measurement.checked.as_ref().map(|checked| checked.algorithm.clone()));
+        cells.push(measurement.note.clone());
+        if measurement.is_wrong() {
+            self.is_wrong = true;
+            cells.push(WRONG_VERDICT.to_owned());
+        }
+        self.table.row(measurement.row, &cells);
+        for (number, Run { ran, ratio }) in measurement.against.iter().enumerate() {
+            let mut cells = vec![ran.validity.map_or(ran.note.clone(), |validity| format!("{validity:?}"))];
+            if ran.validity.is_some() {
+                cells.extend(cost_cells(ran.milliseconds, ran.cpu_seconds * 1e3, ran.peak_bytes));
+            }
+            cells.extend(ratio.map(|ratio| format!("{ratio:.1}× [0]")));
+            self.table.row(format!("  [{number}]"), &cells);
+        }
+    }
+}
+
+fn cost_cells(ms: f64, cpu_ms: f64, peak_bytes: u64) -> [String; 3] {
+    [format!("{ms:.3}"), format!("{cpu_ms:.3}"), format!("{:.0}", peak_bytes as f64 / 1e6)]
 }
 
 /// Returns the exponent with which the time grows along the axis between two rows: 1 is linear, and 2 is quadratic.

@@ -3,11 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use labrys_harness::config::invalid;
 use labrys_history::Format;
-use thiserror::Error;
+use serde_json::json;
 
-use crate::measure::{self, Report};
-use crate::{own, rows};
+use crate::measure::Session;
+use crate::table::{self, Table};
+use crate::{Report, against, jobs, own, rows};
 
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
@@ -36,17 +38,6 @@ Examples:
   cargo xtask bench check --only transactions --against 'elle-cli --model {model} {}'
 
 Exit codes: 0, even if a row is slow; 1 if a verdict is wrong; 255 if a process cannot be started, or at Ctrl-C.";
-
-/// Why nothing was measured.
-#[derive(Debug, Error)]
-pub enum BenchError {
-    /// The options are invalid.
-    #[error("{0}")]
-    Usage(String),
-    /// A process could not be started, or the benchmark was interrupted.
-    #[error(transparent)]
-    Environment(#[from] anyhow::Error),
-}
 
 /// Selects the rows and their limits.
 #[derive(Clone, Debug, clap::Args)]
@@ -81,9 +72,6 @@ pub struct CheckOptions {
     /// List the rows without measuring them
     #[arg(long)]
     pub list: bool,
-    /// Print the results as JSON on standard output, and the table on standard error
-    #[arg(long)]
-    pub json: bool,
 }
 
 impl CheckOptions {
@@ -119,17 +107,16 @@ fn written_format(name: &str) -> Result<Format, String> {
 }
 
 /// Measures the selected rows and prints each immediately. Returns `None` with `--list`.
-pub fn run(options: &CheckOptions) -> Result<Option<Report>, BenchError> {
+pub fn run(options: &CheckOptions, to_stderr: bool) -> anyhow::Result<Option<Report>> {
     if let Some(command) = options.against.iter().find(|command| !command.contains("{}")) {
-        return Err(BenchError::Usage(format!(
-            "--against '{command}': the command needs {{}} as a placeholder for the file"
-        )));
+        let problem = format!("'{command}': the command needs {{}} as a placeholder for the file");
+        return Err(invalid("--against", problem).into());
     }
     let (series, targets) = options.chosen();
     let mut own_rows = if options.targets { Vec::new() } else { own::rows() };
     own_rows.retain(|row| options.only.is_empty() || options.only.iter().any(|filter| row.matches(filter)));
     if series.is_empty() && targets.is_empty() && own_rows.is_empty() {
-        return Err(BenchError::Usage("--only: no row matches; --list shows their names".to_owned()));
+        return Err(invalid("--only", "no row matches; --list shows their names".to_owned()).into());
     }
     if options.list {
         let mut rows: Vec<rows::Row> = series.into_iter().flat_map(|series| series.rows).collect();
@@ -140,12 +127,25 @@ pub fn run(options: &CheckOptions) -> Result<Option<Report>, BenchError> {
         own_rows.iter().for_each(|row| println!("{row}"));
         return Ok(None);
     }
-    let mut report = measure::all(options, &series, &targets)?;
-    if !own_rows.is_empty() {
-        let (measurements, table) = own::all(options, &own_rows)?;
-        report.is_wrong |= measurements.iter().any(own::Measurement::is_wrong);
-        report.results["own_models"] = serde_json::json!(measurements);
-        report.table += &table;
+    jobs::handle_signals()?;
+    let mut session = Session { options, table: Table { to_stderr, text: String::new() }, is_wrong: false };
+    let version = env!("CARGO_PKG_VERSION");
+    let build = if cfg!(debug_assertions) { ", A DEBUG BUILD" } else { "" };
+    let setting = format!("labrys {version}{build}, seed {}; {}", options.seed, table::machine());
+    session.table.line(&setting);
+    for (number, command) in against::commands(options)?.iter().enumerate() {
+        session.table.line(&format!("[{number}] {command}"));
     }
-    Ok(Some(report))
+    let series = series.iter().map(|series| session.series(series)).collect::<Result<Vec<_>, _>>()?;
+    if !targets.is_empty() {
+        session.print_heading("performance targets", "bound");
+    }
+    let targets = targets.iter().map(|target| session.target(target)).collect::<Result<Vec<_>, _>>()?;
+    let own =
+        if own_rows.is_empty() { Vec::new() } else { own::all(options, &own_rows, &mut session.table)? };
+    Ok(Some(Report {
+        results: json!({ "setting": setting, "series": series, "targets": targets, "own_models": own }),
+        table: session.table.text,
+        is_wrong: session.is_wrong || own.iter().any(own::Measurement::is_wrong),
+    }))
 }

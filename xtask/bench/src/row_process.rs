@@ -2,8 +2,9 @@
 //!
 //! It leads its own process group, and kills that group when its standard input closes. So nothing outlives the parent.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufWriter, Read, Write};
+use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,17 +14,18 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec};
 use labrys_harness::verdict::spec_of_model;
-use labrys_history::{Format, History, write_history};
+use labrys_history::{Format, write_history};
 use labrys_seed::Seed;
 use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};
 use nix::sys::signal::{Signal, killpg};
-use nix::sys::time::TimeVal;
+use nix::sys::time::TimeValLike as _;
 use nix::unistd::{Pid, getpgrp};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use crate::own;
 use crate::rows::Row;
-use crate::simulation::{self, Cost, Runs};
+use crate::simulation::{self, Runs};
 
 /// A fast check is repeated for up to this long. The fastest round is reported, because noise only ever adds time.
 const REPEAT_FOR: Duration = Duration::from_millis(200);
@@ -31,49 +33,37 @@ const ROUNDS_LIMIT: u32 = 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job {
-    /// Generate the history of a row and check it.
-    Check {
-        row: Row,
-        seed: u64,
-        time_limit: Duration,
-        memory_limit_bytes: usize,
-    },
-    /// Generate the history of a row and write it to a file.
-    Write {
-        row: Row,
-        seed: u64,
-        format: String,
-        file: PathBuf,
-    },
-    /// Check a file with a user's model in Rust.
-    CheckOwn {
-        kind: own::Kind,
-        file: PathBuf,
-        limit_seconds: u64,
-    },
+    /// Generate the history of a row and check it. Returns [`Checked`].
+    Check { row: Row, seed: u64, time_limit: Duration, memory_limit_bytes: usize },
+    /// Generate the history of a row and write it to a file. Returns `()`.
+    Write { row: Row, seed: u64, format: String, file: PathBuf },
+    /// Check a file with a user's model in Rust. Returns [`own::Cell`].
+    CheckOwn { kind: own::Kind, file: PathBuf, limit_seconds: u64 },
+    /// Simulate the store. Returns [`simulation::Cost`].
     Simulate(Runs),
-    /// Run a shell command.
-    Run {
-        command: String,
-        memory_limit_bytes: usize,
-    },
+    /// Run a shell command. Returns [`Ran`].
+    Run { command: String, memory_limit_bytes: usize },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// Preparation is complete, and the time limit starts.
     Ready,
-    Checked(Checked),
-    CheckedOwn(own::Cell),
-    Written,
-    Simulated(Cost),
-    Ran {
-        exit_code: Option<i32>,
-        milliseconds: f64,
-        cpu_seconds: f64,
-        peak_bytes: u64,
-    },
+    Done(Value),
     Failed(String),
+}
+
+/// The verdict and the cost of a shell command.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Ran {
+    /// The meaning of the exit code, if it is a verdict.
+    pub validity: Option<Validity>,
+    /// How the command ended.
+    pub note: String,
+    pub milliseconds: f64,
+    pub cpu_seconds: f64,
+    /// Peak memory of its largest process.
+    pub peak_bytes: u64,
 }
 
 /// The verdict and the cost of a check.
@@ -101,14 +91,12 @@ pub fn serve_row() -> anyhow::Result<()> {
     std::io::stdin().read_line(&mut job)?;
     let job: Job = serde_json::from_str(&job).context("reading the job")?;
     std::thread::spawn(exit_with_parent);
-    send(&execute(job).unwrap_or_else(|error| Reply::Failed(format!("{error:#}"))))?;
-    Ok(())
+    send(&execute(job).map_or_else(|error| Reply::Failed(format!("{error:#}")), Reply::Done))
 }
 
 /// Kills this process group when standard input closes.
 fn exit_with_parent() {
-    let mut rest = [0_u8; 64];
-    while matches!(std::io::stdin().read(&mut rest), Ok(1..)) {}
+    let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
     // If this process was started by hand, the group may be the shell's.
     if getpgrp() == Pid::this() {
         let _ = killpg(getpgrp(), Signal::SIGKILL);
@@ -116,18 +104,14 @@ fn exit_with_parent() {
     std::process::exit(1);
 }
 
-fn send(reply: &Reply) -> std::io::Result<()> {
-    let mut line = serde_json::to_string(reply)?;
-    line.push('\n');
-    let mut stdout = std::io::stdout().lock();
-    stdout.write_all(line.as_bytes())?;
-    stdout.flush()
+fn send(reply: &Reply) -> anyhow::Result<()> {
+    Ok(writeln!(std::io::stdout(), "{}", serde_json::to_string(reply)?)?)
 }
 
-fn execute(job: Job) -> anyhow::Result<Reply> {
+fn execute(job: Job) -> anyhow::Result<Value> {
     match job {
         Job::Check { row, seed, time_limit, memory_limit_bytes } => {
-            Ok(Reply::Checked(check_row(&row, seed, time_limit, memory_limit_bytes)?))
+            Ok(json!(check_row(&row, seed, time_limit, memory_limit_bytes)?))
         }
         Job::Write { row, seed, format, file } => {
             let history = row.recipe().history(Seed(seed))?;
@@ -135,17 +119,17 @@ fn execute(job: Job) -> anyhow::Result<Reply> {
             let format = Format::named(&format).ok_or_else(|| anyhow!("unknown format {format}"))?;
             write_history(&mut out, &history, format)?;
             out.flush()?;
-            Ok(Reply::Written)
+            Ok(Value::Null)
         }
         Job::CheckOwn { kind, file, limit_seconds } => {
             send(&Reply::Ready)?;
-            Ok(Reply::CheckedOwn(own::check_in_rust(kind, &file, limit_seconds)?))
+            Ok(json!(own::check_in_rust(kind, &file, limit_seconds)?))
         }
         Job::Simulate(runs) => {
             send(&Reply::Ready)?;
-            Ok(Reply::Simulated(simulation::execute(&runs)?))
+            Ok(json!(simulation::execute(&runs)?))
         }
-        Job::Run { command, memory_limit_bytes } => run_command(&command, memory_limit_bytes),
+        Job::Run { command, memory_limit_bytes } => Ok(json!(run_command(&command, memory_limit_bytes)?)),
     }
 }
 
@@ -164,12 +148,19 @@ fn check_row(
     let _ = std::fs::write("/proc/self/clear_refs", "5");
     let loaded_bytes = status_bytes("VmRSS")?;
     send(&Reply::Ready)?;
+    let spec = CheckSpec { allow_vacuous: true, ..spec_of_model(row.kind.model(), Level::default().name()) };
     let mut times: Vec<(Duration, Duration)> = Vec::new();
     let begun = Instant::now();
     let verdict = loop {
         let before = cpu_used()?;
-        let (verdict, time) = round(row, &history, time_limit, memory_limit_bytes)?;
-        times.push((time, cpu_used()?.saturating_sub(before)));
+        let started = Instant::now();
+        let clock = move || started.elapsed();
+        let budget = Budget::unlimited().with_time_limit(&clock, time_limit);
+        let budget = budget.with_memory_limit_bytes(memory_limit_bytes);
+        let context =
+            labrys_checker::Context { budget, algorithm: row.kind.algorithm(), ..Default::default() };
+        let verdict = labrys_checker::check(&history, &spec, &context)?;
+        times.push((started.elapsed(), cpu_used()?.saturating_sub(before)));
         if begun.elapsed() >= REPEAT_FOR || times.len() >= ROUNDS_LIMIT as usize {
             break verdict;
         }
@@ -190,39 +181,14 @@ fn check_row(
     })
 }
 
-fn round(
-    row: &Row,
-    history: &History,
-    time_limit: Duration,
-    memory_limit_bytes: usize,
-) -> anyhow::Result<(Verdict, Duration)> {
-    let started = Instant::now();
-    let clock = move || started.elapsed();
-    let budget =
-        Budget::unlimited().with_time_limit(&clock, time_limit).with_memory_limit_bytes(memory_limit_bytes);
-    let spec = CheckSpec { allow_vacuous: true, ..spec_of_model(row.kind.model(), Level::default().name()) };
-    let context = labrys_checker::Context { budget, algorithm: row.kind.algorithm(), ..Default::default() };
-    let verdict = labrys_checker::check(history, &spec, &context)?;
-    Ok((verdict, started.elapsed()))
-}
-
-/// Returns the names of the algorithms that decided the partitions. If there are several algorithms, each name is followed by the
-/// number of partitions that it decided. For a check without partitions, returns the checker's name.
+/// Returns the names of the algorithms that decided the partitions.
 fn algorithm(verdict: &Verdict) -> String {
-    let mut names: Vec<&str> = Vec::new();
-    for check in &verdict.checks {
-        names.extend(check.partitions.iter().map(|partition| partition.algorithm.as_str()));
-        names.extend(check.partitions.is_empty().then_some(check.checker.as_str()));
-    }
-    names.sort_unstable();
-    let groups: Vec<&[&str]> = names.chunk_by(|a, b| a == b).collect();
-    let counted = |group: &&[&str]| {
-        if groups.len() == 1 { group[0].to_owned() } else { format!("{} ×{}", group[0], group.len()) }
-    };
-    groups.iter().map(counted).collect::<Vec<_>>().join(", ")
+    let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
+    let names: BTreeSet<&str> = partitions.map(|partition| partition.algorithm.as_str()).collect();
+    Vec::from_iter(names).join(", ")
 }
 
-fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Reply> {
+fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Ran> {
     limit_memory(memory_limit_bytes as u64)?;
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(command).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -232,8 +198,14 @@ fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Reply
     let milliseconds = started.elapsed().as_secs_f64() * 1e3;
     // The peak of the largest child process, in KiB.
     let peak_kibibytes = getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss();
-    Ok(Reply::Ran {
-        exit_code: status.code(),
+    Ok(Ran {
+        validity: match status.code() {
+            Some(0) => Some(Validity::Valid),
+            Some(1) => Some(Validity::Invalid),
+            Some(2) => Some(Validity::Unknown),
+            _ => None,
+        },
+        note: status.code().map_or("killed".to_owned(), |code| format!("exit {code}")),
         milliseconds,
         cpu_seconds: cpu_used_by(UsageWho::RUSAGE_CHILDREN)?.as_secs_f64(),
         peak_bytes: u64::try_from(peak_kibibytes).unwrap_or(0) * 1024,
@@ -252,11 +224,7 @@ pub(crate) fn cpu_used() -> anyhow::Result<Duration> {
 
 fn cpu_used_by(who: UsageWho) -> anyhow::Result<Duration> {
     let usage = getrusage(who)?;
-    let time = |time: TimeVal| {
-        Duration::from_secs(u64::try_from(time.tv_sec()).unwrap_or(0))
-            + Duration::from_micros(u64::try_from(time.tv_usec()).unwrap_or(0))
-    };
-    Ok(time(usage.user_time()) + time(usage.system_time()))
+    Ok(Duration::from_micros(u64::try_from((usage.user_time() + usage.system_time()).num_microseconds())?))
 }
 
 /// Reads a size from `/proc/self/status`.

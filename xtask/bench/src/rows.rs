@@ -158,6 +158,21 @@ pub(crate) struct Series {
     pub rows: Vec<Row>,
 }
 
+impl Series {
+    /// Returns a title such as `unique, valid, by length`. The series must have a row.
+    pub fn title(&self) -> String {
+        let Row { kind, violation_at_percent, .. } = self.rows[0];
+        let verdict = violation_at_percent.map_or("valid".to_owned(), |at| format!("wrong at {at}%"));
+        let along = match self.along {
+            Axis::Operations => "length",
+            Axis::Clients => "clients",
+            Axis::Keys => "keys",
+            Axis::Crashed => "crashed writes",
+        };
+        format!("{}, {verdict}, by {along}", kind.name())
+    }
+}
+
 /// Positions of the wrong result, in percent of the history.
 const STALE: &[Option<u32>] = &[None, Some(50), Some(90)];
 const QUICK_STALE: &[Option<u32>] = &[None, Some(90)];

@@ -3,20 +3,19 @@
 //! Each row runs in its own process on one core: one long run for memory, then several seeds for speed. A run includes the oracles and the
 //! checkers.
 
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
 use labrys_store_simulator::{Config, Options, run as simulate};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
-use crate::jobs;
-use crate::row_process::{Job, Reply, cpu_used, status_bytes};
-use crate::table;
+use crate::row_process::{Job, cpu_used, status_bytes};
+use crate::{Report, jobs, table};
 
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
@@ -37,28 +36,16 @@ pub struct SimulationOptions {
     /// Number of runs per row, starting at seed 1
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
-    /// Simulated length of each run
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::store::parse_positive)]
-    pub length: Duration,
-    /// Simulated length of the run that measures memory
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::store::parse_positive)]
-    pub memory_length: Duration,
-    /// Print the results as JSON on standard output, and the table on standard error
-    #[arg(long)]
-    pub json: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Runs {
     nodes: usize,
-    clients: usize,
     has_faults: bool,
     seeds: u64,
-    length: Duration,
-    memory_length: Duration,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Cost {
     /// Total simulated time.
     simulated_s: f64,
@@ -71,110 +58,46 @@ pub(crate) struct Cost {
     not_valid: u64,
 }
 
-/// A row of the table.
-#[derive(Clone, Debug, Serialize)]
-pub struct SimulationRow {
-    nodes: usize,
-    clients: usize,
-    has_faults: bool,
-    /// Simulated seconds per CPU second.
-    simulated_s_per_s: f64,
-    events_per_s: f64,
-    events_per_simulated_s: f64,
-    bytes_per_simulated_hour: f64,
-    runs: u64,
-    not_valid: u64,
-}
-
-/// The results.
-#[derive(Clone, Debug, Serialize)]
-pub struct SimulationReport {
-    /// Description of the machine.
-    pub machine: String,
-    /// One row per configuration.
-    pub rows: Vec<SimulationRow>,
-}
-
-impl SimulationReport {
-    /// Returns whether any run was not valid. No defect is enabled, so every run should be valid.
-    #[must_use]
-    pub fn is_wrong(&self) -> bool {
-        self.rows.iter().any(|row| row.not_valid > 0)
-    }
-
-    /// Formats the results as a Markdown table.
-    #[must_use]
-    pub fn markdown(&self) -> String {
-        let mut text = format!(
-            "Machine: {}. Times are single-core seconds.\n\n\
-             | nodes | clients | faults | simulated seconds per second | events per second | events per simulated second | memory per simulated hour | runs |\n\
-             | --- | --- | --- | --- | --- | --- | --- | --- |\n",
-            self.machine
-        );
-        for row in &self.rows {
-            text.push_str(&format!(
-                "| {} | {} | {} | {:.0} × | {:.2} million | {:.0} | {:.0} MB | {} |\n",
-                row.nodes,
-                row.clients,
-                if row.has_faults { "all kinds" } else { "none" },
-                row.simulated_s_per_s,
-                row.events_per_s / 1e6,
-                row.events_per_simulated_s,
-                row.bytes_per_simulated_hour / 1e6,
-                row.runs,
-            ));
-        }
-        text
-    }
-}
-
+const CLIENTS: usize = 10;
+/// Simulated length of each run that measures speed.
+const LENGTH: Duration = Duration::from_secs(60);
+/// Simulated length of the run that measures memory.
+const MEMORY_LENGTH: Duration = Duration::from_secs(600);
 const ROW_TIME_LIMIT: Duration = Duration::from_secs(1_800);
+const HEADING: &str = "nodes | clients | faults | simulated seconds per second | events per second | \
+    events per simulated second | memory per simulated hour | runs";
 
-/// Measures all rows.
-pub fn run(options: &SimulationOptions) -> anyhow::Result<SimulationReport> {
-    let interrupted = jobs::interrupted()?;
-    let mut report = SimulationReport { machine: table::machine(), rows: Vec::new() };
+/// Measures all rows. No defect is enabled, so every run should be valid.
+pub fn run(&SimulationOptions { seeds }: &SimulationOptions) -> anyhow::Result<Report> {
+    jobs::handle_signals()?;
+    let mut rows = Vec::new();
+    let mut results = Vec::new();
+    let mut is_wrong = false;
     for (nodes, has_faults) in [(3, false), (5, false), (3, true), (5, true)] {
-        let runs = Runs {
-            nodes,
-            clients: 10,
-            has_faults,
-            seeds: options.seeds,
-            length: options.length,
-            memory_length: options.memory_length,
-        };
-        eprintln!("{nodes} nodes, {}", if has_faults { "all kinds of faults" } else { "no faults" });
-        report.rows.push(row(&runs, measured(&runs, &interrupted)?));
+        let faults = if has_faults { "all kinds" } else { "none" };
+        eprintln!("{nodes} nodes, faults: {faults}");
+        let runs = Runs { nodes, has_faults, seeds };
+        let cost: Cost = jobs::execute(&Job::Simulate(runs), ROW_TIME_LIMIT)?.context("simulating")?;
+        rows.push(format!(
+            "{nodes} | {CLIENTS} | {faults} | {:.0} × | {:.2} million | {:.0} | {:.0} MB | {seeds}",
+            cost.simulated_s / cost.core_s,
+            cost.events as f64 / cost.core_s / 1e6,
+            cost.events as f64 / cost.simulated_s,
+            cost.held_bytes as f64 / cost.held_after_s * 3_600.0 / 1e6,
+        ));
+        is_wrong |= cost.not_valid > 0;
+        results.push(json!({ "runs": runs, "cost": cost }));
     }
-    Ok(report)
-}
-
-fn measured(runs: &Runs, interrupted: &AtomicBool) -> anyhow::Result<Cost> {
-    match jobs::execute(&Job::Simulate(*runs), ROW_TIME_LIMIT, interrupted)? {
-        Ok(Reply::Simulated(cost)) => Ok(cost),
-        Ok(other) => bail!("not measured: {other:?}"),
-        Err(ended) => bail!("not measured: the process {}", ended.describe()),
-    }
-}
-
-fn row(runs: &Runs, cost: Cost) -> SimulationRow {
-    SimulationRow {
-        nodes: runs.nodes,
-        clients: runs.clients,
-        has_faults: runs.has_faults,
-        simulated_s_per_s: cost.simulated_s / cost.core_s,
-        events_per_s: cost.events as f64 / cost.core_s,
-        events_per_simulated_s: cost.events as f64 / cost.simulated_s,
-        bytes_per_simulated_hour: cost.held_bytes as f64 / cost.held_after_s * 3_600.0,
-        runs: runs.seeds,
-        not_valid: cost.not_valid,
-    }
+    let machine = table::machine();
+    let table =
+        format!("Machine: {machine}. Times are single-core seconds.\n\n{}", table::markdown(HEADING, &rows));
+    Ok(Report { results: json!({ "machine": machine, "rows": results }), table, is_wrong })
 }
 
 fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<Config> {
     let options = TestOptions {
         nodes: Some(runs.nodes),
-        concurrency: Some(Concurrency::Threads(runs.clients)),
+        concurrency: Some(Concurrency::Threads(CLIENTS)),
         nemesis: Some(vec![if runs.has_faults { "all" } else { "none" }.to_owned()]),
         nemesis_interval: Some(Duration::from_secs(2)),
         rate: Some(100.0),
@@ -186,16 +109,15 @@ fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<Config> {
 
 /// Takes the measurement, in the child process.
 pub(crate) fn execute(runs: &Runs) -> anyhow::Result<Cost> {
-    let mut cost =
-        Cost { simulated_s: 0.0, core_s: 0.0, events: 0, held_bytes: 0, held_after_s: 0.0, not_valid: 0 };
+    let mut cost = Cost::default();
     // The long run comes first, because memory freed by earlier runs would hide its allocations.
     let before_bytes = status_bytes("VmRSS")?;
-    let long = simulate(&config(runs, 1, runs.memory_length)?, Budget::unlimited(), false)?;
+    let long = simulate(&config(runs, 1, MEMORY_LENGTH)?, Budget::unlimited(), false)?;
     cost.held_bytes = status_bytes("VmHWM")?.saturating_sub(before_bytes);
     cost.held_after_s = long.simulated.as_secs_f64();
     drop(long);
     for seed in 1..=runs.seeds {
-        let config = config(runs, seed, runs.length)?;
+        let config = config(runs, seed, LENGTH)?;
         let before = cpu_used()?;
         let simulated =
             simulate(&config, Budget::unlimited(), false).with_context(|| format!("seed {seed}"))?;

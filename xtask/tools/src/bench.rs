@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
-use labrys_bench::CheckOptions;
 use labrys_bench::simulation::SimulationOptions;
-use labrys_bench::store::StoreOptions;
-use labrys_bench::store::sharded::{self, ShardedOptions};
+use labrys_bench::store::{self, LoadOptions, StoreOptions, sharded};
+use labrys_bench::{CheckOptions, Report};
 use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 
 use crate::{cost, docs, print_result};
@@ -17,6 +16,9 @@ pub struct Arguments {
     /// Write the table into the generated part of this file
     #[arg(long, global = true, value_name = "FILE")]
     markdown: Option<PathBuf>,
+    /// Print the results as JSON on standard output, and the table on standard error
+    #[arg(long, global = true)]
+    json: bool,
 }
 
 #[derive(clap::Subcommand)]
@@ -25,11 +27,11 @@ enum Bench {
     #[command(after_help = labrys_bench::AFTER_HELP)]
     Check(CheckOptions),
     /// Measure the reference store, and etcd if it is installed, under the same load
-    #[command(after_help = labrys_bench::store::AFTER_HELP)]
+    #[command(after_help = store::AFTER_HELP)]
     Store(StoreOptions),
     /// Measure transactions on the sharded store, and its timestamp oracle
     #[command(after_help = sharded::AFTER_HELP)]
-    Sharded(ShardedOptions),
+    Sharded(LoadOptions),
     /// Measure the store's own simulator
     #[command(after_help = labrys_bench::simulation::AFTER_HELP)]
     StoreSim(SimulationOptions),
@@ -44,11 +46,16 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         Some(file) => docs::replace(file, &format!("cargo xtask bench {bench}"), table),
         None => Ok(()),
     };
+    let conclude = |bench: &str, report: Report| {
+        print_result(&report.table, arguments.json.then_some(&report.results))?;
+        write(bench, &report.table)?;
+        anyhow::Ok(u8::from(report.is_wrong))
+    };
     match &arguments.bench {
         Bench::Check(options) => {
-            let Some(report) = labrys_bench::run(options)? else { return Ok(0) };
+            let Some(report) = labrys_bench::run(options, arguments.json)? else { return Ok(0) };
             // The table has been printed row by row.
-            print_result("", options.json.then_some(&report.results))?;
+            print_result("", arguments.json.then_some(&report.results))?;
             // Each selection of rows has its own section in the file.
             let only = options
                 .only
@@ -57,39 +64,24 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
             write(&format!("check{}", only.collect::<String>()), &format!("```text\n{}```\n", report.table))?;
             Ok(u8::from(report.is_wrong))
         }
-        Bench::Store(options) => in_namespaces(|namespaces| {
-            let own = options.clone();
-            let report = on_worker(async move { labrys_bench::store::run(&own, &namespaces).await })?;
-            print_result(&report.markdown(), options.json.then_some(&report))?;
-            write("store", &report.markdown())
-        }),
-        Bench::Sharded(options) => in_namespaces(|namespaces| {
-            let own = options.clone();
-            let report = on_worker(async move { sharded::run(&own, &namespaces).await })?;
-            print_result(&report.markdown(), options.json.then_some(&report))?;
-            write("sharded", &report.markdown())
-        }),
-        Bench::Sim(options) => {
-            let table = cost::measure(options)?;
-            println!("{table}");
-            write("sim", &table).map(|()| 0)
+        Bench::Store(options) => {
+            in_namespaces(|inside| conclude("store", on_worker(store::run(options.clone(), inside))?))
         }
-        Bench::StoreSim(options) => {
-            let report = labrys_bench::simulation::run(options)?;
-            print_result(&report.markdown(), options.json.then_some(&report))?;
-            write("store-sim", &report.markdown())?;
-            Ok(u8::from(report.is_wrong()))
+        Bench::Sharded(options) => {
+            in_namespaces(|inside| conclude("sharded", on_worker(sharded::run(options.clone(), inside))?))
         }
+        Bench::Sim(options) => conclude("sim", cost::measure(options)?),
+        Bench::StoreSim(options) => conclude("store-sim", labrys_bench::simulation::run(options)?),
     }
 }
 
-fn in_namespaces(measure: impl FnOnce(TestNamespaces) -> anyhow::Result<()>) -> anyhow::Result<u8> {
+fn in_namespaces(measure: impl FnOnce(TestNamespaces) -> anyhow::Result<u8>) -> anyhow::Result<u8> {
     match namespaces::enter(None)? {
         Entered::Finished { exit_code, message, .. } => {
             message.iter().for_each(|message| eprintln!("error: {message}"));
             Ok(exit_code)
         }
-        Entered::Inside(namespaces) => measure(namespaces).map(|()| 0),
+        Entered::Inside(namespaces) => measure(namespaces),
     }
 }
 

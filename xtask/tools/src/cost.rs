@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use labrys_bench::Report;
 use labrys_simulator::Cost;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
@@ -27,9 +28,10 @@ pub struct Options {
 }
 
 /// Returns a table in Markdown, with a row for each system.
-pub fn measure(options: &Options) -> Result<String> {
+pub fn measure(options: &Options) -> Result<Report> {
     let mut table = "| system | real nodes, CPU s | simulated, CPU s | ratio | stops, thousands | seconds by program (starts) |\n".to_owned();
     table += "| --- | --- | --- | --- | --- | --- |\n";
+    let mut results = Vec::new();
     for system in &options.systems {
         eprintln!("measuring {system}");
         let out = tempfile::tempdir()?;
@@ -45,13 +47,14 @@ pub fn measure(options: &Options) -> Result<String> {
             format!("{name} {:.1} ({})", cost.time.as_secs_f64(), cost.starts)
         };
         let account = Vec::from_iter(costs.iter().take(SHOWN_PROGRAMS).map(shown)).join(", ");
+        results.push(serde_json::json!({ "system": system, "real_s": real_s, "simulated_s": simulated_s }));
         let ratio = simulated_s / real_s;
         writeln!(
             table,
             "| {system} | {real_s:.1} | {simulated_s:.1} | {ratio:.1} × | {stops} | {account} |"
         )?;
     }
-    Ok(table)
+    Ok(Report { results: results.into(), table, is_wrong: false })
 }
 
 /// Performs a run, and returns the CPU time of all its processes.

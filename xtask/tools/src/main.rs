@@ -40,8 +40,7 @@ fn main() -> ExitCode {
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
-        let is_bench_usage = matches!(error.downcast_ref(), Some(labrys_bench::BenchError::Usage(_)));
-        if is_usage(&error) || is_bench_usage { USAGE } else { ENVIRONMENT }
+        if is_usage(&error) { USAGE } else { ENVIRONMENT }
     }))
 }
 

@@ -1,17 +1,15 @@
 //! The rows for users' models: the same model in Rust, Go and Python, beside Porcupine with the Go model.
 //!
-//! Times and limits are CPU time, summed over all threads and processes, so they depend little on the machine's load.
+//! Times are CPU time, summed over all threads and processes, so they depend little on the machine's load. The limit is per process.
 
 mod histories;
 mod models;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use indicatif::ProgressBar;
 use labrys_checker::verdict::Validity;
 use labrys_seed::Seed;
 use nix::sys::resource::{Resource, setrlimit};
@@ -20,9 +18,10 @@ use tempfile::TempDir;
 
 use crate::against::quoted;
 use crate::jobs::{self, Ended};
+use crate::measure::WRONG_VERDICT;
 use crate::options::CheckOptions;
-use crate::row_process::{Job, Reply, cpu_used};
-use crate::table::{self, Table};
+use crate::row_process::{Job, Ran, cpu_used};
+use crate::table::Table;
 pub(crate) use histories::{Kind, Row, rows};
 use models::{Line, Parse};
 
@@ -65,7 +64,7 @@ impl Measurement {
         self.cells().iter().any(|cell| matches!(cell, Cell::Decided { validity, .. } if *validity == wrong))
     }
 
-    fn line(&self, limit_seconds: u64) -> String {
+    fn print(&self, table: &mut Table, limit_seconds: u64) {
         let text = |(column, cell): (usize, &Cell)| match (cell, &self.porcupine) {
             (Cell::Decided { cpu_seconds, .. }, Cell::Decided { cpu_seconds: theirs, .. }) if column > 0 => {
                 format!("{cpu_seconds:.3} ({:.1}×)", cpu_seconds / theirs)
@@ -74,17 +73,18 @@ impl Measurement {
             (Cell::OverLimit, _) => format!("over {limit_seconds}"),
             (Cell::Missing(reason), _) => reason.clone(),
         };
-        let cells: Vec<String> = self.cells().into_iter().enumerate().map(text).collect();
-        columns(&self.row.to_string(), &cells) + if self.is_wrong() { "  WRONG VERDICT" } else { "" }
+        let mut cells: Vec<String> = self.cells().into_iter().enumerate().map(text).collect();
+        cells.extend(self.is_wrong().then(|| WRONG_VERDICT.to_owned()));
+        table.row(self.row, &cells);
     }
 }
 
-fn columns(first: &str, cells: &[impl AsRef<str>]) -> String {
-    cells.iter().fold(format!("{first:<53}"), |line, cell| format!("{line} {:>15}", cell.as_ref()))
-}
-
-/// Measures and prints `rows`. Returns the measurements and the table.
-pub(crate) fn all(options: &CheckOptions, rows: &[Row]) -> anyhow::Result<(Vec<Measurement>, String)> {
+/// Measures and prints `rows`.
+pub(crate) fn all(
+    options: &CheckOptions,
+    rows: &[Row],
+    table: &mut Table,
+) -> anyhow::Result<Vec<Measurement>> {
     let directory = TempDir::new().context("a directory for histories")?;
     let session = Session {
         options,
@@ -95,18 +95,15 @@ pub(crate) fn all(options: &CheckOptions, rows: &[Row]) -> anyhow::Result<(Vec<M
             None => None,
         },
         directory: directory.path(),
-        interrupted: &*jobs::interrupted()?,
     };
-    let mut table = Table::new(ProgressBar::hidden(), options.json);
-    table.begin(&table::machine(), options.seed, &[]);
-    table.line(&columns("users' models, CPU seconds", &["Porcupine", "Rust", "Go", "Python"]));
+    table.row("users' models, CPU seconds", &["Porcupine", "Rust", "Go", "Python"]);
     let mut measurements = Vec::new();
     for &row in rows {
         let measurement = session.measure(row)?;
-        table.line(&measurement.line(session.limit_seconds));
+        measurement.print(table, session.limit_seconds);
         measurements.push(measurement);
     }
-    Ok((measurements, table.into_text()))
+    Ok(measurements)
 }
 
 /// Builds `models/main.go` in `directory`, against the `module` whose source is in `library`. Returns `None` if Go is not installed.
@@ -139,17 +136,13 @@ struct Session<'s> {
     go: Option<PathBuf>,
     porcupine: Option<PathBuf>,
     directory: &'s Path,
-    interrupted: &'s AtomicBool,
 }
 
 impl Session<'_> {
     fn measure(&self, row: Row) -> anyhow::Result<Measurement> {
         let file = self.directory.join("history.jsonl");
-        let lines: Vec<String> = row
-            .history(Seed(self.options.seed))
-            .iter()
-            .map(serde_json::to_string)
-            .collect::<Result<_, _>>()?;
+        let history = row.history(Seed(self.options.seed));
+        let lines: Vec<String> = history.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
         std::fs::write(&file, lines.join("\n") + "\n").context("writing a history")?;
         let in_go = |program: &Option<PathBuf>| match program {
             Some(program) => {
@@ -158,14 +151,11 @@ impl Session<'_> {
             None => Ok(Cell::Missing("–".to_owned())),
         };
         let python = quoted(&Path::new(MODELS).join(row.kind.model()).with_extension("py"));
+        let in_rust = Job::CheckOwn { kind: row.kind, file: file.clone(), limit_seconds: self.limit_seconds };
         Ok(Measurement {
             row,
             porcupine: in_go(&self.porcupine)?,
-            rust: self.execute(&Job::CheckOwn {
-                kind: row.kind,
-                file: file.clone(),
-                limit_seconds: self.limit_seconds,
-            })?,
+            rust: jobs::execute(&in_rust, self.wall_clock_limit())?.or_else(without_result)?,
             go: in_go(&self.go)?,
             python: self.run(&format!("labrys check {} --model {python}", quoted(&file)))?,
         })
@@ -188,25 +178,28 @@ impl Session<'_> {
         let (programs, directory) = (quoted(&programs), quoted(self.directory));
         let command =
             format!("cd {directory} && ulimit -t {} && PATH={programs}:$PATH {command}", self.limit_seconds);
-        self.execute(&Job::Run { command, memory_limit_bytes: self.options.memory_limit_bytes() })
+        let job = Job::Run { command, memory_limit_bytes: self.options.memory_limit_bytes() };
+        match jobs::execute::<Ran>(&job, self.wall_clock_limit())? {
+            Ok(Ran { validity: Some(validity), cpu_seconds, .. }) if validity != Validity::Unknown => {
+                Ok(Cell::Decided { validity, cpu_seconds })
+            }
+            // The kernel enforces the limit in ticks, which may add up to a little more than the time that it reports.
+            Ok(ran) if ran.cpu_seconds >= 0.8 * self.limit_seconds as f64 => Ok(Cell::OverLimit),
+            Ok(ran) => Ok(Cell::Missing(ran.note)),
+            Err(ended) => without_result(ended),
+        }
     }
 
-    fn execute(&self, job: &Job) -> anyhow::Result<Cell> {
-        let limit = Duration::from_secs(self.limit_seconds);
-        Ok(match jobs::execute(job, limit.saturating_mul(WALL_CLOCK_FACTOR), self.interrupted)? {
-            Ok(Reply::CheckedOwn(cell)) => cell,
-            Ok(Reply::Ran { exit_code, cpu_seconds, .. }) => match exit_code {
-                Some(0) => Cell::Decided { validity: Validity::Valid, cpu_seconds },
-                Some(1) => Cell::Decided { validity: Validity::Invalid, cpu_seconds },
-                // The kernel enforces the limit in ticks, which may add up to a little more than the time that it reports.
-                _ if cpu_seconds >= 0.8 * limit.as_secs_f64() => Cell::OverLimit,
-                Some(code) => Cell::Missing(format!("exit {code}")),
-                None => Cell::Missing("killed".to_owned()),
-            },
-            Ok(other) => bail!("checking with a user's model: {other:?}"),
-            Err(ended) if ended.is_out_of_cpu_time() => Cell::OverLimit,
-            Err(ended @ (Ended::TimedOut(_) | Ended::Exited(_))) => Cell::Missing(ended.describe()),
-        })
+    fn wall_clock_limit(&self) -> Duration {
+        Duration::from_secs(self.limit_seconds).saturating_mul(WALL_CLOCK_FACTOR)
+    }
+}
+
+fn without_result(ended: Ended) -> anyhow::Result<Cell> {
+    match ended {
+        Ended::Failed(reason) => bail!("checking with a user's model: {reason}"),
+        Ended::OutOfCpuTime => Ok(Cell::OverLimit),
+        Ended::TimedOut(_) | Ended::OutOfMemory | Ended::Exited(_) => Ok(Cell::Missing(ended.to_string())),
     }
 }
 

@@ -2,16 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use labrys_seed::{Rng, Seed};
+use labrys_seed::Rng;
 use rand::{Rng as _, RngCore as _};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
 use super::connection::Connection;
 use super::system::{Cluster, System};
+use super::{KEYS, LoadOptions, SEED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Load {
@@ -19,10 +20,6 @@ pub(super) struct Load {
     pub value_bytes: usize,
     /// Percentage of requests that are reads. The rest are writes.
     pub reads_percent: u32,
-    /// Number of keys, chosen uniformly.
-    pub keys: u64,
-    pub warm_up: Duration,
-    pub duration: Duration,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -39,91 +36,98 @@ pub(super) struct Measured {
 /// Higher latencies are clamped to this.
 const MAX_LATENCY_US: u64 = 60_000_000;
 
-/// One client's statistics, excluding the warm-up.
-pub(super) struct Stats {
-    pub latencies_us: Histogram<u64>,
+/// One client of a closed-loop load.
+pub(super) trait Client: Send + 'static {
+    /// Performs a request, and returns whether it was a write.
+    fn request(&mut self) -> impl Future<Output = anyhow::Result<bool>> + Send;
+}
+
+#[derive(Clone)]
+struct Stats {
+    latencies_us: Histogram<u64>,
     /// Successful writes, including those of the warm-up.
-    puts: u64,
-    pub errors: u64,
+    writes: u64,
+    errors: u64,
 }
 
-impl Stats {
-    pub fn new() -> Stats {
-        let latencies_us = Histogram::new_with_max(MAX_LATENCY_US, 3)
-            .unwrap_or_else(|error| unreachable!("three significant digits are supported: {error}"));
-        Stats { latencies_us, puts: 0, errors: 0 }
+/// Runs the clients concurrently. Returns the figures without the warm-up, and the number of writes with it.
+pub(super) async fn drive(
+    clients: Vec<impl Client>,
+    options: &LoadOptions,
+) -> anyhow::Result<(Measured, u64)> {
+    let mut all = Stats { latencies_us: Histogram::new_with_max(MAX_LATENCY_US, 3)?, writes: 0, errors: 0 };
+    let count_from = Instant::now() + options.warm_up;
+    let mut tasks = JoinSet::new();
+    for client in clients {
+        tasks.spawn(work(client, all.clone(), count_from, count_from + options.duration));
     }
-
-    pub fn record(&mut self, latency: Duration) {
-        self.latencies_us.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(MAX_LATENCY_US));
-    }
-}
-
-/// Applies `load` to the leader. `seed` determines keys and values.
-pub(super) async fn run(cluster: &Cluster, load: Load, seed: Seed) -> anyhow::Result<Measured> {
-    let address = cluster.addresses()[cluster.leader().await?].clone();
-    // Bytes and writes are counted over the whole load. A sample in the middle would come late on a busy machine, and miss some bytes.
-    let written_before = cluster.written_bytes()?;
-    let begin = Instant::now();
-    let (count_from, end) = (begin + load.warm_up, begin + load.warm_up + load.duration);
-    let mut clients = JoinSet::new();
-    for client in 0..load.clients {
-        let id = u128::from(seed.0) << 64 | client as u128;
-        let connection = Connection::open(cluster.system, &address, id).await;
-        let connection = connection.with_context(|| format!("connecting to {address}"))?;
-        let rng = seed.fork("client").fork_index(client as u64).rng();
-        clients.spawn(work(connection, load, rng, count_from, end));
-    }
-    let mut all = Stats::new();
-    while let Some(stats) = clients.join_next().await {
-        let stats = stats?;
+    for stats in tasks.join_all().await {
         all.latencies_us.add(&stats.latencies_us)?;
-        all.puts += stats.puts;
+        all.writes += stats.writes;
         all.errors += stats.errors;
     }
-    let written = cluster.written_bytes()?.saturating_sub(written_before);
-    if all.latencies_us.is_empty() {
-        bail!("{} completed no request in {:?}", cluster.system.name(), load.duration);
-    }
-    Ok(Measured {
-        per_second: all.latencies_us.len() as f64 / load.duration.as_secs_f64(),
+    ensure!(!all.latencies_us.is_empty(), "no request was completed in {:?}", options.duration);
+    let measured = Measured {
+        per_second: all.latencies_us.len() as f64 / options.duration.as_secs_f64(),
         p50_us: all.latencies_us.value_at_quantile(0.5),
         p99_us: all.latencies_us.value_at_quantile(0.99),
-        written_bytes_per_put: (all.puts > 0).then(|| written as f64 / all.puts as f64),
+        written_bytes_per_put: None,
         errors: all.errors,
-    })
+    };
+    Ok((measured, all.writes))
 }
 
 /// Runs one client. A request in flight at the end is not counted.
-async fn work(
-    mut connection: Connection,
-    load: Load,
-    mut rng: Rng,
-    count_from: Instant,
-    end: Instant,
-) -> Stats {
-    let mut stats = Stats::new();
-    let mut value = vec![0; load.value_bytes];
-    rng.fill_bytes(&mut value);
-    let value = Bytes::from(value);
+async fn work(mut client: impl Client, mut stats: Stats, count_from: Instant, end: Instant) -> Stats {
     loop {
-        let key = key(rng.random_range(0..load.keys));
-        let is_read = rng.random_range(0..100) < load.reads_percent;
         let begin = Instant::now();
-        let done = if is_read { connection.get(key).await } else { connection.put(key, value.clone()).await };
-        let now = Instant::now();
-        stats.puts += u64::from(!is_read && done.is_ok());
-        if now >= end {
-            return stats;
-        }
-        if begin < count_from {
-            continue;
-        }
+        let done = client.request().await;
+        stats.writes += u64::from(matches!(done, Ok(true)));
         match done {
-            Ok(()) => stats.record(now - begin),
+            _ if Instant::now() >= end => return stats,
+            _ if begin < count_from => {}
+            Ok(_) => stats.latencies_us.saturating_record(begin.elapsed().as_micros() as u64),
             Err(_) => stats.errors += 1,
         }
     }
+}
+
+struct KeyValueClient {
+    connection: Connection,
+    reads_percent: u32,
+    value: Bytes,
+    rng: Rng,
+}
+
+impl Client for KeyValueClient {
+    async fn request(&mut self) -> anyhow::Result<bool> {
+        let key = key(self.rng.random_range(0..KEYS));
+        if self.rng.random_range(0..100) < self.reads_percent {
+            self.connection.get(key).await.map(|()| false)
+        } else {
+            self.connection.put(key, self.value.clone()).await.map(|()| true)
+        }
+    }
+}
+
+/// Applies `load` to the leader.
+pub(super) async fn run(cluster: &Cluster, load: Load, options: &LoadOptions) -> anyhow::Result<Measured> {
+    let address = &cluster.addresses[cluster.leader().await?];
+    let mut clients = Vec::new();
+    for client in 0..load.clients {
+        let connection = Connection::open(cluster.system, address, (1 << 64) + client as u128).await;
+        let connection = connection.with_context(|| format!("connecting to {address}"))?;
+        let mut rng = SEED.fork("client").fork_index(client as u64).rng();
+        let mut value = vec![0_u8; load.value_bytes];
+        rng.fill_bytes(&mut value);
+        let value = Bytes::from(value);
+        clients.push(KeyValueClient { connection, reads_percent: load.reads_percent, value, rng });
+    }
+    // Bytes and writes are counted over the whole load. A sample in the middle would come late on a busy machine, and miss some bytes.
+    let written_before = cluster.written_bytes()?;
+    let (measured, puts) = drive(clients, options).await?;
+    let written = cluster.written_bytes()?.saturating_sub(written_before);
+    Ok(Measured { written_bytes_per_put: (puts > 0).then(|| written as f64 / puts as f64), ..measured })
 }
 
 pub(super) fn key(number: u64) -> Bytes {
@@ -133,7 +137,7 @@ pub(super) fn key(number: u64) -> Bytes {
 /// Writes `keys` keys of `value_bytes` each, in order, as fast as 64 clients can.
 pub(super) async fn fill(cluster: &Cluster, keys: u64, value_bytes: usize) -> anyhow::Result<Duration> {
     const CLIENTS: u64 = 64;
-    let address = cluster.addresses()[cluster.leader().await?].clone();
+    let address = cluster.addresses[cluster.leader().await?].clone();
     let value = Bytes::from(vec![b'v'; value_bytes]);
     let began = Instant::now();
     let mut clients = JoinSet::new();
@@ -162,9 +166,9 @@ pub(super) async fn failover(cluster: &Cluster, round: u64) -> anyhow::Result<Du
     const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
     let leader = cluster.leader().await?;
     let killed = Instant::now();
-    cluster.kill(leader).await?;
+    cluster.nodes.kill(leader).await?;
     let mut survivors = JoinSet::new();
-    for (node, address) in cluster.addresses().iter().enumerate().filter(|(node, _)| *node != leader) {
+    for (node, address) in cluster.addresses.iter().enumerate().filter(|(node, _)| *node != leader) {
         let (system, address) = (cluster.system, address.clone());
         survivors.spawn(async move {
             for attempt in 0_u128.. {
@@ -180,7 +184,7 @@ pub(super) async fn failover(cluster: &Cluster, round: u64) -> anyhow::Result<Du
     let elapsed = killed.elapsed();
     served.with_context(|| format!("no node served for {} s", GIVE_UP_AFTER.as_secs()))?;
     survivors.shutdown().await;
-    cluster.restart(leader).await?;
+    cluster.nodes.start(leader).await?;
     Ok(elapsed)
 }
 
@@ -206,7 +210,7 @@ pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
         loop {
             let leader = cluster.leader().await?;
             let mut behind = 0;
-            for node in 0..cluster.addresses().len() {
+            for node in 0..cluster.addresses.len() {
                 behind += usize::from(!cluster.has_caught_up(node, leader).await);
             }
             if behind == 0 {
@@ -225,10 +229,10 @@ pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
 pub(super) async fn restart(cluster: &Cluster) -> anyhow::Result<Duration> {
     const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
     let leader = cluster.leader().await?;
-    let follower = (0..cluster.addresses().len()).find(|node| *node != leader).context("no follower")?;
-    cluster.kill(follower).await?;
+    let follower = (0..cluster.addresses.len()).find(|node| *node != leader).context("no follower")?;
+    cluster.nodes.kill(follower).await?;
     let began = Instant::now();
-    cluster.restart(follower).await?;
+    cluster.nodes.start(follower).await?;
     let caught_up = async {
         while !cluster.has_caught_up(follower, leader).await {
             tokio::time::sleep(RETRY_INTERVAL).await;

@@ -1,25 +1,25 @@
 //! `cargo xtask bench sharded`: transactions on one, two and four shards, and timestamps from the oracle. The load is closed-loop.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use bytes::Bytes;
 use labrys_harness::system::{Cluster, ClusterSettings, find_program, set_up_and_start};
-use labrys_seed::{Rng, Seed};
+use labrys_seed::Rng;
 use labrys_store::client::{GatewayClient, StatusClient};
 use labrys_store::security::Security;
 use labrys_systems::reference_store::sharded::NAME;
-use labrys_testbed::NetnsTestbed;
 use labrys_testbed::namespaces::TestNamespaces;
 use rand::Rng as _;
-use serde::Serialize;
-use tokio::task::JoinSet;
+use serde_json::json;
 use tokio::time::Instant;
 
-use super::load::{Stats, key};
-use super::table::{machine, milliseconds};
-use super::{CLIENTS, KEYS, VALUE_BYTES, parse_positive};
+use super::load::{Client, Measured, drive, key};
+use super::system::{Machines, kill_all};
+use super::table::{latencies, machine};
+use super::{CLIENTS, KEYS, LoadOptions, SEED, VALUE_BYTES};
+use crate::Report;
+use crate::table::markdown;
 
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
@@ -33,63 +33,6 @@ const SHARDS: [usize; 3] = [1, 2, 4];
 /// The oracle, four shards and the gateways.
 const MAX_NODES: usize = 3 + 4 * 3 + 2;
 const TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Options of `cargo xtask bench sharded`.
-#[derive(Clone, Debug, clap::Args)]
-pub struct ShardedOptions {
-    /// How long each load is measured
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_positive)]
-    duration: Duration,
-    /// How long each load runs before it is measured
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
-    warm_up: Duration,
-    /// Directory for the nodes' data, on the disk to measure
-    #[arg(long, value_name = "DIR", default_value = "labrys-runs/bench-sharded")]
-    directory: PathBuf,
-    /// Seed of the keys
-    #[arg(long, value_name = "U64", default_value_t = Seed(1))]
-    seed: Seed,
-    /// Print the figures as JSON on standard output
-    #[arg(long)]
-    pub json: bool,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct Row {
-    what: String,
-    shards: usize,
-    clients: usize,
-    /// Committed transactions, or timestamps.
-    per_second: f64,
-    p50_us: u64,
-    p99_us: u64,
-    /// Requests that failed, mostly by write conflicts.
-    failed: u64,
-}
-
-/// The results.
-#[derive(Clone, Debug, Serialize)]
-pub struct ShardedReport {
-    machine: String,
-    rows: Vec<Row>,
-}
-
-impl ShardedReport {
-    /// Formats the results as a Markdown table.
-    #[must_use]
-    pub fn markdown(&self) -> String {
-        let row = |Row { what, shards, clients, per_second, p50_us, p99_us, failed }: &Row| {
-            let [p50, p99] = [p50_us, p99_us].map(|us| milliseconds(*us as f64 / 1e3));
-            format!("| {what} | {shards} | {clients} | {per_second:.0} | {p50} | {p99} | {failed} |\n")
-        };
-        format!(
-            "{}\n\n| load | shards | clients | per second | median | 99 % below | failed |\n\
-             | --- | --- | --- | --- | --- | --- | --- |\n{}",
-            self.machine,
-            self.rows.iter().map(row).collect::<String>()
-        )
-    }
-}
 
 #[derive(Clone, Copy)]
 enum Load {
@@ -105,125 +48,90 @@ enum Load {
 ///
 /// # Errors
 /// If the testbed cannot be built, a node does not start, or a load fails altogether.
-pub async fn run(options: &ShardedOptions, namespaces: &TestNamespaces) -> anyhow::Result<ShardedReport> {
-    let directory = std::path::absolute(&options.directory)?;
-    std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-    // Only this subdirectory is removed at the end: the user's directory may hold other files.
-    let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&directory)?.keep();
-    let testbed = NetnsTestbed::build(
-        namespaces,
-        &labrys_testbed::numbered_names(MAX_NODES),
-        &directory.join("hosts"),
-    )?;
-    let mut report = ShardedReport { machine: machine(&directory), rows: Vec::new() };
+pub async fn run(options: LoadOptions, namespaces: TestNamespaces) -> anyhow::Result<Report> {
+    let machines = Machines::build(&namespaces, MAX_NODES, &options.directory)?;
+    let mut rows = Vec::new();
+    let mut results = Vec::new();
     for shards in SHARDS {
-        let cluster = start(&testbed, shards, &directory.join(format!("shards-{shards}"))).await?;
+        let cluster = start(&machines, shards).await?;
         let mut loads = vec![(Load::Transaction, 1), (Load::Transaction, CLIENTS)];
         if shards == 1 {
             loads.splice(0..0, [(Load::Batch(1), 1), (Load::Batch(1000), 1), (Load::Timestamp, CLIENTS)]);
         }
         for (load, clients) in loads {
-            let row = measure(&cluster, shards, load, clients, options).await?;
-            eprintln!("{}, {shards} shards, {clients} clients: {:.0}/s", row.what, row.per_second);
-            report.rows.push(row);
+            let (what, each) = match load {
+                Load::Transaction => ("transactions that read and write 2 keys".to_owned(), 1),
+                Load::Timestamp => ("timestamps through the gateways".to_owned(), 1),
+                Load::Batch(count) => (format!("timestamps from the oracle, in batches of {count}"), count),
+            };
+            eprintln!("{what}, {shards} shards, {clients} clients");
+            let measured = measure(&cluster, load, clients, &options).await?;
+            let rate = measured.per_second * f64::from(each);
+            // Most errors are write conflicts.
+            let figures = format!("{rate:.0} | {} | {}", latencies(&measured), measured.errors);
+            rows.push(format!("{what} | {shards} | {clients} | {figures}"));
+            results.push(json!({
+                "what": what, "shards": shards, "clients": clients, "per_second": rate, "requests": measured,
+            }));
         }
-        for node in 0..cluster.node_names().len() {
-            cluster.kill(node).await?;
-        }
+        kill_all(&cluster).await?;
     }
-    if let Err(error) = std::fs::remove_dir_all(&directory) {
-        eprintln!("labrys: warning: {}: {error}", directory.display());
-    }
-    // This fails, as it should, if the user's directory holds anything else.
-    let _ = std::fs::remove_dir(&options.directory);
-    Ok(report)
+    machines.remove_data();
+    let machine = machine(&machines.directory);
+    let heading = "load | shards | clients | per second | median | 99 % below | failed";
+    let table = format!("{machine}\n\n{}", markdown(heading, &rows));
+    Ok(Report { results: json!({ "machine": machine, "rows": results }), table, is_wrong: false })
 }
 
 /// Starts a store with equally large shards and the gateway's own defaults, and waits until it is ready.
-async fn start(testbed: &NetnsTestbed, shards: usize, directory: &Path) -> anyhow::Result<Cluster> {
+async fn start(machines: &Machines, shards: usize) -> anyhow::Result<Cluster> {
     let mut system = labrys_systems::find(NAME)?;
     system.description.roles.get_mut("shard").context("the system has no shards")?.groups = shards;
-    let mut places = Vec::new();
-    for host in testbed.hosts().into_iter().take(system.description.node_count().unwrap_or(0)) {
-        let directory = directory.join(host.name());
-        std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-        places.push((host, directory));
-    }
     let split = |shard| String::from_utf8_lossy(&key(KEYS * shard as u64 / shards as u64)).into_owned();
     let splits = format!("splits={}", (1..shards).map(split).collect::<Vec<_>>().join(","));
     let options = [&splits, "lock-ttl-ms=1000", "retention-ms=60000", "election-timeout-ms=1000"];
     let options = options.map(str::to_owned).to_vec();
     let settings =
-        ClusterSettings { options, probe: None, ..ClusterSettings::new(find_program(&system)?, Seed(1)) };
-    let cluster = Cluster::new(&system, places, &settings)?;
+        ClusterSettings { options, probe: None, ..ClusterSettings::new(find_program(&system)?, SEED) };
+    let cluster = machines.place(&system, system.description.node_count().unwrap_or(0), &settings)?;
     set_up_and_start(&cluster, Duration::from_secs(60)).await?;
     Ok(cluster)
 }
 
 async fn measure(
     cluster: &Cluster,
-    shards: usize,
     load: Load,
-    clients: usize,
-    options: &ShardedOptions,
-) -> anyhow::Result<Row> {
-    let (gateways, oracle) = (cluster.client_nodes(), oracle_leader(cluster).await?);
-    let count_from = Instant::now() + options.warm_up;
-    let mut tasks = JoinSet::new();
-    for number in 0..clients {
+    count: usize,
+    options: &LoadOptions,
+) -> anyhow::Result<Measured> {
+    let gateways = cluster.client_nodes();
+    // The oracle's nodes come first.
+    let status = StatusClient::new(&cluster.client_address(0))?.status(None, TIMEOUT).await?;
+    let oracle = status.leader_address.context("the oracle has no leader")?;
+    let mut clients = Vec::new();
+    for number in 0..count {
         let gateway = std::slice::from_ref(&gateways[number % gateways.len()].1);
-        let client = Client {
+        clients.push(ShardedClient {
+            load,
             gateway: GatewayClient::connect(gateway, &Security::default())?,
             oracle: StatusClient::new(&oracle)?,
-            rng: options.seed.fork("client").fork_index(number as u64).rng(),
-        };
-        tasks.spawn(client.work(load, count_from, count_from + options.duration));
+            rng: SEED.fork("client").fork_index(number as u64).rng(),
+        });
     }
-    let mut all = Stats::new();
-    for seen in tasks.join_all().await {
-        all.latencies_us.add(&seen.latencies_us)?;
-        all.errors += seen.errors;
-    }
-    let (what, each) = match load {
-        Load::Transaction => ("transactions that read and write 2 keys".to_owned(), 1),
-        Load::Timestamp => ("timestamps through the gateways".to_owned(), 1),
-        Load::Batch(count) => (format!("timestamps from the oracle, in batches of {count}"), count),
-    };
-    ensure!(!all.latencies_us.is_empty(), "no {what} in {:?}", options.duration);
-    let per_second = all.latencies_us.len() as f64 * f64::from(each) / options.duration.as_secs_f64();
-    let [p50_us, p99_us] = [0.5, 0.99].map(|quantile| all.latencies_us.value_at_quantile(quantile));
-    Ok(Row { what, shards, clients, per_second, p50_us, p99_us, failed: all.errors })
+    Ok(drive(clients, options).await?.0)
 }
 
-/// Returns the address of the oracle's leader. The oracle's nodes come first.
-async fn oracle_leader(cluster: &Cluster) -> anyhow::Result<String> {
-    let status = StatusClient::new(&cluster.client_address(0))?.status(None, TIMEOUT).await?;
-    status.leader_address.context("the oracle has no leader")
-}
-
-struct Client {
+struct ShardedClient {
+    load: Load,
     gateway: GatewayClient,
     oracle: StatusClient,
     rng: Rng,
 }
 
-impl Client {
-    /// Repeats the load's request. One that is in flight at the end is not counted.
-    async fn work(mut self, load: Load, count_from: Instant, end: Instant) -> Stats {
-        let mut seen = Stats::new();
-        loop {
-            let begin = Instant::now();
-            match self.request(load, begin + TIMEOUT).await {
-                _ if Instant::now() >= end => return seen,
-                _ if begin < count_from => {}
-                Ok(()) => seen.record(begin.elapsed()),
-                Err(_) => seen.errors += 1,
-            }
-        }
-    }
-
-    async fn request(&mut self, load: Load, deadline: Instant) -> anyhow::Result<()> {
-        match load {
+impl Client for ShardedClient {
+    async fn request(&mut self) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + TIMEOUT;
+        match self.load {
             Load::Batch(count) => self.oracle.timestamps(count, TIMEOUT).await?,
             Load::Timestamp => self.gateway.begin(deadline).await?,
             Load::Transaction => {
@@ -236,6 +144,6 @@ impl Client {
                 self.gateway.commit(snapshot, writes.to_vec(), deadline).await?
             }
         };
-        Ok(())
+        Ok(matches!(self.load, Load::Transaction))
     }
 }

@@ -1,6 +1,6 @@
 //! [`Cluster`]: the nodes of one system on the testbed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,10 @@ use labrys_harness::system::{
     Cluster as Nodes, ClusterSettings, NodeStatus, System as Described, find_program,
 };
 use labrys_host::Host;
-use labrys_seed::Seed;
 use labrys_testbed::NetnsTestbed;
+use labrys_testbed::namespaces::TestNamespaces;
+
+use super::{ELECTION_TIMEOUT_MS, SEED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -28,13 +30,12 @@ impl System {
     }
 
     /// Returns options that give both systems the same election timeout.
-    fn options(self, election_timeout: Duration) -> Vec<String> {
-        let election_timeout_ms = election_timeout.as_millis();
+    fn options(self) -> Vec<String> {
         match self {
-            System::LabrysStore => vec![format!("election-timeout-ms={election_timeout_ms}")],
+            System::LabrysStore => vec![format!("election-timeout-ms={ELECTION_TIMEOUT_MS}")],
             System::Etcd => vec![
-                format!("election-timeout={election_timeout_ms}"),
-                format!("heartbeat-interval={}", (election_timeout_ms / 10).max(1)),
+                format!("election-timeout={ELECTION_TIMEOUT_MS}"),
+                format!("heartbeat-interval={}", ELECTION_TIMEOUT_MS / 10),
                 // Keeps etcd from hitting its quota during the measurement.
                 format!("quota-backend-bytes={}", 8_u64 << 30),
             ],
@@ -42,12 +43,59 @@ impl System {
     }
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct ClusterOptions {
-    pub nodes: usize,
-    pub election_timeout: Duration,
-    /// Parent of the nodes' directories.
+/// The testbed on which the clusters run, one after the other.
+pub(super) struct Machines {
+    testbed: NetnsTestbed,
+    /// Holds the nodes' data. It is a new subdirectory, because the user's directory may hold other files.
     pub directory: PathBuf,
+}
+
+impl Machines {
+    pub fn build(namespaces: &TestNamespaces, count: usize, parent: &Path) -> anyhow::Result<Machines> {
+        let parent = std::path::absolute(parent)?;
+        std::fs::create_dir_all(&parent).with_context(|| parent.display().to_string())?;
+        let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&parent)?.keep();
+        let names = labrys_testbed::numbered_names(count);
+        Ok(Machines {
+            testbed: NetnsTestbed::build(namespaces, &names, &directory.join("hosts"))?,
+            directory,
+        })
+    }
+
+    /// Places `count` nodes on the first machines, with empty directories. Does not start them.
+    pub fn place(
+        &self,
+        system: &Described,
+        count: usize,
+        settings: &ClusterSettings,
+    ) -> anyhow::Result<Nodes> {
+        let data = self.directory.join("nodes");
+        if data.exists() {
+            std::fs::remove_dir_all(&data).with_context(|| data.display().to_string())?;
+        }
+        let mut places = Vec::new();
+        for host in self.testbed.hosts().into_iter().take(count) {
+            let directory = data.join(host.name());
+            std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+            places.push((host, directory));
+        }
+        Nodes::new(system, places, settings).context("placing the nodes")
+    }
+
+    /// Removes the data, which can take gigabytes, and the user's directory if it holds nothing else.
+    pub fn remove_data(&self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.directory) {
+            eprintln!("labrys: warning: {}: {error}", self.directory.display());
+        }
+        let _ = std::fs::remove_dir(self.directory.with_file_name(""));
+    }
+}
+
+pub(super) async fn kill_all(nodes: &Nodes) -> anyhow::Result<()> {
+    for node in 0..nodes.node_names().len() {
+        nodes.kill(node).await?;
+    }
+    Ok(())
 }
 
 /// Time limit for the first election.
@@ -63,46 +111,29 @@ pub(super) fn has_etcd() -> bool {
 pub(super) struct Cluster {
     pub system: System,
     described: Described,
-    nodes: Nodes,
+    pub nodes: Nodes,
     hosts: Vec<Arc<dyn Host>>,
-    addresses: Vec<String>,
+    /// The client address of each node.
+    pub addresses: Vec<String>,
 }
 
 impl Cluster {
     /// Starts the nodes on the first machines of the testbed, with empty directories, and waits for a leader.
-    pub async fn start(
-        system: System,
-        testbed: &NetnsTestbed,
-        options: &ClusterOptions,
-    ) -> anyhow::Result<Cluster> {
-        let hosts: Vec<Arc<dyn Host>> = testbed.hosts().into_iter().take(options.nodes).collect();
-        let mut places = Vec::new();
-        for host in &hosts {
-            let directory = options.directory.join(system.name()).join(host.name());
-            if directory.exists() {
-                std::fs::remove_dir_all(&directory).with_context(|| directory.display().to_string())?;
-            }
-            std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-            places.push((Arc::clone(host), directory));
-        }
+    pub async fn start(system: System, machines: &Machines, count: usize) -> anyhow::Result<Cluster> {
+        let hosts: Vec<Arc<dyn Host>> = machines.testbed.hosts().into_iter().take(count).collect();
         let described = labrys_systems::find(system.name())?;
         let settings = ClusterSettings {
-            options: system.options(options.election_timeout),
-            ..ClusterSettings::new(find_program(&described)?, Seed(1))
+            options: system.options(),
+            ..ClusterSettings::new(find_program(&described)?, SEED)
         };
-        let nodes = Nodes::new(&described, places, &settings)?;
-        let addresses = (0..options.nodes).map(|node| nodes.client_address(node)).collect();
+        let nodes = machines.place(&described, count, &settings)?;
+        let addresses = (0..count).map(|node| nodes.client_address(node)).collect();
         let cluster = Cluster { system, described, nodes, hosts, addresses };
-        for node in 0..options.nodes {
+        for node in 0..count {
             cluster.nodes.start(node).await?;
         }
         cluster.leader().await?;
         Ok(cluster)
-    }
-
-    /// Returns the client address of each node.
-    pub fn addresses(&self) -> &[String] {
-        &self.addresses
     }
 
     /// Waits for a leader and returns it.
@@ -135,22 +166,6 @@ impl Cluster {
     async fn status(&self, node: usize) -> Option<NodeStatus> {
         let mut source = self.described.protocol.as_ref()?.status(&self.addresses[node], None)?;
         source.status(None, STATUS_TIMEOUT).await.ok()
-    }
-
-    /// Kills a node and waits for its exit.
-    pub async fn kill(&self, node: usize) -> anyhow::Result<()> {
-        self.nodes.kill(node).await
-    }
-
-    pub async fn restart(&self, node: usize) -> anyhow::Result<()> {
-        self.nodes.start(node).await
-    }
-
-    pub async fn end(self) -> anyhow::Result<()> {
-        for node in 0..self.addresses.len() {
-            self.nodes.kill(node).await?;
-        }
-        Ok(())
     }
 
     /// Returns the bytes that all nodes have written to disk since they started.

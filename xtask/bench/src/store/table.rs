@@ -2,67 +2,52 @@
 
 use std::path::Path;
 
-use super::{Row, StoreReport, System, Times};
+use super::{ELECTION_TIMEOUT_MS, Measured, Row, StoreReport, System, Times};
+use crate::table;
 
 pub(super) fn markdown(report: &StoreReport) -> String {
-    let mut text = format!("{}\n\n", report.machine);
-    text.push_str(
-        "| load | nodes | clients | value | system | per second | median | 99 % below | written per put | errors |\n\
-         | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |\n",
+    let loads = table::markdown(
+        "load | nodes | clients | value | system | per second | median | 99 % below | written per put | errors",
+        &report.rows.iter().flat_map(load_rows).collect::<Vec<_>>(),
     );
-    report.rows.iter().for_each(|row| add_row(&mut text, row));
-    text.push_str(&format!(
-        "\n| time (election timeout {} ms) | system | median | largest | ratio of medians |\n| --- | --- | --- | --- | --- |\n",
-        report.election_timeout_ms
-    ));
-    report.times.iter().for_each(|times| add_times(&mut text, times));
-    text
+    let times = table::markdown(
+        &format!(
+            "time (election timeout {ELECTION_TIMEOUT_MS} ms) | system | median | largest | ratio of medians"
+        ),
+        &report.times.iter().flat_map(time_rows).collect::<Vec<_>>(),
+    );
+    format!("{}\n\n{loads}\n{times}", report.machine)
 }
 
-fn add_row(text: &mut String, row: &Row) {
-    let of_etcd = row.measured.iter().find(|(system, _)| *system == System::Etcd);
-    for (system, measured) in &row.measured {
-        let ratio = match of_etcd {
-            Some((_, etcd)) if *system != System::Etcd => {
-                format!(" ({:.1} ×)", measured.per_second / etcd.per_second)
-            }
-            _ => String::new(),
-        };
-        let written =
-            measured.written_bytes_per_put.map_or_else(|| "–".to_owned(), |bytes| format!("{bytes:.0} B"));
-        text.push_str(&format!(
-            "| {} | {} | {} | {} B | {} | {:.0}{ratio} | {} | {} | {written} | {} |\n",
-            row.what,
-            row.nodes,
-            row.clients,
-            row.value_bytes,
-            system.name(),
-            measured.per_second,
-            milliseconds(measured.p50_us as f64 / 1e3),
-            milliseconds(measured.p99_us as f64 / 1e3),
-            measured.errors
-        ));
-    }
+/// Returns the figures that those of `system` are compared with: etcd's, unless it is etcd.
+fn baseline<T>(all: &[(System, T)], system: System) -> Option<&T> {
+    all.iter().find(|(other, _)| *other == System::Etcd && *other != system).map(|(_, figures)| figures)
 }
 
-fn add_times(text: &mut String, times: &Times) {
-    let medians: Vec<(System, f64)> =
-        times.times_ms.iter().map(|(system, times)| (*system, median(times))).collect();
-    let of_etcd = medians.iter().find(|(system, _)| *system == System::Etcd).map(|(_, median)| *median);
-    for ((system, all), (_, median)) in times.times_ms.iter().zip(&medians) {
-        let ratio = match of_etcd {
-            Some(etcd) if *system != System::Etcd => format!("{:.2} ×", median / etcd),
-            _ => String::new(),
-        };
-        let largest = all.iter().copied().fold(f64::NAN, f64::max);
-        text.push_str(&format!(
-            "| {} | {} | {} | {} | {ratio} |\n",
-            times.what,
-            system.name(),
-            milliseconds(*median),
-            milliseconds(largest)
-        ));
-    }
+fn load_rows(Row { what, nodes, clients, value_bytes, measured }: &Row) -> Vec<String> {
+    let row = |(system, own): &(System, Measured)| {
+        let ratio = baseline(measured, *system).map(|etcd| own.per_second / etcd.per_second);
+        let ratio = ratio.map_or(String::new(), |ratio| format!(" ({ratio:.1} ×)"));
+        let written = own.written_bytes_per_put.map_or("–".to_owned(), |bytes| format!("{bytes:.0} B"));
+        let load = format!("{what} | {nodes} | {clients} | {value_bytes} B | {}", system.name());
+        format!("{load} | {:.0}{ratio} | {} | {written} | {}", own.per_second, latencies(own), own.errors)
+    };
+    measured.iter().map(row).collect()
+}
+
+fn time_rows(Times { what, times_ms }: &Times) -> Vec<String> {
+    let row = |(system, own): &(System, Vec<f64>)| {
+        let ratio = baseline(times_ms, *system).map(|etcd| median(own) / median(etcd));
+        let ratio = ratio.map_or(String::new(), |ratio| format!("{ratio:.2} ×"));
+        let largest = milliseconds(own.iter().copied().fold(f64::NAN, f64::max));
+        format!("{what} | {} | {} | {largest} | {ratio}", system.name(), milliseconds(median(own)))
+    };
+    times_ms.iter().map(row).collect()
+}
+
+/// Returns the cells for the median and the 99th percentile.
+pub(super) fn latencies(measured: &Measured) -> String {
+    [measured.p50_us, measured.p99_us].map(|us| milliseconds(us as f64 / 1e3)).join(" | ")
 }
 
 fn median(times: &[f64]) -> f64 {
@@ -71,7 +56,7 @@ fn median(times: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-pub(super) fn milliseconds(time_ms: f64) -> String {
+fn milliseconds(time_ms: f64) -> String {
     match time_ms {
         time if time >= 10_000.0 => format!("{:.1} s", time / 1e3),
         time if time >= 10.0 => format!("{time:.0} ms"),
@@ -86,7 +71,7 @@ pub(super) fn machine(directory: &Path) -> String {
     let memory_kb =
         memory.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
     let (device, kind) = file_system(&read("/proc/self/mounts"), directory);
-    let (machine, memory_gib) = (crate::table::machine(), memory_kb >> 20);
+    let (machine, memory_gib) = (table::machine(), memory_kb >> 20);
     format!(
         "Machine: {machine}, {memory_gib} GiB, data on {kind} ({device}). All nodes and clients share it."
     )
@@ -109,7 +94,6 @@ fn file_system(mounts: &str, directory: &Path) -> (String, String) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Measured;
     use super::*;
 
     #[test]
@@ -130,8 +114,7 @@ mod tests {
         };
         let times_ms = vec![(System::LabrysStore, vec![3.0, 1.0, 20.0]), (System::Etcd, vec![6.0])];
         let times = vec![Times { what: "failover".to_owned(), times_ms }];
-        let report =
-            StoreReport { machine: "M".to_owned(), election_timeout_ms: 1000, rows: vec![row], times };
+        let report = StoreReport { machine: "M".to_owned(), rows: vec![row], times };
         let text = markdown(&report);
         assert!(text.contains(
             "| put | 3 | 64 | 256 B | labrys-store | 300 (3.0 ×) | 1.50 ms | 20 ms | 1000 B | 0 |"

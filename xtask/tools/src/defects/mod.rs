@@ -5,7 +5,6 @@ mod simulated;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use labrys_campaign::{RunResult, detection_times, in_parallel, job_count};
@@ -13,7 +12,7 @@ use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, TestOptions, invalid};
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DEFECTS, DefectFile};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{docs, print_result, runner};
 
@@ -50,17 +49,11 @@ pub struct Arguments {
     /// Do not run the correct store
     #[arg(long)]
     no_correct_store: bool,
-    /// With --in-process: simulated time to spend on each defect and seed
-    #[arg(long, value_name = "DURATION", default_value = "600s", value_parser = humantime::parse_duration)]
-    budget: Duration,
     /// Number of concurrent runs. Real nodes expose fewer bugs when starved of CPU [default: 1; in the simulator, the number of cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     jobs: Option<u64>,
-    /// With --in-process: do not shrink failing runs
-    #[arg(long)]
-    no_shrink: bool,
     /// With --in-process: save a shrunk run of each defect as DIR/NAME.toml, which `cargo xtask store sim` can replay
-    #[arg(long, value_name = "DIR", conflicts_with = "no_shrink")]
+    #[arg(long, value_name = "DIR")]
     schedules: Option<PathBuf>,
     /// Directory for the run directories
     #[arg(long, value_name = "DIR", default_value = "labrys-runs")]
@@ -76,100 +69,132 @@ pub struct Arguments {
     json: bool,
 }
 
-impl Arguments {
-    /// Returns the number of threads for `tasks` tasks.
-    fn jobs(&self, tasks: u64) -> u64 {
-        job_count(self.jobs.or((!self.in_process).then_some(1)), tasks)
-    }
+/// One run on real nodes, or one search in the simulator.
+#[derive(Clone, Copy)]
+struct Trial {
+    /// The defect whose campaign runs. `None` is the default test, on real nodes.
+    campaign: Option<&'static DefectFile>,
+    /// Whether the defect is enabled.
+    is_defective: bool,
+    /// The seed of the run, or the number from which a search derives its seeds.
+    seed: u64,
+}
 
-    /// The seeds of the searches for each defect.
-    fn defect_seeds(&self) -> impl Iterator<Item = u64> {
-        (0..self.seeds).map(|offset| self.first_seed + offset)
-    }
-
-    /// The seeds of the runs of the correct store.
-    fn correct_seeds(&self) -> impl Iterator<Item = u64> {
-        let runs = if self.no_correct_store { 0 } else { self.correct_store_runs };
-        (0..runs).map(|offset| self.first_seed + offset)
+impl Trial {
+    fn name(self) -> &'static str {
+        self.campaign.map_or("default test", DefectFile::name)
     }
 }
 
+struct Outcome {
+    trial: Trial,
+    result: RunResult,
+    runs: u64,
+    simulated_s: f64,
+    /// The faults, nodes and operations of the shrunk run.
+    shrunk: Option<String>,
+}
+
+impl Outcome {
+    fn describe(&self) -> String {
+        let store = if self.trial.is_defective { "" } else { " on the correct store" };
+        format!("{}{store}, seed {}: {}", self.trial.name(), self.result.seed, self.result)
+    }
+}
+
+/// Prints the results and returns the exit code. If a run ended without a verdict, returns an error after printing, and leaves the
+/// documentation unchanged.
 pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     let files = selected(arguments)?;
     if arguments.list {
         return list(&files, arguments);
     }
     validate(arguments)?;
-    if arguments.in_process { simulated::run(&files, arguments) } else { run_campaigns(&files, arguments) }
-}
-
-type Exposed = (&'static DefectFile, Vec<RunResult>);
-
-fn run_campaigns(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Result<u8> {
-    if let (Some(file), false) = (files.iter().find(|file| !file.has_real()), arguments.only.is_empty()) {
-        let name = file.name();
-        return Err(
-            invalid("--only", format!("`{name}` has no campaign for real nodes. Add --in-process")).into()
-        );
-    }
-    let files: Vec<&'static DefectFile> = files.iter().copied().filter(|file| file.has_real()).collect();
-    let of_defects = files.iter().flat_map(|file| arguments.defect_seeds().map(|seed| (Some(*file), seed)));
-    let tasks: Vec<_> = of_defects.chain(arguments.correct_seeds().map(|seed| (None, seed))).collect();
-    let runs = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(file, seed)| {
-        let result = run_campaign(file, seed, &arguments.out);
-        let line = format!("{} seed {seed}: {result}", file.map_or("correct store", DefectFile::name));
-        eprintln!("{line}");
-        (result, line)
+    let trials = trials(&files, arguments)?;
+    let jobs = job_count(arguments.jobs.or((!arguments.in_process).then_some(1)), trials.len() as u64);
+    let outcomes = in_parallel(trials.into_iter(), jobs, |trial| perform(trial, arguments));
+    let (defective, correct): (Vec<_>, Vec<_>) =
+        outcomes.into_iter().partition(|outcome| outcome.trial.is_defective);
+    let table = markdown(&files, &defective, &correct, arguments.in_process);
+    let defects =
+        by_defect(&defective).map(|own| json!({ "defect": own[0].trial.name(), "runs": results(own) }));
+    let json = json!({
+        "defects": defects.collect::<Vec<_>>(),
+        "correct_store": results(&correct),
+        "found": found(&defective),
+        "runs": defective.len(),
+        "false_alarms": false_alarms(&correct),
     });
-    let without_verdict = runs.iter().filter(|(result, _)| result.error.is_some());
-    let failed: Vec<String> = without_verdict.map(|(_, line)| line.clone()).collect();
-    let mut runs = runs.into_iter().map(|(result, _)| result);
-    let exposed = |file| (file, runs.by_ref().take(arguments.defect_seeds().count()).collect());
-    let defects: Vec<Exposed> = files.into_iter().map(exposed).collect();
-    let correct: Vec<RunResult> = runs.collect();
-    let (found, runs, false_alarms) = counts(&defects, &correct);
-    let of_defect = |(file, runs): &Exposed| {
-        let repeat = format!("cargo xtask defects --only {} --seeds 1 --first-seed", file.name());
-        let command = format!("{repeat} {} --no-correct-store", arguments.first_seed);
-        json!({ "defect": file.name(), "explanation": file.explanation(), "command": command, "runs": runs })
-    };
-    let results = json!({
-        "defects": defects.iter().map(of_defect).collect::<Vec<_>>(),
-        "correct_store": correct,
-        "found": found,
-        "runs": runs,
-        "false_alarms": false_alarms,
-    });
-    let passed = found == runs && false_alarms == 0;
-    conclude(arguments, "cargo xtask defects", &markdown(&defects, &correct), &results, &failed, passed)
-}
-
-/// Returns three counts: the runs that found their defect, all runs with a defect, and the false alarms on the correct store.
-fn counts(defects: &[Exposed], correct: &[RunResult]) -> (usize, usize, usize) {
-    let runs = || defects.iter().flat_map(|(_, runs)| runs);
-    let is_alarm = |run: &&RunResult| run.error.is_none() && !run.is(Validity::Valid);
-    let found = runs().filter(|run| run.is(Validity::Invalid)).count();
-    (found, runs().count(), correct.iter().filter(is_alarm).count())
-}
-
-/// Prints the results and returns the exit code. With `--markdown`, also updates the table in the documentation. If a run ended without a
-/// verdict, returns an error after printing, and leaves the documentation unchanged.
-fn conclude(
-    arguments: &Arguments,
-    command: &str,
-    table: &str,
-    results: &Value,
-    failed: &[String],
-    passed: bool,
-) -> anyhow::Result<u8> {
-    print_result(table, arguments.json.then_some(results))?;
+    print_result(&table, arguments.json.then_some(&json))?;
+    let failed = Vec::from_iter(defective.iter().chain(&correct).filter(|run| run.result.error.is_some()));
     if let Some(first) = failed.first() {
-        bail!("{} of the runs ended without a verdict; the first: {first}", failed.len());
+        bail!("{} of the runs ended without a verdict; the first: {}", failed.len(), first.describe());
     }
     if let Some(file) = &arguments.markdown {
-        docs::replace(file, command, table)?;
+        let flag = if arguments.in_process { " --in-process" } else { "" };
+        docs::replace(file, &format!("cargo xtask defects{flag}"), &table)?;
     }
-    Ok(u8::from(!passed))
+    Ok(u8::from(found(&defective) < defective.len() || false_alarms(&correct) > 0))
+}
+
+fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Trial>, ConfigError> {
+    let mut trials = Vec::new();
+    let mut add = |campaign: Option<&'static DefectFile>, is_defective: bool, count: u64| {
+        if is_defective || !arguments.no_correct_store {
+            let seeds = arguments.first_seed..arguments.first_seed + count;
+            trials.extend(seeds.map(|seed| Trial { campaign, is_defective, seed }));
+        }
+    };
+    if arguments.in_process {
+        let simulated = Vec::from_iter(files.iter().copied().filter(|file| file.not_simulated().is_none()));
+        for (position, &file) in simulated.iter().enumerate() {
+            add(Some(file), true, arguments.seeds);
+            // The correct store runs once per distinct campaign.
+            if !simulated[..position].iter().any(|other| other.is_simulated_like(file)) {
+                add(Some(file), false, arguments.seeds);
+            }
+        }
+    } else {
+        for &file in files {
+            if file.has_real() {
+                add(Some(file), true, arguments.seeds);
+            } else if !arguments.only.is_empty() {
+                let problem = format!("`{}` has no campaign for real nodes. Add --in-process", file.name());
+                return Err(invalid("--only", problem));
+            }
+        }
+        add(None, false, arguments.correct_store_runs);
+    }
+    if trials.is_empty() {
+        return Err(invalid(
+            "--only",
+            "none of these defects has a simulated campaign. See --list".to_owned(),
+        ));
+    }
+    Ok(trials)
+}
+
+fn perform(trial: Trial, arguments: &Arguments) -> Outcome {
+    let of_one_run = |result: RunResult| Outcome { trial, result, runs: 1, simulated_s: 0.0, shrunk: None };
+    let outcome = match trial.campaign {
+        Some(file) if arguments.in_process => simulated::perform(file, trial, arguments),
+        _ => run_on_real_nodes(trial, &arguments.out).map(of_one_run),
+    };
+    let outcome = outcome.unwrap_or_else(|error| of_one_run(RunResult::failed(trial.seed, &error)));
+    eprintln!("{}", outcome.describe());
+    outcome
+}
+
+fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
+    let options = if let Some(file) = trial.campaign {
+        let config = file.real(Seed(trial.seed))?.context("the defect has no campaign for real nodes")?;
+        let options = TestOptions::parse(&config.to_toml(), Path::new(file.name()))?;
+        // Nothing after the first violation matters.
+        TestOptions { fail_fast: Some(true), ..options }
+    } else {
+        TestOptions { name: Some("correct-store".to_owned()), ..TestOptions::default() }
+    };
+    Ok(runner().run_recorded(&TestOptions { out: Some(out.to_owned()), ..options }, trial.seed))
 }
 
 /// Rejects options that would run nothing, or would write an incomplete table.
@@ -228,51 +253,57 @@ fn list(files: &[&DefectFile], arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// Runs the real-node campaign of a defect, or the correct store.
-fn run_campaign(defect: Option<&DefectFile>, seed: u64, out: &Path) -> RunResult {
-    let Some(defect) = defect else {
-        return run_real(
-            TestOptions { name: Some("correct-store".to_owned()), ..TestOptions::default() },
-            seed,
-            out,
-        );
-    };
-    let campaign = || -> anyhow::Result<TestOptions> {
-        let config = defect.real(Seed(seed))?.context("the defect has no campaign for real nodes")?;
-        Ok(TestOptions::parse(&config.to_toml(), Path::new(defect.name()))?)
-    };
-    match campaign() {
-        // Nothing after the first violation matters.
-        Ok(options) => run_real(TestOptions { fail_fast: Some(true), ..options }, seed, out),
-        Err(error) => RunResult::failed(seed, &error),
-    }
+fn by_defect(defective: &[Outcome]) -> impl Iterator<Item = &[Outcome]> {
+    defective.chunk_by(|one, other| one.trial.name() == other.trial.name())
 }
 
-fn run_real(options: TestOptions, seed: u64, out: &Path) -> RunResult {
-    runner().run_recorded(&TestOptions { out: Some(out.to_owned()), ..options }, seed)
+fn results(outcomes: &[Outcome]) -> Vec<RunResult> {
+    outcomes.iter().map(|outcome| outcome.result.clone()).collect()
 }
 
-/// The table of `docs/defects.md`.
-fn markdown(defects: &[Exposed], correct: &[RunResult]) -> String {
-    let mut text = String::from(
-        "| defect | found | time to detection, by seed | found by |\n| --- | --- | --- | --- |\n",
-    );
-    for (file, runs) in defects {
-        let found = runs.iter().filter(|run| run.is(Validity::Invalid)).count();
-        let by: BTreeSet<&str> = runs.iter().filter_map(|run| run.detected_by.as_deref()).collect();
-        text.push_str(&format!(
-            "| `{}` | {found}/{} | {} | {} |\n",
-            file.name(),
-            runs.len(),
-            detection_times(runs),
-            by.into_iter().collect::<Vec<_>>().join(", ")
-        ));
+fn found(defective: &[Outcome]) -> usize {
+    defective.iter().filter(|outcome| outcome.result.is(Validity::Invalid)).count()
+}
+
+fn false_alarms(correct: &[Outcome]) -> usize {
+    correct.iter().filter(|run| run.result.error.is_none() && !run.result.is(Validity::Valid)).count()
+}
+
+/// Returns a table of `docs/defects.md`.
+fn markdown(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], in_process: bool) -> String {
+    let mut text = "| defect | found | time to detection, by seed | found by |".to_owned();
+    if in_process {
+        text += " runs | shrunk to (faults, nodes, operations) |";
     }
-    let (found, runs, false_alarms) = counts(defects, correct);
-    text.push_str(&format!("\n{found} of {runs} runs found their defect."));
-    if !correct.is_empty() {
-        let count = correct.len();
-        text.push_str(&format!(" Runs of the correct store: {count}, false alarms: {false_alarms}."));
+    let rule = " --- |".repeat(text.matches(" |").count());
+    text += &format!("\n|{rule}\n");
+    text.extend(by_defect(defective).map(|outcomes| row(outcomes, in_process)));
+    let trials = if in_process { "searches" } else { "runs" };
+    text += &format!("\n{} of {} {trials} found their defect.", found(defective), defective.len());
+    let runs: u64 = correct.iter().map(|outcome| outcome.runs).sum();
+    text += &format!(" Runs of the correct store: {runs}, false alarms: {}.\n", false_alarms(correct));
+    if in_process {
+        let simulated_s = correct.iter().fold(0.0, |sum: f64, outcome| sum + outcome.simulated_s);
+        text += &format!("Times are simulated. The correct store ran for {simulated_s:.0} s.\n\n");
+        for file in files {
+            if let Some(why) = file.not_simulated() {
+                text += &format!("- `{}` has no campaign in the simulator: {why}.\n", file.name());
+            }
+        }
+    }
+    text
+}
+
+/// Formats the outcomes of one defect.
+fn row(outcomes: &[Outcome], in_process: bool) -> String {
+    let name = outcomes[0].trial.name();
+    let times = detection_times(&results(outcomes));
+    let by: BTreeSet<&str> = outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();
+    let by = Vec::from_iter(by).join(", ");
+    let mut text = format!("| `{name}` | {}/{} | {times} | {by} |", found(outcomes), outcomes.len());
+    if in_process {
+        let runs = Vec::from_iter(outcomes.iter().map(|outcome| outcome.runs.to_string())).join(", ");
+        text += &format!(" {runs} | {} |", outcomes[0].shrunk.as_deref().unwrap_or("–"));
     }
     text + "\n"
 }

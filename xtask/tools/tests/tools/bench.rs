@@ -81,7 +81,7 @@ fn invalid_options_are_usage_errors() {
     let refused = |words: [&str; 2], problem: &str| {
         finish(tools(directory.path(), "bench check").args(words)).expect_one_clear_error(USAGE, &[problem]);
     };
-    refused(["--against", "true"], "--against 'true': the command needs {} as a placeholder");
+    refused(["--against", "true"], "--against: 'true': the command needs {} as a placeholder");
     refused(["--only", "nothing"], "no row matches");
 }
 
