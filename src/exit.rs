@@ -72,13 +72,11 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 pub fn error_chain(error: &anyhow::Error) -> String {
     let mut message = String::new();
     for cause in error.chain().map(ToString::to_string) {
-        if !message.is_empty() && message.contains(&cause) {
-            continue;
+        if message.is_empty() {
+            message = cause;
+        } else if !message.contains(&cause) {
+            message = format!("{message}: {cause}");
         }
-        if !message.is_empty() {
-            message.push_str(": ");
-        }
-        message.push_str(&cause);
     }
     message
 }

@@ -179,10 +179,10 @@ fn run(command: Command) -> Outcome {
         Command::NemesisProcess { setup } => processes::serve_nemesis(&setup),
         Command::SupervisorProcess => commands::supervised::serve_supervisor(),
         Command::SupervisedRun => commands::supervised::run_inside(),
-        Command::DiskProcess { commands } => processes::serve_disk(&commands),
+        Command::DiskProcess { commands } => Ok(labrys_nemesis::run_disk(&commands).map(|()| 0)?),
         Command::ContainerProcess { words } => processes::enter_image(&words),
-        Command::PacketProcess { commands } => processes::change_packets(&commands),
-        Command::CpuProcess { commands } => processes::limit_cpu_time(&commands),
+        Command::PacketProcess { commands } => Ok(labrys_nemesis::hold_packets(&commands).map(|()| 0)?),
+        Command::CpuProcess { commands } => Ok(labrys_nemesis::limit_cpu(&commands).map(|()| 0)?),
     }
 }
 

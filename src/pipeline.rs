@@ -47,9 +47,12 @@ pub struct Pipeline<'a> {
     suites: Vec<Suite>,
 }
 
-impl<'a> Pipeline<'a> {
-    pub fn new(files: &'a PipelineFiles) -> Pipeline<'a> {
-        Pipeline { files, suites: Vec::new() }
+impl Pipeline<'_> {
+    /// Runs `command`, and then [writes](Pipeline::finish) the results that it has added.
+    pub fn run(files: &PipelineFiles, command: impl FnOnce(&mut Pipeline<'_>) -> Outcome) -> Outcome {
+        let mut pipeline = Pipeline { files, suites: Vec::new() };
+        let outcome = command(&mut pipeline);
+        pipeline.finish(outcome)
     }
 
     /// Returns whether the results will be written anywhere.
@@ -90,7 +93,7 @@ impl<'a> Pipeline<'a> {
     ///
     /// # Errors
     /// See [`after_writing`].
-    pub fn finish(mut self, outcome: Outcome) -> Outcome {
+    fn finish(mut self, outcome: Outcome) -> Outcome {
         let outcome = match outcome {
             Ok(0) if labrys_harness::interrupt::received().is_some() => Err(Failure::interrupted()),
             outcome => outcome,

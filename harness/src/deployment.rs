@@ -52,10 +52,9 @@ impl Deployment {
         let set_up = set_up(config, system, workload, schedule, &testbed, program, directory.clients_log());
         let (disks, cluster) = set_up.inspect_err(|_| {
             // Leave nothing behind on remote machines.
-            testbed
-                .tear_down(&directory.nodes(), false)
-                .iter()
-                .for_each(|problem| tracing::warn!("{problem}"));
+            for problem in testbed.tear_down(&directory.nodes(), false) {
+                tracing::warn!("{problem}");
+            }
         })?;
         Ok(Deployment { testbed, run_tag, disks, cluster })
     }

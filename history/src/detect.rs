@@ -7,7 +7,7 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::Format;
-use crate::json::{LOST, Name};
+use crate::json::{FIELDS, LOST, Name};
 use crate::record::is_field_name;
 
 /// Returns the format of `text`, or an error that says what was found. The file's extension matters only if the content is inconclusive.
@@ -86,7 +86,7 @@ impl<'t> Object<'t> {
             names.iter().all(|name| self.fields.iter().any(|(field, _)| field.eq_ignore_ascii_case(name)))
         };
         let is_torn_event =
-            !self.is_complete && self.fields.iter().all(|(name, _)| NATIVE_FIELDS.contains(&&**name));
+            !self.is_complete && self.fields.iter().all(|(name, _)| FIELDS.contains(&&**name));
         let is_event = has("process") && has("kind") && has("f") && (has("time_ns") || !has("time"));
         if is_event || is_torn_event || has(LOST) {
             Format::JsonLines
@@ -102,8 +102,6 @@ impl<'t> Object<'t> {
         }
     }
 }
-
-const NATIVE_FIELDS: [&str; 8] = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
 
 impl<'t> Visitor<'t> for &mut Object<'t> {
     type Value = ();

@@ -167,13 +167,13 @@ impl Event {
     /// Returns the error of a `fail` or an `info`.
     #[must_use]
     pub fn error(&self) -> Option<&Value> {
-        self.details.error()
+        self.details.0.as_ref()?.error.as_ref()
     }
 
     /// Returns the event's non-standard fields, as name-value pairs.
     #[must_use]
     pub fn extra(&self) -> &[(Text, Value)] {
-        self.details.extra()
+        self.details.0.as_ref().map_or(&[], |details| &details.extra)
     }
 
     /// Returns whether this event shows that the history comes from a Labrys run. Such events are the observer's `run-started`,
@@ -221,18 +221,6 @@ impl Details {
     pub fn new(error: Option<Value>, extra: Vec<(Text, Value)>) -> Details {
         let is_empty = error.is_none() && extra.is_empty();
         Details((!is_empty).then(|| Arc::new(DetailsInner { error, extra })))
-    }
-
-    /// Returns the error.
-    #[must_use]
-    pub fn error(&self) -> Option<&Value> {
-        self.0.as_ref()?.error.as_ref()
-    }
-
-    /// Returns the extra fields, as name-value pairs.
-    #[must_use]
-    pub fn extra(&self) -> &[(Text, Value)] {
-        self.0.as_ref().map_or(&[], |details| &details.extra)
     }
 }
 

@@ -331,6 +331,6 @@ impl History {
     }
 }
 
-fn is_invocation(event: &Event) -> bool {
+pub(crate) fn is_invocation(event: &Event) -> bool {
     event.kind == EventKind::Invoke && event.process.is_client()
 }

@@ -7,15 +7,12 @@ use triomphe::ThinArc;
 
 /// An immutable, reference-counted slice: cloning is O(1). It is a thin pointer, so that a [`Value`](crate::Value)
 /// takes two words.
+#[derive(Clone)]
 pub struct Items<T>(ThinArc<(), T>);
 
 impl<T> Items<T> {
     /// Collects `elements` with a single allocation.
-    pub fn of<I>(elements: I) -> Items<T>
-    where
-        I: IntoIterator<Item = T>,
-        I::IntoIter: ExactSizeIterator,
-    {
+    pub fn of(elements: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>) -> Items<T> {
         Items(ThinArc::from_header_and_iter((), elements.into_iter()))
     }
 }
@@ -25,12 +22,6 @@ impl<T> Deref for Items<T> {
 
     fn deref(&self) -> &[T] {
         &self.0.slice
-    }
-}
-
-impl<T> Clone for Items<T> {
-    fn clone(&self) -> Items<T> {
-        Items(self.0.clone())
     }
 }
 

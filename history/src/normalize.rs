@@ -21,6 +21,7 @@ use crate::diagnostic::{Diagnostic, visible};
 use crate::drain::operations;
 use crate::event::MISSING;
 use crate::functions::{argument_of, can_be_transaction, is_update, only_returns, standard};
+use crate::history::is_invocation;
 use crate::order::RawEvents;
 use crate::proposal::Need;
 use crate::record::meanings;
@@ -35,10 +36,6 @@ pub(crate) const NODE: &str = "node";
 
 fn clients(events: &mut [Event]) -> impl Iterator<Item = &mut Event> {
     events.iter_mut().filter(|event| event.process.is_client())
-}
-
-fn is_invocation(event: &Event) -> bool {
-    event.kind == EventKind::Invoke && event.process.is_client()
 }
 
 /// Renames clients that happen to be called `observer` or `nemesis`. They are recognized by their operations on data, which the real

@@ -24,9 +24,7 @@ use crate::json::{parse_value, too_deep, with_exact_numbers};
 use crate::options::is_same_name;
 use crate::order::RawEvents;
 use crate::proposal::{Advice, Need, Proposal};
-use crate::record::{
-    Content, Extras, Interpreted, Interpreter, Interval, Note, Others, Overlap, Survey, to_events,
-};
+use crate::record::{Content, Extras, Interpreted, Interpreter, Interval, Note, Others, Survey, to_events};
 use crate::times::Time;
 use crate::unpack::{UnpackError, decompress, unpack};
 use crate::validate::Validator;
@@ -258,12 +256,11 @@ impl<'a> Input<'a> {
             let detected =
                 detected.map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
             format = Some(detected);
-            let parsed = detected.read(&mut reader);
-            parsed.or_else(
-                |error| {
-                    if reader.needs_options() { Ok(()) } else { Err(self.syntax_error(error)) }
-                },
-            )?;
+            if let Err(error) = detected.read(&mut reader)
+                && !reader.needs_options()
+            {
+                return Err(self.syntax_error(error));
+            }
         }
         let format = format.unwrap_or(Format::JsonLines);
         let order_by = reader.finish(format);
@@ -495,7 +492,7 @@ impl<'a> Reader<'a> {
             self.raw.scale_times(&self.fractions);
         }
         self.raw.separate_clients(&self.files, &mut self.source);
-        let are_intervals = self.expand_operations(format)?;
+        let are_intervals = self.expand_operations()?;
         if !self.is_verbatim {
             normalize::rename_reserved_clients(&mut self.raw.events, options);
         }
@@ -545,7 +542,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Converts records of whole operations to events. Returns whether there were any.
-    fn expand_operations(&mut self, format: Format) -> Result<bool, Diagnostic> {
+    fn expand_operations(&mut self) -> Result<bool, Diagnostic> {
         let Some(&(offset, _)) = self.operations.first() else { return Ok(false) };
         if !self.raw.events.is_empty() {
             return Err(Diagnostic::new(
@@ -559,8 +556,7 @@ impl<'a> Reader<'a> {
                 "operations with a start and an end are ordered by time. Remove --order-by record",
             ));
         }
-        let overlap = if format == Format::Porcupine { Overlap::Split } else { Overlap::Refuse };
-        self.raw = to_events(std::mem::take(&mut self.operations), overlap, &self.files, &mut self.source)?;
+        self.raw = to_events(std::mem::take(&mut self.operations), &self.files, &mut self.source)?;
         Ok(true)
     }
 

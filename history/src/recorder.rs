@@ -22,7 +22,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::validate::Validator;
-use crate::{Clock, Draft, Event, Problem, json};
+use crate::{Clock, Draft, Event, Problem};
 
 /// The flush interval. An event should reach the file within 100 ms, and half of that is left for the write itself.
 const FLUSH_INTERVAL_MS: u64 = 50;
@@ -194,11 +194,12 @@ impl State {
     /// Validates and buffers the event. On an error, the state is unchanged.
     fn append(&mut self, event: &Event) -> Result<(), RecordError> {
         let length_before = self.buffer.len();
-        json::write_line(&mut self.buffer, event).map_err(|error| RecordError::Encode(Arc::new(error)))?;
-        if let Err(problem) = self.validator.accept(event) {
-            self.buffer.truncate(length_before);
-            return Err(problem.into());
-        }
+        let accepted = match serde_json::to_writer(&mut self.buffer, event) {
+            Ok(()) => self.validator.accept(event).map_err(RecordError::Problem),
+            Err(error) => Err(RecordError::Encode(Arc::new(error))),
+        };
+        accepted.inspect_err(|_| self.buffer.truncate(length_before))?;
+        self.buffer.push(b'\n');
         (self.events, self.last_time_ns) = (event.index + 1, event.time_ns);
         Ok(())
     }

@@ -13,6 +13,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::diagnostic::{Diagnostic, visible};
 use crate::drain::operations;
 use crate::functions::{is_transaction, is_update, needs_argument, only_returns, stores_argument};
+use crate::history::is_invocation;
 use crate::normalize::{FOUND, set_outcome};
 use crate::order::RawEvents;
 use crate::proposal::{Need, Proposal};
@@ -42,10 +43,7 @@ impl Places {
 
 /// Fails if a function needs an argument, and none of its events has one.
 pub(crate) fn require_arguments(raw: &RawEvents) -> Result<(), Diagnostic> {
-    let invocations = || {
-        let events = raw.events.iter().enumerate();
-        events.filter(|(_, event)| event.process.is_client() && event.kind == EventKind::Invoke)
-    };
+    let invocations = || raw.events.iter().enumerate().filter(|(_, event)| is_invocation(event));
     let with_arguments: FxHashSet<&Text> =
         invocations().filter(|(_, event)| !event.value.is_nil()).map(|(_, event)| &event.f).collect();
     match invocations().find(|(_, event)| needs_argument(&event.f) && !with_arguments.contains(&event.f)) {

@@ -1,6 +1,7 @@
 //! [`Source`]: the facts about a history's file that affect its verdict.
 
-use crate::{Details, Event, Format, History, Notation, OrderBy, Text, Value};
+use crate::results::remove_fields;
+use crate::{Event, Format, History, Notation, OrderBy, Value};
 
 /// What a reader learned about a history besides its events. The default describes a history that was recorded in this process.
 #[derive(Clone, Debug, Default)]
@@ -89,9 +90,7 @@ impl Source {
         let mut embedded = Embedded::default();
         for event in events {
             let Some(stored) = event.field(FIELD).cloned() else { continue };
-            let rest: Vec<(Text, Value)> =
-                event.extra().iter().filter(|(name, _)| &**name != FIELD).cloned().collect();
-            event.details = Details::new(event.error().cloned(), rest);
+            remove_fields(event, |name| name == FIELD);
             self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
             self.lacks_real_time |= stored.get("lacks-real-time").is_some();
             self.lacks_clients |= stored.get("lacks-clients").is_some();

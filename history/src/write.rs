@@ -1,10 +1,10 @@
 //! Writes whole histories. The output round-trips, apart from the losses that [`write_history`] reports.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 
 use thiserror::Error;
 
-use crate::{Event, Format, History, edn, json};
+use crate::{Event, Format, History, edn};
 
 /// The buffer size that triggers a write.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -50,15 +50,11 @@ pub fn write_json_lines<'a>(
     out: &mut dyn Write,
     events: impl IntoIterator<Item = &'a Event>,
 ) -> io::Result<()> {
-    let mut buffer = Vec::with_capacity(2 * CHUNK_BYTES);
+    let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
     for event in events {
-        json::write_line(&mut buffer, event)?;
-        if buffer.len() >= CHUNK_BYTES {
-            out.write_all(&buffer)?;
-            buffer.clear();
-        }
+        serde_json::to_writer(&mut out, event)?;
+        out.write_all(b"\n")?;
     }
-    out.write_all(&buffer)?;
     out.flush()
 }
 
@@ -66,15 +62,12 @@ pub fn write_json_lines<'a>(
 ///
 /// An independent key becomes `:value [key value]`, as in `jepsen.independent`, marked with `:labrys/independent true`.
 pub fn write_edn<'a>(out: &mut dyn Write, events: impl IntoIterator<Item = &'a Event>) -> io::Result<()> {
-    let mut buffer = String::with_capacity(2 * CHUNK_BYTES);
+    let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
+    let mut line = String::new();
     for event in events {
-        edn::write_event(&mut buffer, event).map_err(io::Error::other)?;
-        buffer.push('\n');
-        if buffer.len() >= CHUNK_BYTES {
-            out.write_all(buffer.as_bytes())?;
-            buffer.clear();
-        }
+        line.clear();
+        edn::write_event(&mut line, event).map_err(io::Error::other)?;
+        writeln!(out, "{line}")?;
     }
-    out.write_all(buffer.as_bytes())?;
     out.flush()
 }

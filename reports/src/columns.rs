@@ -125,11 +125,7 @@ pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>) -> String {
         kinds: facts.fault_kinds.iter().map(display_name).collect(),
         nodes: facts.nodes.list.iter().map(node_row).collect(),
         violations: violations.chain(statements).collect(),
-        logs: logs
-            .lines
-            .iter()
-            .map(|line| (line.time_ns, line.source.as_str(), line.text.as_str()))
-            .collect(),
+        logs: logs.lines.iter().map(|line| (line.time_ns, &*line.source, &*line.text)).collect(),
         keys,
     };
     match serde_json::to_string(&page) {
@@ -143,22 +139,19 @@ pub(crate) fn script_safe(json: &str) -> String {
 }
 
 fn columns(facts: &Facts<'_>, functions: &[&str], keys: &BTreeMap<&str, i64>) -> (Columns, Strings) {
-    for (attempt, limit) in LENGTH_LIMITS.into_iter().enumerate() {
-        let mut strings = Strings::new(limit);
-        let columns = columns_with(facts, functions, keys, &mut strings);
-        if strings.bytes <= STRINGS_BYTES || attempt + 1 == LENGTH_LIMITS.len() {
-            return (columns, strings);
-        }
-    }
-    unreachable!("the last attempt always returns")
+    let [longer @ .., shortest] = LENGTH_LIMITS;
+    let with_limit = |limit| columns_with(facts, functions, keys, limit);
+    let fitting = longer.into_iter().map(with_limit).find(|(_, strings)| strings.bytes <= STRINGS_BYTES);
+    fitting.unwrap_or_else(|| with_limit(shortest))
 }
 
 fn columns_with(
     facts: &Facts<'_>,
     functions: &[&str],
     keys: &BTreeMap<&str, i64>,
-    strings: &mut Strings,
-) -> Columns {
+    limit: usize,
+) -> (Columns, Strings) {
+    let mut strings = Strings::new(limit);
     let mut columns = Columns::default();
     let (mut last_index, mut last_time) = (0, 0);
     for (operation, lane) in facts.operations.iter().zip(&facts.lanes.of_operation) {
@@ -190,7 +183,7 @@ fn columns_with(
         columns.result.push(strings.intern(result));
         columns.error.push(strings.intern(error.map_or_else(String::new, text_or_empty)));
     }
-    columns
+    (columns, strings)
 }
 
 fn text_or_empty(value: &labrys_history::Value) -> String {

@@ -46,25 +46,18 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
     let (shown, hidden) = minimal.operations.split_at(minimal.operations.len().min(OPERATIONS_SHOWN));
     let columns = Columns::of(shown);
     let mut text = String::new();
-    let rows: Vec<(String, String, String)> = shown
-        .iter()
-        .map(|operation| {
-            let process = history.event(operation.operation).map(|event| display_name(&event.process));
-            (
-                process.map(|process| format!("process {process}")).unwrap_or_default(),
-                format!("#{}", operation.operation),
-                shortened(&operation.description, TEXT_LIMIT),
-            )
-        })
-        .collect();
-    let width = |cell: fn(&(String, String, String)) -> &String| {
-        rows.iter().map(|row| cell(row).chars().count()).max().unwrap_or(0)
+    let process = |operation: &MinimalOperation| {
+        let event = history.event(operation.operation);
+        event.map(|event| format!("process {}", display_name(&event.process))).unwrap_or_default()
     };
-    let (processes, numbers) = (width(|row| &row.0), width(|row| &row.1));
-    for (operation, (process, number, what)) in shown.iter().zip(&rows) {
+    let processes = shown.iter().map(|operation| process(operation).chars().count()).max().unwrap_or(0);
+    let digits = shown.iter().map(|operation| operation.operation.to_string().len()).max().unwrap_or(0);
+    let bars = columns.width;
+    for operation in shown {
         let bar = columns.bar(operation);
-        let bars = columns.width;
-        let _ = writeln!(text, "{process:processes$}  {bar:bars$}  {number:numbers$}  {what}");
+        let index = operation.operation;
+        let what = shortened(&operation.description, TEXT_LIMIT);
+        let _ = writeln!(text, "{:processes$}  {bar:bars$}  #{index:<digits$}  {what}", process(operation));
     }
     if !hidden.is_empty() {
         let _ = writeln!(text, "… and {}", plural(hidden.len() as u64, "more operation"));
@@ -90,13 +83,11 @@ struct Columns {
 
 impl Columns {
     fn of(operations: &[MinimalOperation]) -> Columns {
-        let events: BTreeSet<(u64, bool)> = operations
-            .iter()
-            .flat_map(|operation| {
-                let completion = operation.completed_at.map(|time_ns| (time_ns, true));
-                std::iter::once((operation.invoked_at, false)).chain(completion)
-            })
-            .collect();
+        let mut events = BTreeSet::new();
+        for operation in operations {
+            events.insert((operation.invoked_at, false));
+            events.extend(operation.completed_at.map(|time_ns| (time_ns, true)));
+        }
         let distance = (BARS_WIDTH / events.len().max(1)).clamp(1, 6);
         // Leave room for `▷` after the last event.
         let width = events.len().saturating_sub(1) * distance + 2;

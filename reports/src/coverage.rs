@@ -14,10 +14,8 @@ use crate::summary::milliseconds;
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some(coverage) = &facts.inputs.verdict.coverage else { return Vec::new() };
     let recovery = |ms| {
-        format!(
-            "every function worked again; the first success came {} after the last fault",
-            if ms == 0 { "at once".to_owned() } else { milliseconds(ms) }
-        )
+        let when = if ms == 0 { "at once".to_owned() } else { milliseconds(ms) };
+        format!("every function worked again; the first success came {when} after the last fault")
     };
     let mut lines = Vec::from_iter(coverage.recovery_ms.map(recovery));
     if coverage.faults.is_empty() {
@@ -55,10 +53,8 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
             let (passed, all) = commands.entry(name).or_default();
             (*passed, *all) = (*passed + u64::from(outcome == CommandOutcome::Passed), *all + 1);
         } else if let Observation::Assertion { name, kind, outcome } = seen {
-            assertions
-                .entry((name, kind))
-                .and_modify(|known| *known = outcome.max(*known))
-                .or_insert(outcome);
+            let worst = assertions.entry((name, kind)).or_insert(outcome);
+            *worst = outcome.max(*worst);
         }
     }
     let text = |outcome| match outcome {

@@ -102,8 +102,7 @@ impl Times {
     pub(crate) fn end(self, completion: Completion<'_>) -> String {
         match completion {
             Completion::Info { time_ns: Some(time), error, .. } => {
-                let plain = |error: &Value| error.as_text().map_or_else(|| error.to_string(), str::to_owned);
-                let error = error.map(|error| clean(&plain(error)));
+                let error = error.map(|error| clean(&crate::faults::unquoted(error)));
                 let error = error.filter(|error| error.chars().count() <= ERROR_LIMIT);
                 let error = error.map(|error| format!(": {error}")).unwrap_or_default();
                 format!("open (client gave up at {}{error})", self.time(time))
@@ -136,12 +135,10 @@ fn duration(duration_ns: u64) -> String {
         _ => (1e9, "s"),
     };
     let amount = duration_ns as f64 / unit_ns;
-    let digits = if amount >= 100.0 {
-        0
-    } else if amount >= 10.0 {
-        1
-    } else {
-        2
+    let digits = match amount {
+        100.0.. => 0,
+        10.0.. => 1,
+        _ => 2,
     };
     format!("{amount:.digits$} {unit}")
 }

@@ -109,13 +109,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the number of operations per outcome, in the order of [`OUTCOMES`].
     pub fn outcomes(&self) -> [u64; 3] {
-        let mut sum = [0; 3];
-        for function in self.functions.values() {
-            for (total, number) in sum.iter_mut().zip(function.outcomes) {
-                *total += number;
-            }
-        }
-        sum
+        std::array::from_fn(|at| self.functions.values().map(|function| function.outcomes[at]).sum())
     }
 
     /// Returns the index of the fault's kind in `fault_kinds`.
@@ -165,13 +159,10 @@ impl<'a> Facts<'a> {
         earlier.split_off(earlier.len().saturating_sub(NAMED))
     }
 
-    /// Returns the proofs of all violations, in the order of the page.
-    pub fn proofs(&self) -> impl Iterator<Item = &Proof> {
-        let others = self.statements.iter().filter(|statement| statement.is_violation);
-        self.violations
-            .iter()
-            .map(|violation| &violation.shown)
-            .chain(others.map(|statement| &statement.proof))
+    /// Returns the proof of the first non-linearizable partition, or else of the first other violation.
+    pub fn first_proof(&self) -> Option<&Proof> {
+        let other = self.statements.iter().find(|statement| statement.is_violation);
+        self.violations.first().map(|violation| &violation.shown).or(other.map(|statement| &statement.proof))
     }
 
     /// Returns the non-linearizable partition that every output leads with; `None` if another kind of evidence leads.
@@ -209,19 +200,14 @@ impl<'a> Facts<'a> {
     fn full_reason(&self) -> String {
         let verdict = self.inputs.verdict;
         let worst = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
-        let reasons: Vec<&str> = leading_check(verdict)
-            .into_iter()
-            .chain(worst)
-            .map(|check| check.reason.as_str())
-            .filter(|text| !text.is_empty())
-            .collect();
-        match (verdict.validity, reasons.first()) {
+        let explained = leading_check(verdict).into_iter().chain(worst).find(|it| !it.reason.is_empty());
+        match (verdict.validity, explained) {
             (Validity::Valid, _) => {
                 let names: Vec<String> =
                     verdict.checks.iter().map(|check| display_name(&check.checker)).collect();
                 format!("Every check passed: {}.", names.join(", "))
             }
-            (_, Some(reason)) => (*reason).to_owned(),
+            (_, Some(check)) => check.reason.clone(),
             (Validity::Unknown, None) if verdict.checks.is_empty() => "Nothing was checked.".to_owned(),
             (Validity::Unknown, None) => "A check could not be decided and gave no reason.".to_owned(),
             (Validity::Invalid, None) => self.violations.first().map_or_else(
@@ -244,13 +230,8 @@ pub(crate) fn outcome(completion: Completion<'_>) -> usize {
 fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
     let mut functions: BTreeMap<String, FunctionFacts> = BTreeMap::new();
     for operation in operations {
-        if !functions.contains_key(operation.f()) {
-            functions.insert(
-                operation.f().to_string(),
-                FunctionFacts { outcomes: [0; 3], latency_us: histogram() },
-            );
-        }
-        let Some(function) = functions.get_mut(operation.f()) else { continue };
+        let empty = || FunctionFacts { outcomes: [0; 3], latency_us: histogram() };
+        let function = functions.entry(operation.f().to_owned()).or_insert_with(empty);
         function.outcomes[outcome(operation.completion())] += 1;
         if let Completion::Ok { time_ns, .. } = operation.completion() {
             function.latency_us.saturating_record(time_ns.saturating_sub(operation.invoke_time_ns()) / 1_000);

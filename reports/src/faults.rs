@@ -123,9 +123,7 @@ pub(crate) fn faults(history: &History) -> Vec<Fault> {
         let fault = &mut faults[position];
         update(fault, event);
         match action {
-            Action::Apply if event.time_ns > fault.apply_ns || found.is_some() => {
-                fault.applied_ns = Some(event.time_ns);
-            }
+            Action::Apply if found.is_some() => fault.applied_ns = Some(event.time_ns),
             Action::Apply => {}
             // The undo failed, so the fault is still active and the nemesis will retry.
             Action::Undo if event.error().is_some() => fault.undo_ns = None,
@@ -170,11 +168,9 @@ fn update(fault: &mut Fault, event: &Event) {
     if let Some(nodes) = value.get("nodes").and_then(Value::as_sequence) {
         fault.nodes = nodes.iter().map(unquoted).collect();
     }
-    fault.cut.extend(
-        cut_links(value)
-            .into_iter()
-            .map(|(from, to)| (display_name(unquoted(from)), display_name(unquoted(to)))),
-    );
+    for (from, to) in cut_links(value) {
+        fault.cut.insert((display_name(unquoted(from)), display_name(unquoted(to))));
+    }
     if let Some(Value::Bool(took_effect)) = value.get("took_effect").or_else(|| value.get("bit")) {
         fault.took_effect = Some(fault.took_effect == Some(true) || *took_effect);
     }

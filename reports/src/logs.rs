@@ -71,12 +71,8 @@ impl<'a> Logs<'a> {
             let (timed, limit) = (timed(&log.text, origin_ns, facts.end_ns), LINES_LIMIT / files.len());
             let is_truncated = timed.len() > limit;
             let kept = anchors.closest(timed, limit);
-            logs.files.push(File {
-                log,
-                lines: log.text.lines().count(),
-                included: kept.len(),
-                is_truncated,
-            });
+            let lines = log.text.lines().count();
+            logs.files.push(File { log, lines, included: kept.len(), is_truncated });
             let line =
                 |(time_ns, text)| Line { time_ns, source: display_name(&log.node), text: readable(text) };
             logs.lines.extend(kept.into_iter().map(line));
@@ -213,11 +209,8 @@ fn readable(line: &str) -> String {
     let Ok(serde_json::Value::Object(mut fields)) = serde_json::from_str(&line) else {
         let rest = timestamp(&line).and_then(|(_, at)| {
             let after = line.get(at.end..)?;
-            Some(format!(
-                "{}{}",
-                line.get(..at.start)?,
-                after.strip_prefix('Z').unwrap_or(after).trim_start()
-            ))
+            let after = after.strip_prefix('Z').unwrap_or(after).trim_start();
+            Some(format!("{}{after}", line.get(..at.start)?))
         });
         return shortened(&rest.unwrap_or(line), LINE_LIMIT);
     };
@@ -243,7 +236,7 @@ impl Anchors {
     fn of(facts: &Facts<'_>) -> Anchors {
         let ends = facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
         let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
-        let violation_ns = facts.proofs().next().map(|proof| signed(proof.at_ns));
+        let violation_ns = facts.first_proof().map(|proof| signed(proof.at_ns));
         Anchors { violation_ns, faults_ns: faults_ns.into_iter().collect() }
     }
 

@@ -95,11 +95,8 @@ impl Nodes {
         let served: Vec<Option<&Value>> =
             sources.operations.iter().map(|operation| node_field(sources.history, operation)).collect();
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
-        let list = names(sources, &distinct).into_iter().map(|name| Node {
-            name,
-            role: String::new(),
-            spans: Vec::new(),
-        });
+        let node = |name| Node { name, role: String::new(), spans: Vec::new() };
+        let list = names(sources, &distinct).into_iter().map(node);
         let groups = groups(sources.history);
         let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
         let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
@@ -201,12 +198,8 @@ impl Nodes {
             let by_policy = is_restarted.then(|| exit.time_ns.saturating_add(RESTART_DELAY_NS));
             let to_ns =
                 ends.chain(by_policy).chain(self.next_success_ns(sources, position, exit.time_ns)).min();
-            self.add(
-                &name,
-                State::Down,
-                (exit.time_ns, to_ns.unwrap_or(sources.end_ns)),
-                "crashed".to_owned(),
-            );
+            let interval = (exit.time_ns, to_ns.unwrap_or(sources.end_ns));
+            self.add(&name, State::Down, interval, "crashed".to_owned());
         }
     }
 

@@ -106,12 +106,10 @@ fn window_around(proof: &Proof, facts: &Facts<'_>) -> Scale {
 pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let violation = facts.leading_violation();
     let statement = facts.leading_statement();
-    let scale = match violation {
-        Some(violation) => Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 },
-        None => match &statement {
-            Some(statement) => window_around(&statement.proof, facts),
-            None => Scale { from_ns: 0, to_ns: beginning_ns(facts) },
-        },
+    let scale = match (violation, statement) {
+        (Some(violation), _) => Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 },
+        (None, Some(statement)) => window_around(&statement.proof, facts),
+        (None, None) => Scale { from_ns: 0, to_ns: beginning_ns(facts) },
     };
     let mut roles = violation.map(|violation| roles(facts, violation)).unwrap_or_default();
     roles.extend(statement.iter().flat_map(|statement| &statement.proof.operations).map(|shown| {
@@ -171,11 +169,8 @@ fn is_shown(operation: &Operation, role: Role, violation: Option<&Violation<'_>>
     let end_ns = operation.completion().time_ns().unwrap_or(u64::MAX);
     let is_open = matches!(operation.completion(), Completion::Info { .. });
     let overlaps = end_ns >= scale.from_ns || (is_open && role != Role::Context);
-    let same_key = match violation.and_then(|violation| violation.key.as_ref()) {
-        Some(key) => operation.key().is_some_and(|k| display_key(k) == *key),
-        None => true,
-    };
-    overlaps && same_key
+    let key = violation.and_then(|violation| violation.key.as_ref());
+    overlaps && key.is_none_or(|key| operation.key().is_some_and(|own| display_key(own) == *key))
 }
 
 impl Scene<'_> {
@@ -432,11 +427,9 @@ impl Scene<'_> {
     fn prefix_end(&self, top: f64, bottom: f64) -> Markup {
         let (at_ns, caption) = match (self.violation, &self.statement) {
             (Some(violation), _) => {
-                let caption = {
-                    let headline = summary::headline(violation.proof);
-                    format!("not linearizable from here on{headline} (event {})", violation.proof.prefix_end)
-                };
-                (violation.prefix_end_ns, caption)
+                let headline = summary::headline(violation.proof);
+                let event = violation.proof.prefix_end;
+                (violation.prefix_end_ns, format!("not linearizable from here on{headline} (event {event})"))
             }
             (None, Some(statement)) => (statement.proof.at_ns, shortened(statement.what, 110)),
             (None, None) => return html! {},

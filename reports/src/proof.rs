@@ -100,12 +100,8 @@ impl Proof {
         let show = |(index, description, part): (u64, Option<&str>, Part)| {
             let position = find(operations, index).filter(|position| seen.insert(*position))?;
             let description = description.map_or_else(|| with_key(&operations[position]), str::to_owned);
-            Some(Shown {
-                position,
-                description: shortened(&description, DESCRIPTION_LIMIT),
-                transaction: None,
-                part,
-            })
+            let description = shortened(&description, DESCRIPTION_LIMIT);
+            Some(Shown { position, description, transaction: None, part })
         };
         let mut shown: Vec<Shown> = wanted.into_iter().filter_map(show).take(OPERATIONS_LIMIT).collect();
         shown.sort_by_key(|shown| shown.position);
@@ -148,11 +144,8 @@ pub(crate) fn abridge(
         operation.operation != culprit && named.contains(&operation.operation)
     };
     let others = ranked.iter().filter(is_named).count();
-    let (kept, rest) = ranked.split_at_mut(if others == 0 {
-        ABRIDGED_OPERATIONS
-    } else {
-        ABRIDGED_OPERATIONS.min(others + 1)
-    });
+    let limit = if others == 0 { ABRIDGED_OPERATIONS } else { ABRIDGED_OPERATIONS.min(others + 1) };
+    let (kept, rest) = ranked.split_at_mut(limit);
     let began = kept[0].invoked_at;
     let mut groups: BTreeMap<(usize, String), u64> = BTreeMap::new();
     for operation in rest.iter() {

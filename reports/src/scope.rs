@@ -38,12 +38,9 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
     for (label, sentences) in
         [("assumed", &verdict.assumptions), ("not covered", &gaps), ("not checked", &verdict.not_checked)]
     {
-        entries.extend(
-            sentences
-                .iter()
-                .take(LINES_LIMIT)
-                .map(|sentence| (label, text::line(shortened(sentence, SENTENCE_LIMIT)))),
-        );
+        for sentence in sentences.iter().take(LINES_LIMIT) {
+            entries.push((label, text::line(shortened(sentence, SENTENCE_LIMIT))));
+        }
     }
     entries
 }

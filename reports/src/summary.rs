@@ -47,15 +47,14 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     let _notation = inputs.history.notation().enter();
     let facts = Facts::of(*inputs);
     let mut out = String::new();
-    let paint = Paint(colour);
-    title(&mut out, &facts, paint);
+    title(&mut out, &facts, colour);
     if let Some(violation) = facts.leading_violation() {
         explanation(&mut out, &facts, violation);
     } else if let Some(statement) = facts.leading_statement() {
-        statement_lines(&mut out, &facts, statement, paint);
+        statement_lines(&mut out, &facts, statement, colour);
     }
     other_anomalies(&mut out, &facts);
-    checks(&mut out, &facts, paint);
+    checks(&mut out, &facts, colour);
     allowed_anomalies(&mut out, &facts);
     if inputs.verdict.validity != Validity::Invalid {
         exercised(&mut out, &facts);
@@ -70,7 +69,7 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     {
         let _ = write!(out, "\n{}", story.text());
     }
-    links(&mut out, &facts, report, paint);
+    links(&mut out, &facts, report, colour);
     out
 }
 
@@ -84,9 +83,6 @@ pub fn word(validity: Validity) -> &'static str {
     }
 }
 
-#[derive(Clone, Copy)]
-struct Paint(Colour);
-
 const BOLD: &str = "\u{1b}[1m";
 const GREEN: &str = "\u{1b}[1;32m";
 const YELLOW: &str = "\u{1b}[1;33m";
@@ -96,9 +92,9 @@ const RESET: &str = "\u{1b}[0m";
 /// All escape sequences that a summary with [`Colour::Ansi`] can contain.
 pub const STYLES: [&str; 5] = [BOLD, GREEN, YELLOW, RED, RESET];
 
-impl Paint {
+impl Colour {
     fn with(self, style: &str, text: &str) -> String {
-        match self.0 {
+        match self {
             Colour::Ansi => format!("{style}{}{RESET}", clean(text)),
             Colour::Never => clean(text),
         }
@@ -124,12 +120,12 @@ fn one_line(text: &str) -> String {
 
 // Writing to a `String` cannot fail, so the results of `writeln!` below are ignored.
 
-fn title(out: &mut String, facts: &Facts<'_>, paint: Paint) {
+fn title(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     let verdict = facts.inputs.verdict;
     let run = facts.inputs.run;
-    let mut line = paint.validity(verdict.validity, word(verdict.validity));
+    let mut line = colour.validity(verdict.validity, word(verdict.validity));
     if !run.name.is_empty() {
-        let _ = write!(line, "  {}", paint.bold(&one_line(&run.name)));
+        let _ = write!(line, "  {}", colour.bold(&one_line(&run.name)));
     }
     if let Some(seed) = run.seed {
         let _ = write!(line, "  seed {seed}");
@@ -140,7 +136,7 @@ fn title(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     }
 }
 
-fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {
+fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     let verdict = facts.inputs.verdict;
     let is_invalid = verdict.validity == Validity::Invalid;
     // The statistics check is only worth a line when it fails. Violations have their own lines, and then passed checks do not matter.
@@ -156,16 +152,10 @@ fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     out.push('\n');
     let width = checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
     for check in checks {
-        let word = format!("{:<9}", word(check.validity));
+        let word = colour.validity(check.validity, &format!("{:<9}", word(check.validity)));
         // The title already states the main reason.
         let reason = if facts.is_main_reason(&check.reason) { "" } else { &check.reason };
-        let _ = writeln!(
-            out,
-            "  {} {:width$}  {}",
-            paint.validity(check.validity, &word),
-            display_name(&check.checker),
-            one_line(reason)
-        );
+        let _ = writeln!(out, "  {word} {:width$}  {}", display_name(&check.checker), one_line(reason));
     }
     trim_line_ends(out);
 }
@@ -186,11 +176,8 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>) {
     }
     for cut_short in proof.cut_short.iter().filter(|missing| missing.part == ExplanationPart::MinimalHistory)
     {
-        let _ = writeln!(
-            out,
-            "  Missing from this explanation: {}",
-            one_line(&surviving::missing_part(cut_short))
-        );
+        let part = one_line(&surviving::missing_part(cut_short));
+        let _ = writeln!(out, "  Missing from this explanation: {part}");
     }
     if let Some(location) = describe_location(proof.operation, &facts.inputs) {
         let _ = writeln!(out, "  {location}");
@@ -206,28 +193,20 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>) {
 }
 
 /// Shows a transactional anomaly, or the operations of a violated invariant.
-fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_>, paint: Paint) {
+fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_>, colour: Colour) {
     match statement.evidence {
         Evidence::Anomaly(anomaly) => {
-            let _ = writeln!(out, "\n{}", paint.bold(&anomaly_title(anomaly)));
+            let _ = writeln!(out, "\n{}", colour.bold(&anomaly_title(anomaly)));
             anomaly_lines(out, anomaly);
         }
         Evidence::Broken(broken) => {
-            let _ = writeln!(
-                out,
-                "\n{}",
-                paint.bold(&format!("{} is violated", display_name(&statement.check.checker)))
-            );
+            let title = format!("{} is violated", display_name(&statement.check.checker));
+            let _ = writeln!(out, "\n{}", colour.bold(&title));
             let _ = writeln!(out, "  {}", self::statement(broken));
             for shown in &statement.proof.operations {
                 let operation = &facts.operations[shown.position];
-                let _ = writeln!(
-                    out,
-                    "    #{}  {}  {}",
-                    operation.invoke_index(),
-                    process_and_times(facts, operation),
-                    shown.description
-                );
+                let context = process_and_times(facts, operation);
+                let _ = writeln!(out, "    #{}  {context}  {}", operation.invoke_index(), shown.description);
             }
         }
         Evidence::NonLinearizable(_) => {}
@@ -450,13 +429,13 @@ pub(crate) fn milliseconds(ms: u64) -> String {
     Times::Measured.duration(ms.saturating_mul(1_000_000))
 }
 
-fn links(out: &mut String, facts: &Facts<'_>, report: Option<&Path>, paint: Paint) {
+fn links(out: &mut String, facts: &Facts<'_>, report: Option<&Path>, colour: Colour) {
     let run = facts.inputs.run;
     if report.is_some() || !run.command.is_empty() {
         out.push('\n');
     }
     if let Some(page) = report {
-        let _ = writeln!(out, "report  {}", paint.bold(&page.display().to_string()));
+        let _ = writeln!(out, "report  {}", colour.bold(&page.display().to_string()));
     }
     if !run.command.is_empty() {
         let _ = writeln!(out, "repeat  {}", text::line(&run.command));

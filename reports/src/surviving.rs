@@ -70,10 +70,8 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
         let of_key = key.as_ref().map(|key| format!("of key {} ", shortened(key, TEXT_LIMIT)));
         let length = plural(order.len() as u64, "operation");
         let _ = writeln!(text, "  a linearization {}with {length}:", of_key.unwrap_or_default());
-        let (first, last) = (
-            order.len().min(OPERATIONS_PER_END),
-            order.len().saturating_sub(OPERATIONS_PER_END).max(OPERATIONS_PER_END.min(order.len())),
-        );
+        let first = order.len().min(OPERATIONS_PER_END);
+        let last = order.len().saturating_sub(OPERATIONS_PER_END).max(first);
         order[..first].iter().for_each(|index| text.push_str(&description(index)));
         if last > first {
             let _ = writeln!(text, "    … {} more", count((last - first) as u64));

@@ -132,39 +132,28 @@ pub(crate) fn violations<'a>(
     operations: &[Operation],
     end_ns: u64,
 ) -> Vec<Violation<'a>> {
+    let locate = |checker: &'a str, partition: &PartitionVerdict, proof: &'a NonLinearizable| {
+        let operation = find(operations, proof.operation);
+        let offending = operation.map(|position| &operations[position]);
+        let prefix_end_ns = match history.event(proof.prefix_end) {
+            Some(event) => event.time_ns,
+            None => offending.and_then(|it| it.completion().time_ns()).unwrap_or(end_ns),
+        };
+        let key = offending.and_then(|it| it.key()).map(display_key).or_else(|| key_text(&partition.key));
+        let shown = Proof::of_violation(proof, operations, prefix_end_ns);
+        let window_ns = shown.window_ns(end_ns);
+        Violation { checker, proof, operation, key, prefix_end_ns, shown, window_ns }
+    };
     let mut found = Vec::new();
     for check in &verdict.checks {
         let invalid = check.partitions.iter().filter(|partition| partition.validity == Validity::Invalid);
         for partition in invalid {
             for evidence in &partition.evidence {
                 if let Evidence::NonLinearizable(proof) = evidence {
-                    found.push(violation(&check.checker, partition, proof, history, operations, end_ns));
+                    found.push(locate(&check.checker, partition, proof));
                 }
             }
         }
     }
     found
-}
-
-fn violation<'a>(
-    checker: &'a str,
-    partition: &'a PartitionVerdict,
-    proof: &'a NonLinearizable,
-    history: &History,
-    operations: &[Operation],
-    end_ns: u64,
-) -> Violation<'a> {
-    let operation = find(operations, proof.operation);
-    let prefix_end_ns = history
-        .event(proof.prefix_end)
-        .map(|event| event.time_ns)
-        .or_else(|| operation.and_then(|position| operations[position].completion().time_ns()))
-        .unwrap_or(end_ns);
-    let key = operation
-        .and_then(|position| operations[position].key())
-        .map(display_key)
-        .or_else(|| key_text(&partition.key));
-    let shown = Proof::of_violation(proof, operations, prefix_end_ns);
-    let window_ns = shown.window_ns(end_ns);
-    Violation { checker, proof, operation, key, prefix_end_ns, shown, window_ns }
 }

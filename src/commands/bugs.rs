@@ -158,12 +158,8 @@ fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
             labrys_systems::install(&system).map_err(|error| error.to_string())?;
         }
         let found = labrys_systems::find(&system).map_err(|error| error.to_string())?;
-        find_programs(&found).map_err(|_| {
-            format!(
-                "{system} is not installed ({})",
-                found.description.install.as_deref().unwrap_or_default()
-            )
-        })?;
+        let command = found.description.install.as_deref().unwrap_or_default();
+        find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;
     }
     Ok(())
 }

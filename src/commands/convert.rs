@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use labrys_harness::memory::memory_budget_bytes;
 use labrys_history::{Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history};
 
@@ -84,9 +84,7 @@ fn format_of_target(arguments: &Arguments) -> anyhow::Result<Format> {
         let target = arguments.target.display();
         anyhow!("{target}: the format is missing. Add --to FORMAT: {names}")
     })?;
-    if !Format::WRITABLE.contains(&format) {
-        return Err(WriteError::ReadOnly(format).into());
-    }
+    ensure!(Format::WRITABLE.contains(&format), WriteError::ReadOnly(format));
     Ok(format)
 }
 
@@ -125,13 +123,9 @@ impl<'a> Target<'a> {
             return Ok(Target::StandardOutput);
         }
         match path.metadata() {
-            Ok(metadata) if metadata.is_dir() => {
-                Err(anyhow!("{} is a directory. Use a file", path.display()))
-            }
+            Ok(metadata) if metadata.is_dir() => bail!("{} is a directory. Use a file", path.display()),
             Ok(metadata) if !metadata.is_file() => Ok(Target::Special(path)),
-            Ok(_) if !arguments.force => {
-                Err(anyhow!("{} exists. Add --force to overwrite it", path.display()))
-            }
+            Ok(_) if !arguments.force => bail!("{} exists. Add --force to overwrite it", path.display()),
             _ => Ok(Target::File { path, overwrite: arguments.force }),
         }
     }
@@ -149,12 +143,10 @@ impl<'a> Target<'a> {
                     // The umask applies, as to any new file.
                     .permissions(PermissionsExt::from_mode(0o666))
                     .tempfile_in(directory.unwrap_or(Path::new(".")))?;
-                let notes = {
-                    let mut writer = BufWriter::new(&mut file);
-                    let notes = write_history(&mut writer, history, format)?;
-                    writer.flush()?;
-                    notes
-                };
+                let mut writer = BufWriter::new(&mut file);
+                let notes = write_history(&mut writer, history, format)?;
+                writer.flush()?;
+                drop(writer);
                 let persisted = if *overwrite { file.persist(path) } else { file.persist_noclobber(path) };
                 persisted.map_err(|error| error.error)?;
                 Ok(notes)

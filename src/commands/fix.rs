@@ -34,11 +34,10 @@ impl Replayed {
     pub fn find(options: &TestOptions, given: &TestOptions, file: Option<&Path>) -> Option<Replayed> {
         // A pipe cannot be read again.
         let Some(file) = file.and_then(|file| file.canonicalize().ok()).filter(|file| file.is_file()) else {
-            let is_same_test = is_same_test(&TestOptions::default(), given);
             return Some(Replayed {
                 failure: options.failure.clone()?,
                 before: None,
-                is_same_test,
+                is_same_test: is_same_test(&TestOptions::default(), given),
                 is_elsewhere: false,
                 invocations: BTreeMap::new(),
             });
@@ -53,13 +52,8 @@ impl Replayed {
         let is_elsewhere = given.system.is_none() && TestOptions::read(&file).ok()?.system != recorded.system;
         let programs = run.map(|run| run.programs());
         let before = configure(&recorded, recorded.seed?).ok().map(|(config, _)| Before { config, programs });
-        Some(Replayed {
-            failure,
-            before,
-            is_same_test: is_same_test(&recorded, given),
-            is_elsewhere,
-            invocations,
-        })
+        let is_same_test = is_same_test(&recorded, given);
+        Some(Replayed { failure, before, is_same_test, is_elsewhere, invocations })
     }
 
     /// Returns why it would show nothing about the user's change if `replay` and its variations passed.
@@ -93,11 +87,8 @@ impl Replayed {
             return Ok((config.clone(), replay));
         }
         if let Some(why) = self.doubt(config, &replay) {
-            write_verdict(
-                &replay,
-                &verdict,
-                &Conclusion::Undecided(format!("the replay passes, but {why}")),
-            )?;
+            let conclusion = Conclusion::Undecided(format!("the replay passes, but {why}"));
+            write_verdict(&replay, &verdict, &conclusion)?;
             return Ok((config.clone(), replay));
         }
         // This stands if the process is killed.
@@ -131,13 +122,10 @@ pub fn campaign_of(shrunk: &Shrunk, Rate { failed, runs }: Rate) -> String {
 fn invocations(run: &RunDirectory) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     let Ok(read) = read_history(run.history(), &ReadOptions::default()) else { return counts };
-    for event in read
-        .history
-        .events()
-        .iter()
-        .filter(|event| event.kind == EventKind::Invoke && event.process.is_client())
-    {
-        *counts.entry(event.f.to_string()).or_default() += 1;
+    for event in read.history.events() {
+        if event.kind == EventKind::Invoke && event.process.is_client() {
+            *counts.entry(event.f.to_string()).or_default() += 1;
+        }
     }
     counts
 }

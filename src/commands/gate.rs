@@ -113,18 +113,15 @@ struct Output {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let with_pipeline = |output: &Output, run: &dyn Fn(&mut Pipeline<'_>) -> Outcome| {
-        let mut pipeline = Pipeline::new(&output.files);
-        let outcome = run(&mut pipeline);
-        pipeline.finish(outcome)
-    };
     match &arguments.command {
-        None => with_pipeline(&arguments.gate.output, &|pipeline| run_gate(&arguments.gate, None, pipeline)),
+        None => {
+            Pipeline::run(&arguments.gate.output.files, |pipeline| run_gate(&arguments.gate, None, pipeline))
+        }
         Some(Command::Submit { queue, gate }) => {
-            with_pipeline(&gate.output, &|pipeline| run_gate(gate, Some(queue), pipeline))
+            Pipeline::run(&gate.output.files, |pipeline| run_gate(gate, Some(queue), pipeline))
         }
         Some(Command::Merge { directories, output }) => {
-            with_pipeline(output, &|pipeline| merge(directories, output.json, pipeline))
+            Pipeline::run(&output.files, |pipeline| merge(directories, output.json, pipeline))
         }
         Some(Command::Worker { queue, out }) => {
             serve_as_worker(queue, out.clone(), runner()?)?;
@@ -137,12 +134,8 @@ fn run_gate(arguments: &GateArguments, queue: Option<&ServerAddr>, pipeline: &mu
     let GateArguments { file, limits, seed, out, output } = arguments;
     let path = file.as_deref().unwrap_or_else(|| unreachable!("clap requires the file"));
     let file = read(path, limits, queue.is_some()).map_err(Failure::usage)?;
-    let settings = Settings {
-        seed: *seed,
-        shard: limits.shard.unwrap_or_default(),
-        jobs: limits.jobs,
-        out: out.clone(),
-    };
+    let shard = limits.shard.unwrap_or_default();
+    let settings = Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone() };
     interrupt::install()?;
     let budget = file.budget;
     let mut gate = Gate::new(file, &settings, runner()?).map_err(Failure::of_run)?;

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, ensure};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
 use labrys_sanitize::text;
@@ -162,12 +162,11 @@ fn end(testbed: &NetnsTestbedConfig) -> anyhow::Result<u8> {
     let deadline = Instant::now() + TEARDOWN_TIMEOUT;
     testbed.identity.end()?;
     while testbed.identity.liveness()? != Liveness::Gone {
-        if Instant::now() > deadline {
-            bail!(
-                "the run's init was killed, but its namespaces still exist after {} s",
-                TEARDOWN_TIMEOUT.as_secs()
-            );
-        }
+        ensure!(
+            Instant::now() <= deadline,
+            "the run's init was killed, but its namespaces still exist after {} s",
+            TEARDOWN_TIMEOUT.as_secs()
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
     println!("the run was stopped, and its faults ended with it");

@@ -83,8 +83,7 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
             history.event(index).with_context(|| format!("--at: the history has no event #{index}"))?.time_ns
         }
         None => {
-            let cause =
-                std::fs::read(run.cause()).ok().and_then(|json| serde_json::from_slice::<Cause>(&json).ok());
+            let cause = super::read_json::<Cause>(&run.cause());
             // The times of a cause that names a report belong to that other run.
             let moment = cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());
             let Some([_, (time_ns, _)]) = moment else { bail!("say where to stop, e.g. with --at 3.2s") };
@@ -105,12 +104,8 @@ fn visit(mounts: &Path, command: &[OsString]) -> Outcome {
         );
     }
     let mut enter = Command::new("nsenter");
-    enter.arg(format!("--mount={}", mounts.display())).args([
-        "--preserve-credentials",
-        "env",
-        "--chdir",
-        DIRECTORY,
-    ]);
+    enter.arg(format!("--mount={}", mounts.display()));
+    enter.args(["--preserve-credentials", "env", "--chdir", DIRECTORY]);
     let status = enter.args(if command.is_empty() { &shell } else { command }).status();
     let code = status.context("starting nsenter, which comes with util-linux")?.code();
     Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(exit::ENVIRONMENT))

@@ -34,6 +34,10 @@ pub fn format_named(name: &str) -> Result<Format, String> {
     Format::named(name).ok_or_else(|| format!("unknown format `{name}`. Formats: {}", known()))
 }
 
+fn read_json<T: serde::de::DeserializeOwned>(file: &std::path::Path) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
+}
+
 /// Parses a positive count.
 pub fn at_least_one(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| *number > 0);

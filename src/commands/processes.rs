@@ -8,8 +8,7 @@ use std::path::Path;
 use anyhow::Context;
 use labrys_harness::faults::NemesisSetup;
 use labrys_nemesis::{
-    Programs, ServeConfig, Timeouts, hold_packets, ignore_terminal_signals, limit_cpu, run_disk, serve,
-    start_high_priority_session,
+    Programs, ServeConfig, Timeouts, ignore_terminal_signals, serve, start_high_priority_session,
 };
 use labrys_testbed::hosts_from;
 
@@ -28,10 +27,6 @@ pub fn this_program(arguments: &[&str]) -> Vec<String> {
 
 /// Applies faults, and undoes them when standard input closes, e.g. because the harness was killed.
 pub fn serve_nemesis(setup: &Path) -> Outcome {
-    serve_faults(setup).map(|()| 0).map_err(Failure::environment)
-}
-
-fn serve_faults(setup: &Path) -> anyhow::Result<()> {
     // This fails if the process is a process group leader. The process then continues at normal priority.
     let _ = start_high_priority_session();
     ignore_terminal_signals().context("detaching from the terminal")?;
@@ -50,24 +45,11 @@ fn serve_faults(setup: &Path) -> anyhow::Result<()> {
         timeouts: Timeouts::default(),
     };
     serve(config, hosts_from(&setup.testbed)?, std::io::stdin(), std::io::stdout())?;
-    Ok(())
-}
-
-/// Serves the disk of a node, with power cuts and other faults.
-pub fn serve_disk(commands: &Path) -> Outcome {
-    run_disk(commands).map(|()| 0).map_err(Failure::environment)
+    Ok(0)
 }
 
 /// Becomes a program in an image. `words` are a launcher and its arguments.
 pub fn enter_image(words: &[OsString]) -> Outcome {
     let (code, error) = labrys_testbed::image::launch(Path::new(&words[0]), &words[1..]);
     Err(Failure { code, error })
-}
-
-pub fn change_packets(commands: &Path) -> Outcome {
-    hold_packets(commands).map(|()| 0).map_err(Failure::environment)
-}
-
-pub fn limit_cpu_time(commands: &Path) -> Outcome {
-    limit_cpu(commands).map(|()| 0).map_err(Failure::environment)
 }

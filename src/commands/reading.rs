@@ -69,8 +69,6 @@ fn field(text: &str) -> Result<(String, String), String> {
 fn outcome(text: &str) -> Result<(String, Outcome), String> {
     let (from, to) = pair(text)?;
     let names = || Outcome::CODES.map(|(outcome, _)| outcome.name()).join(", ");
-    Ok((
-        from,
-        Outcome::named(&to).ok_or_else(|| format!("`{to}` is not an outcome. Use one of {}", names()))?,
-    ))
+    let unknown = || format!("`{to}` is not an outcome. Use one of {}", names());
+    Ok((from, Outcome::named(&to).ok_or_else(unknown)?))
 }

@@ -45,7 +45,7 @@ pub(crate) struct RunSummary {
     detected_by: Option<String>,
 }
 
-/// Creates the run directory and prints its path.
+/// Creates the run directory and prints its path and the enabled defects.
 pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
     if let Err(error) = labrys_systems::bugs::known(&config.system) {
         warning!("known bugs will not be recognized: {error}");
@@ -53,6 +53,7 @@ pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
     directory.write_config(config)?;
     eprintln!("seed {}  {}", config.seed, directory.path().display());
+    print_defects(config);
     Ok(directory)
 }
 
@@ -128,6 +129,26 @@ pub fn write_index(out: &Path) {
     }
 }
 
+/// Writes the HTML report of a finished run, prints its summary, and returns the verdict's exit code.
+pub fn report(
+    config: &TestConfig,
+    directory: &RunDirectory,
+    json: bool,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
+    let run = RecordedRun::read(config, directory)?;
+    let page = runs::write_report(config, directory, &run.inputs())?;
+    print!("{}", summary::text(&run.inputs(), Some(Path::new(&from_here(&page))), exit::colour()));
+    pipeline.add(run.suite());
+    if json {
+        run.print_json()?;
+    }
+    if run.verdict.validity == Validity::Invalid {
+        println!("next    labrys shrink {}", from_here(directory.path()));
+    }
+    Ok(exit::of(run.verdict.validity))
+}
+
 /// A finished run, loaded from its directory.
 pub struct RecordedRun<'a> {
     config: &'a TestConfig,
@@ -144,27 +165,9 @@ impl<'a> RecordedRun<'a> {
         Ok(RecordedRun { config, directory, description, history, verdict })
     }
 
-    /// Writes the HTML report, prints the summary, and returns the verdict's exit code.
-    pub fn report(&self, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
-        let page = runs::write_report(self.config, self.directory, &self.inputs())?;
-        print!("{}", summary::text(&self.inputs(), Some(Path::new(&from_here(&page))), exit::colour()));
-        pipeline.add(self.suite());
-        if json {
-            self.print_json()?;
-        }
-        Ok(exit::of(self.verdict.validity))
-    }
-
     /// Returns the results for CI.
     pub fn suite(&self) -> Suite {
         Suite::of(&self.inputs(), Some(&self.page()))
-    }
-
-    /// After a violation, suggests shrinking the run.
-    pub fn print_next_step(&self) {
-        if self.verdict.validity == Validity::Invalid {
-            println!("next    labrys shrink {}", from_here(self.directory.path()));
-        }
     }
 
     /// Returns what its reports are made from.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use labrys_campaign::runs::{self, write_list};
 use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, configure};
 use labrys_checker::verdict::Validity;
@@ -60,18 +60,13 @@ impl SeriesArguments {
         if test_count.is_none() && budget.is_none() && self.repeat.is_none() {
             let unused =
                 [("--jobs", jobs > Some(1)), ("--shard", shard.is_some()), ("--keep-going", self.keep_going)];
-            return match unused.iter().find(|(_, is_given)| *is_given) {
-                Some((option, _)) => {
-                    Err(anyhow!("{option} needs several runs. Add --test-count or --budget, or remove it"))
-                }
-                None => Ok(None),
-            };
+            for (option, is_given) in unused {
+                ensure!(!is_given, "{option} needs several runs. Add --test-count or --budget, or remove it");
+            }
+            return Ok(None);
         }
         let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
-        anyhow::ensure!(
-            !has_machines || jobs <= Some(1),
-            "--jobs: the machines can host only one run at a time"
-        );
+        ensure!(!has_machines || jobs <= Some(1), "--jobs: the machines can host only one run at a time");
         let first = options.seed.unwrap_or_else(|| {
             if shard.is_some() || options.testbed == Some(TestbedKind::Sim) {
                 // All shards must start from the same seed.
@@ -203,9 +198,7 @@ fn show(
     println!("");
     run_output::print_randomized(options, &config, &system);
     let directory = RunDirectory::open(path)?;
-    let recorded = RecordedRun::read(&config, &directory)?;
-    recorded.report(false, pipeline)?;
-    recorded.print_next_step();
+    run_output::report(&config, &directory, false, pipeline)?;
     directory.write_campaign(options)?;
     directory.make_latest()?;
     Ok(directory)

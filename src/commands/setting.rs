@@ -227,7 +227,7 @@ pub fn record(
 
 impl Setting {
     fn beside(file: &Path) -> Option<Setting> {
-        serde_json::from_slice(&std::fs::read(file.with_file_name(FILE)).ok()?).ok()
+        super::read_json(&file.with_file_name(FILE))
     }
 
     fn restore(

@@ -65,10 +65,6 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    fn limits(&self) -> Limits {
-        Limits { runs: self.runs, seeds: self.seeds_per_step }
-    }
-
     fn run_directory(&self) -> Option<&Path> {
         self.from.as_deref().filter(|from| from.is_dir())
     }
@@ -77,19 +73,6 @@ impl Arguments {
         let default = || self.run_directory().unwrap_or(Path::new(".")).join("shrunk.toml");
         self.file.clone().unwrap_or_else(default)
     }
-
-    /// Returns the directory of the run whose cause is looked for, unless that is the given run.
-    fn kept_run(&self) -> PathBuf {
-        self.output().with_extension("cause")
-    }
-}
-
-/// What the command has found.
-struct Found {
-    shrunk: Shrunk,
-    /// How often the shrunk run fails in the same way.
-    rate: Rate,
-    explained: Option<Explained>,
 }
 
 pub fn run(mut arguments: Arguments) -> Outcome {
@@ -109,21 +92,12 @@ pub fn run(mut arguments: Arguments) -> Outcome {
         }
     };
     let started = Instant::now();
-    let found = shrink(arguments, &config, &mut report)?;
-    found.map_or(Ok(DOES_NOT_FAIL), |found| report_result(arguments, &found, started.elapsed()))
-}
-
-fn shrink(
-    arguments: &Arguments,
-    config: &TestConfig,
-    report: &mut dyn FnMut(&Size, u64),
-) -> Result<Option<Found>, Failure> {
     interrupt::install()?;
     let runner = super::runner()?;
     let journal = arguments.output().with_extension("trials.jsonl");
     let mut runs = Shrinker::open(&runner, &journal, arguments.budget, arguments.property.clone())?;
     let prefers_simulator = arguments.options.testbed.is_none();
-    let start = runs.reproduce(config, arguments.run_directory(), arguments.repeat, prefers_simulator);
+    let start = runs.reproduce(&config, arguments.run_directory(), arguments.repeat, prefers_simulator);
     let Some(mut start) = start.map_err(Failure::of_run)? else {
         if interrupt::received().is_some() {
             return Err(Failure::interrupted());
@@ -131,17 +105,19 @@ fn shrink(
         eprintln!(
             "labrys: nothing to shrink: the failure did not come back. Try a larger --repeat or --budget"
         );
-        return Ok(None);
+        return Ok(DOES_NOT_FAIL);
     };
     let mut explained = None;
     if start.config.is_simulated() {
-        let result = runs.explain(&mut start, &arguments.kept_run(), arguments.run_directory());
+        let kept = arguments.output().with_extension("cause");
+        let result = runs.explain(&mut start, &kept, arguments.run_directory());
         explained = result.inspect_err(|error| warning!("no cause: {error:#}")).ok();
     }
     eprintln!("A smaller run");
-    let shrunk = runs.shrink(&start, arguments.limits(), report);
-    let (failed, runs) = runs.measure(&shrunk.config, arguments.repeat);
-    Ok(Some(Found { shrunk, rate: Rate { failed, runs }, explained }))
+    let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
+    let shrunk = runs.shrink(&start, limits, &mut report);
+    let rate = runs.measure(&shrunk.config, arguments.repeat);
+    report_result(arguments, &shrunk, rate, explained.as_ref(), started.elapsed())
 }
 
 /// Reads the options of the run directory or the campaign file, if one is given.
@@ -163,10 +139,15 @@ fn configured(arguments: &Arguments) -> anyhow::Result<TestConfig> {
     Ok(configure(&options, options.seed.ok_or_else(missing)?)?.0)
 }
 
-/// Writes and prints the result.
-fn report_result(arguments: &Arguments, found: &Found, elapsed: Duration) -> Outcome {
-    let Found { shrunk, rate, explained } = found;
-    let cause = explained.as_ref().map(|explained| &explained.cause);
+/// Writes and prints the result. `rate` is how often the shrunk run fails in the same way.
+fn report_result(
+    arguments: &Arguments,
+    shrunk: &Shrunk,
+    rate: Rate,
+    explained: Option<&Explained>,
+    elapsed: Duration,
+) -> Outcome {
+    let cause = explained.map(|explained| &explained.cause);
     let file = arguments.output();
     let wall_s = elapsed.as_secs_f64();
     let how = if shrunk.config.is_simulated() { "the same faults with other seeds" } else { "repeated" };
@@ -175,7 +156,7 @@ fn report_result(arguments: &Arguments, found: &Found, elapsed: Duration) -> Out
     } else {
         format!("{how}: {rate} runs fail in the same way")
     };
-    write_file(&file, format!("{}\n# {measured}\n", super::fix::campaign_of(shrunk, *rate)))?;
+    write_file(&file, format!("{}\n# {measured}\n", super::fix::campaign_of(shrunk, rate)))?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
     let end = match (shrunk.is_minimal, shrunk.runs >= arguments.runs) {

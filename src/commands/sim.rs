@@ -34,13 +34,11 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let mut pipeline = Pipeline::new(&arguments.run.outputs);
-    let file = arguments.campaign.as_deref().map(super::setting::adopt).transpose();
-    let options =
-        file.and_then(|file| simulated_options(&arguments.run.given()?, file)).map_err(Failure::usage);
-    let outcome = options
-        .and_then(|options| execute(&options, &arguments.run, arguments.campaign.as_deref(), &mut pipeline));
-    pipeline.finish(outcome)
+    Pipeline::run(&arguments.run.outputs, |pipeline| {
+        let file = arguments.campaign.as_deref().map(super::setting::adopt).transpose();
+        let options = file.and_then(|file| simulated_options(&arguments.run.given()?, file));
+        execute(&options.map_err(Failure::usage)?, &arguments.run, arguments.campaign.as_deref(), pipeline)
+    })
 }
 
 /// Merges the command line with a campaign file, for the simulator.

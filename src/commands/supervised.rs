@@ -36,8 +36,7 @@ use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::{kept_programs, run_output, steps};
-use crate::commands::setting;
+use super::{kept_programs, read_json, run_output, setting, steps};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::sanitized;
 use crate::progress;
@@ -94,10 +93,8 @@ pub fn record(
     experiment: Option<&Experiment>,
 ) -> Result<RunDirectory, Failure> {
     // `file` may be below `latest`, which is about to move.
-    let earlier =
-        file.and_then(|file| serde_json::from_slice(&std::fs::read(file.with_file_name(REPLAY)).ok()?).ok());
+    let earlier = file.and_then(|file| read_json(&file.with_file_name(REPLAY)));
     let directory = run_output::create_directory(config)?;
-    run_output::print_defects(config);
     let (mut executions, started) = (Executions::prepare(config, system, directory.path())?, Instant::now());
     executions.first.probes =
         experiment.map(|experiment| probes(experiment, config.seed)).unwrap_or_default();
@@ -180,10 +177,7 @@ pub fn replay_until(
     let directory = RunDirectory::create(out.path(), &config.name, SystemTime::now(), config.seed)?;
     directory.write_config(config)?;
     let mut executions = Executions::prepare(config, system, directory.path())?;
-    let recorded = std::fs::read(run.path().join(REPLAY))
-        .ok()
-        .and_then(|json| serde_json::from_slice::<Replay>(&json).ok());
-    if let Some(recorded) = recorded {
+    if let Some(recorded) = read_json::<Replay>(&run.path().join(REPLAY)) {
         recorded.warn_of_changes(config, &executions.first);
     }
     executions.first.probes.stop_at = Some(at);
@@ -372,22 +366,15 @@ fn supervise(config: &Config) -> Result<Summary, Failure> {
     if interrupt::received().is_some() && output.stdout.is_empty() {
         return Err(Failure::interrupted());
     }
-    let result: Result<Summary, labrys_simulator::Error> =
-        serde_json::from_slice(&output.stdout).map_err(|_| {
-            anyhow!(
-                "the supervisor ended with {}: {}",
-                output.status,
-                String::from_utf8_lossy(&output.stderr)
-            )
-        })?;
+    // The supervisor prints only if it panics.
+    let panic = String::from_utf8_lossy(&output.stderr);
+    let result: Result<Summary, labrys_simulator::Error> = serde_json::from_slice(&output.stdout)
+        .map_err(|_| anyhow!("the supervisor ended with {}: {panic}", output.status))?;
     if result == Err(labrys_simulator::Error::Interrupted) {
         return Err(Failure::interrupted());
     }
-    // The supervisor prints only if it panics.
-    let panic = String::from_utf8_lossy(&output.stderr);
-    Ok(result.map_err(|error| {
-        anyhow!("{error}. To run the system on real nodes, use `labrys test`{}", panic.trim_end())
-    })?)
+    let fix = "To run the system on real nodes, use `labrys test`";
+    Ok(result.map_err(|error| anyhow!("{error}. {fix}{}", panic.trim_end()))?)
 }
 
 /// Returns what the harness inside has recorded, or its error.
@@ -411,19 +398,15 @@ fn take_result(directory: &RunDirectory, summary: &Summary, warn: fn(&str)) -> R
         }
         let code = if summary.exit_code == exit::USAGE { exit::USAGE } else { exit::ENVIRONMENT };
         let error = error.unwrap_or_else(|| format!("the run ended with exit code {}", summary.exit_code));
-        let message = seen_from_outside(&error);
-        let note =
-            if code == exit::USAGE { None } else { missing(summary).map(|note| format!("\nNote: {note}")) };
-        return Err(Failure { code, error: anyhow!("{message}{}", note.unwrap_or_default()) });
+        let mut message = seen_from_outside(&error);
+        // What programs could not use may be why a node has failed.
+        let missing = Vec::from_iter(summary.missing.iter().map(String::as_str)).join(", ");
+        if code != exit::USAGE && !missing.is_empty() {
+            message += &format!("\nNote: programs tried what the simulator lacks: {}", sanitized(&missing));
+        }
+        return Err(Failure { code, error: anyhow!(message) });
     }
     Ok(serde_json::from_slice(&take(RECORDED)?)?)
-}
-
-/// Names what programs could not use, because that may be why a node has failed.
-fn missing(summary: &Summary) -> Option<String> {
-    let features = Vec::from_iter(summary.missing.iter().map(String::as_str)).join(", ");
-    (!features.is_empty())
-        .then(|| format!("programs tried what the simulator lacks: {}", sanitized(&features)))
 }
 
 impl Replay {

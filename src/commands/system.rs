@@ -338,7 +338,7 @@ fn check_inside(
     let works = crate::runtime()?.block_on(cluster.with_progress(trial, note));
     // Kill the nodes now, or they would keep writing into their directory while it is being removed.
     crate::runtime()?.block_on(async {
-        for node in 0..nodes {
+        for node in 0..cluster.node_names().len() {
             cluster.kill(node).await?;
         }
         anyhow::Ok(())

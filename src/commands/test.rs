@@ -23,7 +23,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use super::fix::Replayed;
-use super::run_output::{self, RecordedRun};
+use super::run_output::{self, report};
 use super::series::{self, SeriesArguments};
 use super::supervised;
 use crate::exit::{Failure, Outcome};
@@ -97,20 +97,17 @@ impl RunArguments {
         let mut given = self.options.clone();
         given.command = (!self.words.is_empty()).then(|| self.words.clone());
         let Some(name) = &self.bug else { return Ok(given) };
-        // The bug's options select the version of the system, unless the command line names a version or a path.
-        let unversioned = given.system.take_if(|system| !system.contains(['@', '/'])).unwrap_or_default();
-        let system = given.system.clone().unwrap_or(unversioned);
+        let system = given.system.take().unwrap_or_default();
         let options = given.or(labrys_systems::bugs::find(&system, name)?.options(self.control));
         Ok(TestOptions { swarm: options.swarm.or(Some(false)), ..options })
     }
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let mut pipeline = Pipeline::new(&arguments.run.outputs);
-    let options = merged_options(arguments).map_err(Failure::usage);
-    let outcome = options
-        .and_then(|options| execute(&options, &arguments.run, arguments.campaign.as_deref(), &mut pipeline));
-    pipeline.finish(outcome)
+    Pipeline::run(&arguments.run.outputs, |pipeline| {
+        let options = merged_options(arguments).map_err(Failure::usage)?;
+        execute(&options, &arguments.run, arguments.campaign.as_deref(), pipeline)
+    })
 }
 
 /// Merges the command line with the campaign file.
@@ -219,13 +216,6 @@ fn run_in_namespaces(
     }
 }
 
-fn report(config: &TestConfig, directory: &RunDirectory, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
-    let run = RecordedRun::read(config, directory)?;
-    let exit_code = run.report(json, pipeline)?;
-    run.print_next_step();
-    Ok(exit_code)
-}
-
 /// Performs a run on real nodes and returns its directory.
 fn record(
     config: &TestConfig,
@@ -233,7 +223,6 @@ fn record(
     namespaces: Option<TestNamespaces>,
 ) -> Result<RunDirectory, Failure> {
     let directory = run_output::create_directory(config)?;
-    run_output::print_defects(config);
     if let Ran::Checked(outcome) = perform(config, system, namespaces, &directory)? {
         print_warnings(&outcome);
     }
@@ -251,7 +240,14 @@ pub(super) fn perform(
     // Spawn the run on one of tokio's worker threads. From the main thread, every handoff to another task would be a system call, which
     // makes the interpreter five times slower (harness/src/interpreter/OPTIMIZATIONS.md).
     let (config, system, run_directory) = (config.clone(), system.clone(), directory.clone());
-    let run = async move { run_with_progress(&config, &system, namespaces.as_ref(), &run_directory).await };
+    let run = async move {
+        let (sender, receiver) = watch::channel(Progress::default());
+        let shown = tokio::spawn(progress::show(receiver));
+        let outcome = run_test(&config, &system, namespaces.as_ref(), &run_directory, sender).await;
+        // The sender has been dropped, so the display clears its line and exits.
+        let _ = shown.await;
+        outcome
+    };
     let runtime = crate::runtime()?;
     let outcome = runtime.block_on(async { tokio::spawn(run).await });
     // Do not wait for blocked tasks, such as a hung nemesis or an abandoned client.
@@ -278,19 +274,4 @@ fn start_log(directory: &RunDirectory) -> Result<(), Failure> {
         tracing_subscriber::fmt::layer().with_ansi(false).with_writer(Mutex::new(MaskingWriter(file)));
     let subscriber = tracing_subscriber::registry().with(lines).with(targets);
     subscriber.try_init().map_err(|error| Failure::environment(anyhow::anyhow!("{error}")))
-}
-
-/// Performs the run while showing its progress.
-async fn run_with_progress(
-    config: &TestConfig,
-    system: &System,
-    namespaces: Option<&TestNamespaces>,
-    directory: &RunDirectory,
-) -> anyhow::Result<Ran> {
-    let (sender, receiver) = watch::channel(Progress::default());
-    let shown = tokio::spawn(progress::show(receiver));
-    let outcome = run_test(config, system, namespaces, directory, sender).await;
-    // The sender has been dropped, so the display clears its line and exits.
-    let _ = shown.await;
-    outcome
 }

@@ -66,6 +66,11 @@ pub enum Outcome {
     WithFields(Box<Outcome>, Fields),
 }
 
+/// Returns the error `[:name "detail"]`.
+pub fn error(name: &str, detail: &str) -> Value {
+    Value::vector(vec![Value::keyword(name), Value::from(detail)])
+}
+
 impl Outcome {
     /// Returns the outcome without its extra fields.
     pub fn without_fields(self) -> Outcome {
@@ -134,7 +139,7 @@ pub trait Client: Send {
     }
 
     /// Closes the connection gracefully. Dropping a client must be safe too.
-    async fn close(self: Box<Self>);
+    async fn close(self: Box<Self>) {}
 }
 
 /// Opens clients.

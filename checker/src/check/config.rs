@@ -10,13 +10,13 @@ use crate::builtin::declaration::{Declaration, Property, Time};
 use crate::builtin::inference::FromInitial;
 use crate::builtin::transactions::Isolation;
 use crate::run::invariants::{
-    Available, COMMANDS_PASS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
-    RUN_COMPLETED, RecordedFinding, has_commands,
+    COMMANDS_PASS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
+    RecordedFinding, has_commands,
 };
 use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
 use crate::types::model::ModelChoiceError;
-use crate::types::observer::{Observation, observations};
+use crate::types::observer::Observation;
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 
 /// The checkers to run, in order, and their context.
@@ -79,20 +79,8 @@ impl<'a> CheckConfig<'a> {
         RecordedFinding::all_in(history).fold(config, CheckConfig::with)
     }
 
-    /// Removes the checkers whose observations are absent from `history`, so that they cannot pass vacuously.
-    #[must_use]
-    pub(crate) fn retain_applicable(self, history: &History) -> CheckConfig<'a> {
-        self.without_internal_checkers(|is_input| !observations(history).any(|(_, seen)| is_input(&seen)))
-    }
-
-    /// Removes all checkers of the nodes' internal state.
-    #[must_use]
-    pub(crate) fn black_box(self) -> CheckConfig<'a> {
-        self.without_internal_checkers(|_| true)
-    }
-
     /// Removes the checkers of internal state for whose observations `is_hidden` returns `true`.
-    fn without_internal_checkers(
+    pub(super) fn without_internal_checkers(
         mut self,
         is_hidden: impl Fn(fn(&Observation) -> bool) -> bool,
     ) -> CheckConfig<'a> {
@@ -105,12 +93,6 @@ impl<'a> CheckConfig<'a> {
     pub fn with(mut self, checker: impl Checker + 'static) -> CheckConfig<'a> {
         self.checkers.push(Box::new(checker));
         self
-    }
-
-    /// Adds the availability checker if `limits` sets any limit.
-    #[must_use]
-    pub fn with_availability(self, limits: Available) -> CheckConfig<'a> {
-        if limits.is_limited() { self.with(limits) } else { self }
     }
 
     /// Sets the budget.

@@ -32,6 +32,7 @@ use crate::run::invariants::{Available, has_commands};
 use crate::run::statistics::Statistics;
 use crate::types::checker::{CheckError, Context};
 use crate::types::model::ModelError;
+use crate::types::observer::observations;
 use crate::types::spec::{Availability, CheckSpec, Compare, NilRead};
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 pub use config::{CheckConfig, inside_of};
@@ -229,12 +230,16 @@ fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
         config = config.with(Statistics);
     }
     if history.named(Process::OBSERVER).next().is_some() {
-        config = config.with_run_checkers(history).retain_applicable(history);
+        // A checker whose observations are absent would pass vacuously.
+        config = config
+            .with_run_checkers(history)
+            .without_internal_checkers(|is_input| !observations(history).any(|(_, seen)| is_input(&seen)));
     }
     if spec.run.as_ref().is_some_and(|run| run.is_black_box) {
-        config = config.black_box();
+        config = config.without_internal_checkers(|_| true);
     }
-    config.with_availability(spec.availability.into())
+    let limits = Available::from(spec.availability);
+    if limits.is_limited() { config.with(limits) } else { config }
 }
 
 /// A duration of zero, or a percentage that every history meets, disables that limit.

@@ -56,11 +56,8 @@ pub(crate) fn explain(
         counterexample(&prefix, anomaly)
     });
     if let Some(order) = &order {
-        Explainer { model, intervals, ending, blocked_call: &blocked_call }.add_orders(
-            order,
-            &mut evidence,
-            meter,
-        );
+        let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call };
+        explainer.add_orders(order, &mut evidence, meter);
     }
     let (minimal, reason) = found.unzip();
     let reason = reason.flatten().unwrap_or_else(|| {
@@ -357,16 +354,15 @@ struct Replay<'r> {
 
 impl<'r> Replay<'r> {
     fn new(model: Erased<'r>, intervals: &'r [Interval<Call>], meter: &'r Meter<'r>) -> Self {
-        let (steps, lengthened) = (VecDeque::new(), Vec::new());
         Replay {
             model,
             intervals,
             pace: Pace::new(meter),
             state: model.init(),
             described: String::new(),
-            steps,
+            steps: VecDeque::new(),
             omitted: 0,
-            lengthened,
+            lengthened: Vec::new(),
         }
     }
 

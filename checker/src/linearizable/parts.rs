@@ -113,11 +113,8 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
     let not_checked = Vec::from_iter((not_checked > 0).then(|| {
         format!("{not_checked} of the keys, because checking stops at the first violation (to go on: labrys check --all RUN_OR_FILE)")
     }));
-    CheckVerdict {
-        partitions,
-        not_checked,
-        ..CheckVerdict::new(Linearizable::NAME, validity, reason, numbers)
-    }
+    let verdict = CheckVerdict::new(Linearizable::NAME, validity, reason, numbers);
+    CheckVerdict { partitions, not_checked, ..verdict }
 }
 
 /// Returns the reason of the first partition with the worst validity, followed by counts of the others.
@@ -162,12 +159,8 @@ pub(super) fn blame_failed_writes(
     }
     let prepared = model.prepared(operations);
     let model = prepared.as_deref().unwrap_or(model);
-    for partition in verdict
-        .partitions
-        .iter_mut()
-        .filter(|partition| partition.evidence.iter().any(is_unwritten))
-        .take(BLAMED_LIMIT)
-    {
+    let blamed = verdict.partitions.iter_mut().filter(|part| part.evidence.iter().any(is_unwritten));
+    for partition in blamed.take(BLAMED_LIMIT) {
         for evidence in partition.evidence.iter_mut().filter(|evidence| is_unwritten(evidence)) {
             let Evidence::NonLinearizable(proof) = evidence else { continue };
             let Some(read) = operations.iter().find(|read| read.invoke_index() == proof.operation) else {

@@ -67,7 +67,14 @@ impl<'m> Resumable<'m> {
             return Ok(None);
         }
         let (model, intervals) = self.operations.erased();
-        let left = match check_operations(model, &intervals, &self.known, &self.frontier, goal, meter)? {
+        let problem = &Problem::new(&model, &intervals, meter).map_err(|why| why.to_string())?;
+        let search = PartialCheck { model, intervals: &intervals, problem, goal, meter };
+        let checked = match problem.slots {
+            0..=64 => search.run::<1>(&self.known, &self.frontier)?,
+            65..=512 => search.run::<8>(&self.known, &self.frontier)?,
+            slots => return Err(format!("{slots} operations are concurrent, but the limit is 512")),
+        };
+        let left = match checked {
             Checked::Violation(operation, event) => return Ok(Some((operation, event))),
             Checked::Remaining(left) => left,
         };
@@ -91,42 +98,23 @@ struct Remaining {
     passed: Vec<u64>,
 }
 
-fn check_operations(
-    model: Erased<'_>,
-    intervals: &[Interval<Call>],
-    known: &[u64],
-    frontier: &[Carried],
-    goal: u32,
-    meter: &Meter<'_>,
-) -> Result<Checked, String> {
-    let problem = Problem::new(&model, intervals, meter).map_err(|why| why.to_string())?;
-    let search = PartialCheck { model, intervals, problem: &problem, known, frontier, goal, meter };
-    match problem.slots {
-        0..=64 => search.run::<1>(),
-        65..=512 => search.run::<8>(),
-        slots => Err(format!("{slots} operations are concurrent, but the limit is 512")),
-    }
-}
-
 struct PartialCheck<'j> {
     model: Erased<'j>,
     intervals: &'j [Interval<Call>],
     problem: &'j Problem,
-    known: &'j [u64],
-    frontier: &'j [Carried],
     goal: u32,
     meter: &'j Meter<'j>,
 }
 
 impl PartialCheck<'_> {
-    fn run<const W: usize>(&self) -> Result<Checked, String> {
-        let PartialCheck { model, intervals, problem, goal, meter, .. } = *self;
+    fn run<const W: usize>(&self, known: &[u64], frontier: &[Carried]) -> Result<Checked, String> {
+        let PartialCheck { model, intervals, problem, goal, meter } = *self;
         let mut compiled = Compiled::new(&model, &problem.calls);
         let counted = vec![true; problem.groups.len()];
-        let known = self.slots(self.known);
+        let known = self.slots(known);
         let mut sets = CrashSets::new();
         let configuration = |one| self.configuration::<W>(one, &mut compiled, &mut sets);
-        let frontier = self.frontier.iter().map(configuration).collect();
+        let frontier = frontier.iter().map(configuration).collect();
         let mut search = Breadth::<W>::resumed(&model, problem, &counted, goal, compiled, meter);
         search.begin(frontier, known, sets);
         let is_alive = search.advance_to_goal(&mut Account::open(meter)).map_err(|why| why.to_string())?;

@@ -12,8 +12,8 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Completion, EventKind, History, Operation, is_lost_result};
-use rustc_hash::FxHashMap;
+use labrys_history::{Completion, EventKind, History, Operation, Value, is_lost_result};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::types::checker::{CheckError, Checker, Context};
@@ -27,50 +27,45 @@ const MAY_ALWAYS_FAIL: [&str; 4] = ["cas", "crash", "debug-topic-partitions", "r
 pub struct Statistics;
 
 /// Outcome counts of one function.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 struct Counts {
     ok: u64,
     fail: u64,
     info: u64,
 }
 
-struct Function<'h> {
-    name: &'h str,
-    counts: Counts,
-}
-
-/// Counts the outcomes of each function, sorted by name. O(n).
-fn functions<'h>(operations: &[Operation<'h>]) -> Vec<Function<'h>> {
-    let mut functions: Vec<Function<'h>> = Vec::new();
-    let mut position_of: FxHashMap<&str, usize> = FxHashMap::default();
+/// Counts the outcomes of each function.
+fn functions<'h>(operations: &[Operation<'h>]) -> BTreeMap<&'h str, Counts> {
+    let mut functions: BTreeMap<&str, Counts> = BTreeMap::new();
     for operation in operations {
-        let position = *position_of.entry(operation.f()).or_insert(functions.len());
-        if position == functions.len() {
-            functions.push(Function { name: operation.f(), counts: Counts::default() });
-        }
-        let function = &mut functions[position];
+        let counts = functions.entry(operation.f()).or_default();
         match operation.completion().kind() {
-            EventKind::Ok => function.counts.ok += 1,
-            EventKind::Fail => function.counts.fail += 1,
-            EventKind::Invoke | EventKind::Info => function.counts.info += 1,
+            EventKind::Ok => counts.ok += 1,
+            EventKind::Fail => counts.fail += 1,
+            EventKind::Invoke | EventKind::Info => counts.info += 1,
         }
     }
-    functions.sort_unstable_by_key(|function| function.name);
     functions
+}
+
+pub(super) fn error_of<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
+    match operation.completion() {
+        Completion::Ok { .. } => None,
+        Completion::Fail { error, .. } | Completion::Info { error, .. } => error,
+    }
 }
 
 /// Returns the reason why the run is vacuous, if it has no operations or some function never succeeded. The reason lists each
 /// function that never succeeded, with that function's most frequent error.
-fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<String> {
+fn vacuity(functions: &BTreeMap<&str, Counts>, operations: &[Operation<'_>]) -> Option<String> {
     if functions.is_empty() {
         return Some("the history has no client operations".to_owned());
     }
-    let none_succeeded = functions.iter().all(|function| function.counts.ok == 0);
-    let never_ok = functions.iter().filter(|function| {
-        function.counts.ok == 0 && (none_succeeded || !MAY_ALWAYS_FAIL.contains(&function.name))
-    });
+    let none_succeeded = functions.values().all(|counts| counts.ok == 0);
+    let must_succeed = |name: &str| none_succeeded || !MAY_ALWAYS_FAIL.contains(&name);
+    let never_ok = functions.iter().filter(|(name, counts)| counts.ok == 0 && must_succeed(name));
     let mut attempts: BTreeMap<&str, Vec<Operation<'_>>> =
-        never_ok.map(|function| (function.name, Vec::new())).collect();
+        never_ok.map(|(&name, _)| (name, Vec::new())).collect();
     if attempts.is_empty() {
         return None;
     }
@@ -88,12 +83,7 @@ fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<S
 }
 
 fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
-    let has_bug = |operation: &&Operation<'_>| match operation.completion() {
-        Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } => {
-            is_lost_result(error)
-        }
-        _ => false,
-    };
+    let has_bug = |operation: &&Operation<'_>| error_of(operation).is_some_and(is_lost_result);
     let lost: Vec<Operation<'_>> = operations.iter().filter(has_bug).copied().collect();
     (!lost.is_empty()).then(|| {
         format!("a bug in the client lost {} of the results{}", lost.len(), most_frequent_error(&lost))
@@ -102,14 +92,7 @@ fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
 
 /// Formats the most frequent error of `operations` as a suffix for a reason; empty if they have no errors.
 fn most_frequent_error(operations: &[Operation<'_>]) -> String {
-    let mut errors: Vec<String> = Vec::new();
-    for operation in operations {
-        if let Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } =
-            operation.completion()
-        {
-            errors.push(error.to_string());
-        }
-    }
+    let mut errors: Vec<String> = operations.iter().filter_map(error_of).map(Value::to_string).collect();
     errors.sort_unstable();
     match errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len()) {
         Some(most) => format!("; the most frequent error, {} times: {}", most.len(), most[0]),
@@ -133,21 +116,15 @@ impl Checker for Statistics {
         let vacuity = vacuity(&functions, &operations).or_else(|| client_bug(&operations));
         let mut total = Counts::default();
         let mut statistics = BTreeMap::new();
-        for Function { name, counts, .. } in functions {
+        for (name, counts) in functions {
             total.ok += counts.ok;
             total.fail += counts.fail;
             total.info += counts.info;
-            statistics.insert(format!("f.{name}"), counts.to_json());
+            statistics.insert(format!("f.{name}"), json!(counts));
         }
-        statistics.insert("total".to_owned(), total.to_json());
+        statistics.insert("total".to_owned(), json!(total));
         let validity = if vacuity.is_some() { Validity::Unknown } else { Validity::Valid };
         let reason = vacuity.unwrap_or_default();
         Ok(CheckVerdict { statistics, ..CheckVerdict::new(self.name(), validity, reason, Vec::new()) })
-    }
-}
-
-impl Counts {
-    fn to_json(self) -> serde_json::Value {
-        json!({ "ok": self.ok, "fail": self.fail, "info": self.info })
     }
 }

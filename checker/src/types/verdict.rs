@@ -210,11 +210,7 @@ pub struct PartitionVerdict {
 
 /// Collects named statistics.
 pub(crate) fn statistics(named: Vec<(&str, serde_json::Value)>) -> BTreeMap<String, serde_json::Value> {
-    let mut statistics = BTreeMap::new();
-    for (name, value) in named {
-        statistics.insert(name.to_owned(), value);
-    }
-    statistics
+    named.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// The evidence of a violation.
@@ -428,11 +424,10 @@ impl TransactionDependency {
     /// Creates a dependency that involves no key.
     #[must_use]
     pub fn new(kind: DependencyKind, reason: String) -> TransactionDependency {
-        let (key, value) = (serde_json::Value::Null, serde_json::Value::Null);
         TransactionDependency {
             kind,
-            key,
-            value,
+            key: serde_json::Value::Null,
+            value: serde_json::Value::Null,
             from_step: None,
             to_step: None,
             reason,

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::{Context, anyhow};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::TestConfig;
+use labrys_harness::config::{RecordedFailure, TestConfig};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_sanitize::secrets;
@@ -64,25 +64,17 @@ struct TestOutput {
     detected_by: Option<String>,
 }
 
+/// Performs a run of `config`. With a `failure`, the run tests whether that is fixed.
 pub(crate) fn run(
     runner: &Runner,
     config: &TestConfig,
+    failure: Option<&RecordedFailure>,
     experiment: Option<&Experiment>,
     deadline: Option<Instant>,
 ) -> anyhow::Result<RunResult> {
-    run_campaign(runner, config, &config.to_toml(), experiment, deadline)
-}
-
-/// Like [`run`], with the text of a `campaign` that resolves to `config`.
-pub(crate) fn run_campaign(
-    runner: &Runner,
-    config: &TestConfig,
-    campaign: &str,
-    experiment: Option<&Experiment>,
-    deadline: Option<Instant>,
-) -> anyhow::Result<RunResult> {
+    let campaign = failure.map_or_else(|| config.to_toml(), |failure| failure.added_to(&config.to_toml()));
     let mut command = Command::new(&runner.program);
-    command.args([JSON_MESSAGES, "test", "--json", "--resolved", campaign]);
+    command.args([JSON_MESSAGES, "test", "--json", "--resolved", &campaign]);
     if let Some(experiment) = experiment {
         command.args(["--experiment", &serde_json::to_string(experiment)?]);
     }

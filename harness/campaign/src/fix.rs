@@ -142,27 +142,23 @@ impl<'a> Variations<'a> {
             }
         };
         let missed = self.missed;
-        self.perform(
-            self.runs + missed..count + missed,
-            variation,
-            &Experiment::default(),
-            |this, config, result| {
-                if result.has_missed_operations && this.missed < MOST_VARIATIONS {
-                    this.missed += 1;
-                    return ControlFlow::Continue(());
-                }
-                this.runs += 1;
-                (this.runner.log)(&format!("  now, run {} of {count}: {result}", this.runs));
-                if result.is(Validity::Invalid) {
-                    this.worst = Some((config, result));
-                    return ControlFlow::Break(());
-                }
-                if !result.is(Validity::Valid) {
-                    this.worst.get_or_insert((config, result));
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
+        let numbers = self.runs + missed..count + missed;
+        self.perform(numbers, variation, &Experiment::default(), |this, config, result| {
+            if result.has_missed_operations && this.missed < MOST_VARIATIONS {
+                this.missed += 1;
+                return ControlFlow::Continue(());
+            }
+            this.runs += 1;
+            (this.runner.log)(&format!("  now, run {} of {count}: {result}", this.runs));
+            if result.is(Validity::Invalid) {
+                this.worst = Some((config, result));
+                return ControlFlow::Break(());
+            }
+            if !result.is(Validity::Valid) {
+                this.worst.get_or_insert((config, result));
+            }
+            ControlFlow::Continue(())
+        })?;
         if self.missed > missed { self.extend_to(count) } else { Ok(()) }
     }
 
@@ -210,12 +206,8 @@ impl<'a> Variations<'a> {
 
     fn run(&self, config: &TestConfig, experiment: &Experiment) -> Result<RunResult> {
         let out = tempfile::tempdir_in(self.replay.path())?;
-        child::run(
-            self.runner,
-            &TestConfig { out: out.path().to_owned(), ..config.clone() },
-            Some(experiment),
-            None,
-        )
+        let config = TestConfig { out: out.path().to_owned(), ..config.clone() };
+        child::run(self.runner, &config, None, Some(experiment), None)
     }
 
     fn conclusion(&self) -> Conclusion {

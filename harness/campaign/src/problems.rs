@@ -73,9 +73,8 @@ fn failures(verdict: &Verdict) -> Vec<Failure> {
     let was_cut_short =
         verdict.checks.iter().any(|it| it.checker == RUN_COMPLETED.name() && it.validity != Validity::Valid);
     if failures.is_empty() && !was_cut_short {
-        failures.extend(
-            verdict.checks.iter().find(|check| check.validity == Validity::Unknown).map(Failure::from),
-        );
+        let undecided = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
+        failures.extend(undecided.map(Failure::from));
     }
     failures
 }
@@ -113,7 +112,7 @@ impl Seen {
     /// Adds the problems of this run, and returns whether one of them is new.
     pub fn add(&self, problems: &[Problem]) -> io::Result<bool> {
         let is_new = self.lacks_any(problems);
-        if let Some(file) = self.file.as_ref().filter(|_| is_new) {
+        if is_new && let Some(file) = &self.file {
             let line = serde_json::to_string(&(self.seed, problems))? + "\n";
             File::options().append(true).open(file)?.write_all(line.as_bytes())?;
         }

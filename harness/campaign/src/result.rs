@@ -62,6 +62,7 @@ impl RunResult {
             check.validity == verdict.validity
                 && (check.validity != Validity::Valid || check.checker == crate::fix::CHECKER)
         };
+        let deciding = verdict.checks.iter().find(decides);
         let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
         let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
         let gaps =
@@ -73,12 +74,7 @@ impl RunResult {
             undecided: undecided.map(Failure::from).collect(),
             seed: config.seed.0,
             validity: Some(verdict.validity),
-            reason: verdict
-                .checks
-                .iter()
-                .find(decides)
-                .map(|check| Failure::from(check).to_string())
-                .unwrap_or_default(),
+            reason: deciding.map(|check| Failure::from(check).to_string()).unwrap_or_default(),
             violates: Failure::all(verdict),
             anomaly: labrys_reports::runs::anomaly(verdict),
             ..RunResult::default()
@@ -137,13 +133,17 @@ pub(crate) fn completed_ns(evidence: &Evidence, history: &History) -> Option<u64
 /// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the checker that found it.
 pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, String)> {
     let earliest_in_check = |check: &CheckVerdict| {
-        Some((
-            check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?,
-            check.checker.clone(),
-        ))
+        let time_ns = check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?;
+        Some((time_ns, check.checker.clone()))
     };
     let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
     invalid.filter_map(earliest_in_check).min_by_key(|(time_ns, _)| *time_ns)
+}
+
+/// Returns the evidence for all violations, each with its identity.
+pub(crate) fn violations(verdict: &Verdict) -> impl Iterator<Item = (FailureId, &Evidence)> {
+    let checks = verdict.checks.iter();
+    checks.flat_map(|check| check.violations().map(move |it| (FailureId::of_evidence(check, it), it)))
 }
 
 /// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is not on this machine.
@@ -152,11 +152,7 @@ pub(crate) fn evidence(run_directory: &Path, failure: &FailureId) -> Option<Stri
     let verdict = directory.read_verdict().ok()?;
     let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
     let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
-    let is_named =
-        |(check, evidence): &(&CheckVerdict, &Evidence)| FailureId::of_evidence(check, evidence) == *failure;
-    let mut all =
-        verdict.checks.iter().flat_map(|check| check.violations().map(move |evidence| (check, evidence)));
-    let (_, evidence) = all.find(is_named)?;
+    let (_, evidence) = violations(&verdict).find(|(id, _)| id == failure)?;
     Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
 }
 

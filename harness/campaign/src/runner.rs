@@ -48,12 +48,7 @@ impl Runner {
 
     fn run_child(&self, options: &TestOptions, seed: u64) -> anyhow::Result<RunResult> {
         let (config, _) = configure(options, Seed(seed))?;
-        match &options.failure {
-            Some(failure) => {
-                child::run_campaign(self, &config, &failure.added_to(&config.to_toml()), None, None)
-            }
-            None => child::run(self, &config, None, None),
-        }
+        child::run(self, &config, options.failure.as_ref(), None, None)
     }
 }
 

@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, ensure};
 use labrys_checker::observer::applied_faults;
-use labrys_checker::verdict::Verdict;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::runs::{Links, RunSummary};
@@ -100,11 +99,7 @@ pub fn write_report(
     let summary = RunSummary {
         duration_ms,
         fault_count: Some(applied_faults(inputs.history).len()),
-        ..with_verdict(
-            RunSummary::of(RunDescription { cause: None, story: None, ..run }),
-            config,
-            inputs.verdict,
-        )
+        ..with_result(RunSummary::of(run), &RunResult::of_verdict(config, inputs.verdict))
     };
     write_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?)?;
     Ok(page)
@@ -131,19 +126,14 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
     files.into_iter().flatten().filter_map(read).collect()
 }
 
-fn with_verdict(summary: RunSummary, config: &TestConfig, verdict: &Verdict) -> RunSummary {
-    with_result(summary, &RunResult::of_verdict(config, verdict))
-}
-
 fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
     // A result from a worker lacks the anomaly's name, which is not serialized.
-    let unnamed = result.violates.first().filter(|_| result.anomaly.is_empty());
-    RunSummary {
-        validity: result.validity,
-        anomaly: unnamed.map_or_else(|| result.anomaly.clone(), |violation| violation.id.to_string()),
-        reason: result.error.clone().unwrap_or_else(|| result.reason.clone()),
-        ..summary
-    }
+    let anomaly = match result.violates.first() {
+        Some(violation) if result.anomaly.is_empty() => violation.id.to_string(),
+        Some(_) | None => result.anomaly.clone(),
+    };
+    let reason = result.error.clone().unwrap_or_else(|| result.reason.clone());
+    RunSummary { validity: result.validity, anomaly, reason, ..summary }
 }
 
 /// Writes `directory/runs.json`, which lists those of `runs` that have no run directory on this machine. `campaign` is the file that
@@ -154,6 +144,7 @@ pub fn write_list(
     campaign: Option<&Path>,
     runs: &[RunResult],
 ) -> anyhow::Result<()> {
+    let repeat = campaign.map(|file| repeat_command(options.testbed.unwrap_or_default(), file));
     let summary = |result: &RunResult| {
         let config = configure(options, Seed(result.seed)).ok().map(|(config, _)| config);
         let length =
@@ -162,15 +153,7 @@ pub fn write_list(
             seed: Some(result.seed),
             problems: problems::of_violations(&result.violates),
             duration_ms: length.map(|length| length.as_millis() as u64),
-            command: campaign
-                .map(|file| {
-                    format!(
-                        "{} --seed {}",
-                        repeat_command(options.testbed.unwrap_or_default(), file),
-                        result.seed
-                    )
-                })
-                .unwrap_or_default(),
+            command: repeat.as_ref().map(|it| format!("{it} --seed {}", result.seed)).unwrap_or_default(),
             ..RunSummary::of(config.as_ref().map(describe_config).unwrap_or_default())
         };
         with_result(summary, result)
@@ -183,8 +166,7 @@ pub fn write_list(
 /// Returns the runs below `root`, newest first. Follows no links.
 pub fn find(root: &Path) -> Vec<RunSummary> {
     let mut runs: Vec<RunSummary> = Vec::new();
-    let mut entries =
-        WalkDir::new(root).max_depth(MAX_DEPTH).sort_by(|a, b| a.file_name().cmp(b.file_name())).into_iter();
+    let mut entries = WalkDir::new(root).max_depth(MAX_DEPTH).sort_by_file_name().into_iter();
     while let Some(entry) = entries.next() {
         let Some(entry) = entry.ok().filter(|entry| entry.file_type().is_dir() || entry.depth() == 0) else {
             continue;
@@ -203,6 +185,7 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
     runs
 }
 
+/// Reads a JSON file, unless it is a link or a special file.
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
     serde_json::from_str(&read_text(file)?).ok()
 }
@@ -225,7 +208,7 @@ pub fn recorded(path: &Path) -> Option<RunSummary> {
         Ok(config) => {
             let summary = RunSummary::of(describe(&config, &directory));
             match read_json(&directory.verdict()) {
-                Some(verdict) => with_verdict(summary, &config, &verdict),
+                Some(verdict) => with_result(summary, &RunResult::of_verdict(&config, &verdict)),
                 None => summary,
             }
         }

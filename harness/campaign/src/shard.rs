@@ -4,7 +4,8 @@ use std::str::FromStr;
 
 use labrys_harness::config::{ConfigError, invalid};
 
-const MAX_SHARDS: u64 = 100_000;
+/// Merging the results of a gate lists every missing shard, so this bounds its time and memory.
+pub(crate) const MAX_SHARDS: u64 = 100_000;
 
 /// Every `count`-th run of a series. With runs numbered from 0, shard `3/10` executes runs 2, 12, 22 and so on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 
 use labrys_nemesis::{DiskKind, Family, Fault, FaultKind, PowerLoss};
 
-use super::{ClockControl, ConfigError, TestConfig, TestbedKind, check};
+use super::{ClockControl, ConfigError, TestConfig, TestbedKind, check, invalid};
 
 /// The only storage fault kind that a real file system supports.
 const PLAIN_POWER_CUT: &str = "power-cut-plain";
@@ -41,12 +41,11 @@ impl TestConfig {
         // Explicit faults replace the planned faults.
         let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
         if let Some(kind) = planned.into_iter().find(|kind| !is_supported(kind)) {
-            return check(false, "disk", || {
-                format!(
-                    "`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`",
-                    self.disk
-                )
-            });
+            let problem = format!(
+                "`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`",
+                self.disk
+            );
+            return Err(invalid("disk", problem));
         }
         let unsupported = self.faults.0.iter().position(|timed| match &timed.fault {
             Fault::Disk { .. } | Fault::IoPoint { .. } => true,

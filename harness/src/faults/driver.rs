@@ -398,14 +398,12 @@ fn outcome_of(
     id: u64,
     response: &Result<Vec<FaultReport>, ClientError>,
 ) -> Result<Option<&FaultReport>, String> {
-    let find = |reports: &'_ [FaultReport]| reports.iter().position(|report| report.fault_id == id);
-    match response {
-        Ok(reports) => Ok(find(reports).map(|position| &reports[position])),
-        Err(ClientError::Refused(failure)) if !failure.left_behind.contains(&id) => {
-            Ok(find(&failure.faults).map(|position| &failure.faults[position]))
-        }
-        Err(error) => Err(error.to_string()),
-    }
+    let reports = match response {
+        Ok(reports) => reports,
+        Err(ClientError::Refused(failure)) if !failure.left_behind.contains(&id) => &failure.faults,
+        Err(error) => return Err(error.to_string()),
+    };
+    Ok(reports.iter().find(|report| report.fault_id == id))
 }
 
 fn nemesis_event(op: &Op, value: Value, error: Option<Value>) -> Draft {

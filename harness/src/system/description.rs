@@ -503,14 +503,13 @@ impl Description {
             ("other-client", self.other_client.as_ref()),
         ];
         let given = lines.into_iter().filter_map(|(field, line)| Some((field, line?)));
-        let lists = [("prepare", &self.prepare), ("form-cluster", &self.form_cluster)];
-        let of_lists =
-            lists.into_iter().flat_map(|(field, lines)| lines.iter().map(move |line| (field, line)));
+        let prepare = self.prepare.iter().map(|line| ("prepare", line));
+        let form_cluster = self.form_cluster.iter().map(|line| ("form-cluster", line));
         let client = match &self.client {
             ClientKind::Program(line) => Some(("client", line)),
             ClientKind::Protocol { .. } | ClientKind::None => None,
         };
-        for (field, line) in given.chain(of_lists).chain(client) {
+        for (field, line) in given.chain(prepare).chain(form_cluster).chain(client) {
             if line.is_empty() {
                 return Err(format!("`{field}`: a command has no program"));
             }

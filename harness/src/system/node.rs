@@ -113,6 +113,8 @@ pub(super) fn variables_of(
         let group: Vec<usize> =
             (0..members.len()).filter(|other| members[*other].group == member.group).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
+        let has_image = member.description.image.is_some();
+        let exec = if has_image { path(&launcher(Launcher::Exec, directory)) } else { "env".to_owned() };
         let texts = [
             ("node", host.name().to_owned()),
             ("number", (node + 1).to_string()),
@@ -129,14 +131,7 @@ pub(super) fn variables_of(
             ("data", path(&data_directory(directory, settings))),
             ("shared", path(&shared_directory(directory))),
             ("program", path(&program(system, member, directory, settings))),
-            (
-                "exec",
-                member
-                    .description
-                    .image
-                    .as_ref()
-                    .map_or("env".to_owned(), |_| path(&launcher(Launcher::Exec, directory))),
-            ),
+            ("exec", exec),
             ("system", path(&system_directory(system, directory, settings))),
             ("seed", settings.seed.fork(&system.short_name()).fork_index(node as u64).to_string()),
             ("workload", settings.workload.to_owned()),
@@ -178,14 +173,11 @@ pub(super) fn extra_arguments(
     options: &BTreeMap<String, String>,
     variables: &Variables,
 ) -> Vec<String> {
-    let with = |names: &[(&str, &str)]| {
-        let mut variables = variables.clone();
-        names.iter().for_each(|(name, value)| variables.set(name, *value));
-        variables
-    };
     let mut arguments = Vec::new();
     for (name, value) in options {
-        let variables = with(&[("name", name), ("value", value)]);
+        let mut variables = variables.clone();
+        variables.set("name", name.as_str());
+        variables.set("value", value.as_str());
         match (description.options.get(name), &description.other_options) {
             (Some(option), _) => arguments.extend(variables.fill_line(&option.arguments)),
             (None, Some(other)) => arguments.push(variables.fill(other)),

@@ -14,7 +14,7 @@ pub const TEXTBOOK: &str = "textbook";
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Bug {
-    /// The name of the system.
+    /// The system, as the user has named it.
     #[serde(skip)]
     pub system: String,
     /// The name of the bug, as given to `--bug`.
@@ -62,12 +62,19 @@ impl Bug {
 
     /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
     pub fn options(&self, is_control: bool) -> TestOptions {
-        let system = TestOptions { system: Some(self.system.clone()), ..TestOptions::default() };
-        let test = self.test.clone().unwrap_or_default().or(system);
-        if is_control { self.control.clone().or(test) } else { test }
+        let test = self.test.clone().unwrap_or_default();
+        let options = if is_control { self.control.clone().or(test) } else { test };
+        // The bug's file selects only the version, and not even that if the user has named one.
+        let system = match options.system.as_deref().and_then(|system| system.rsplit_once('@')) {
+            Some((_, version)) if super::split_version(&self.system).is_none() => {
+                format!("{}@{version}", self.system)
+            }
+            _ => self.system.clone(),
+        };
+        TestOptions { system: Some(system), ..options }
     }
 
-    fn parse(system: &str, path: &Path, text: &str) -> Result<Bug, ConfigError> {
+    fn parse(path: &Path, text: &str) -> Result<Bug, ConfigError> {
         let parsed: Bug = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -75,7 +82,7 @@ impl Bug {
             Regex::new(pattern)
                 .map_err(|error| invalid("signature", format!("{}: {error}", path.display())))?;
         }
-        Ok(Bug { system: system.to_owned(), name, ..parsed })
+        Ok(Bug { name, ..parsed })
     }
 }
 
@@ -89,6 +96,7 @@ pub fn known(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let unversioned = system.split('@').next().unwrap_or_default();
     let mut bugs =
         if super::names().contains(&unversioned) { embedded(unversioned) } else { on_disk(system) }?;
+    bugs.iter_mut().for_each(|bug| system.clone_into(&mut bug.system));
     bugs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(bugs)
 }
@@ -96,7 +104,7 @@ pub fn known(system: &str) -> Result<Vec<Bug>, ConfigError> {
 fn embedded(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let directory = super::DIRECTORIES.get_dir(Path::new(system).join("bugs"));
     let parse = |file: &include_dir::File<'_>| {
-        Bug::parse(system, &Path::new("systems").join(file.path()), file.contents_utf8().unwrap_or_default())
+        Bug::parse(&Path::new("systems").join(file.path()), file.contents_utf8().unwrap_or_default())
     };
     directory.into_iter().flat_map(|directory| directory.files()).map(parse).collect()
 }
@@ -112,7 +120,7 @@ fn on_disk(system: &str) -> Result<Vec<Bug>, ConfigError> {
         let path = entry.map_err(|source| unreadable(&directory, source))?.path();
         if path.extension().is_some_and(|extension| extension == "toml") {
             let text = fs::read_to_string(&path).map_err(|source| unreadable(&path, source))?;
-            bugs.push(Bug::parse(system, &path, &text)?);
+            bugs.push(Bug::parse(&path, &text)?);
         }
     }
     Ok(bugs)
@@ -168,6 +176,18 @@ mod tests {
         }
         assert!(count >= 6, "{count}");
         assert!(find("etcd", "none").unwrap_err().to_string().contains("lost-after-power-cut"));
+    }
+
+    #[test]
+    fn a_bug_selects_the_version_unless_the_user_does() {
+        let system = |name: &str, is_control| {
+            find(name, "lost-after-power-cut").unwrap().options(is_control).system.unwrap()
+        };
+        for name in ["etcd", concat!(env!("CARGO_MANIFEST_DIR"), "/../../systems/etcd")] {
+            assert_eq!(system(name, false), format!("{name}@3.5.1"));
+            assert_eq!(system(name, true), name);
+        }
+        assert_eq!(system("etcd@3.6", false), "etcd@3.6");
     }
 
     #[test]

@@ -23,6 +23,7 @@ use async_trait::async_trait;
 use labrys_harness::config::{ConfigError, invalid};
 use labrys_harness::system::{Endpoints, Protocol, StatusSource, Variables};
 use labrys_history::{UNREADABLE_REPLY, Value};
+use labrys_workloads::client::error;
 use labrys_workloads::register::{PRECONDITION_FAILED, RegisterOp};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use serde::de::DeserializeOwned;
@@ -196,8 +197,6 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
     fn last_node(&self) -> Option<&str> {
         self.last_address.as_deref()
     }
-
-    async fn close(self: Box<Self>) {}
 }
 
 impl<P: RegisterProtocol> RegisterClient<P> {
@@ -247,9 +246,4 @@ pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
 /// it.
 pub(crate) fn decode(text: &str) -> Value {
     text.parse().map_or_else(|_| Value::from(text), Value::Int)
-}
-
-/// Builds the history value `[:name "detail"]`.
-pub(crate) fn error(name: &str, detail: &str) -> Value {
-    Value::vector(vec![Value::keyword(name), Value::from(detail)])
 }

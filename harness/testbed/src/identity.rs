@@ -111,12 +111,10 @@ impl TestbedIdentity {
             let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
             numbers.and_then(|numbers| numbers.split_ascii_whitespace().last()) == Some("1")
         });
-        let is_alive = process::state_and_start(pid)
-            .is_some_and(|(state, start)| state != 'Z' && start == self.init_start_ticks);
-        is_pid_1 && is_alive
+        is_pid_1 && process::identify_live(pid).is_some_and(|init| init.start_ticks == self.init_start_ticks)
     }
 }
 
-fn boot_id() -> std::io::Result<String> {
+pub(crate) fn boot_id() -> std::io::Result<String> {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned())
 }

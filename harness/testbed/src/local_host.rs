@@ -75,12 +75,8 @@ impl LocalHost {
         namespace: &Path,
         directory: &Path,
     ) -> Result<LocalHost, HostError> {
-        let opened = File::open(namespace).map_err(|source| HostError::File {
-            host: name.to_owned(),
-            path: namespace.to_owned(),
-            source,
-        })?;
         let host = LocalHost::of_this_machine(name, address, directory)?;
+        let opened = File::open(namespace).map_err(|source| host.file_error(namespace, source))?;
         Ok(LocalHost { namespace: Some(Arc::new(opened)), ..host })
     }
 
@@ -135,11 +131,7 @@ impl LocalHost {
     pub fn in_network<T: Send>(&self, body: impl FnOnce() -> T + Send) -> Result<T, HostError> {
         let enter = || enter_network(self.namespace.as_deref()).map(|()| body());
         let joined = std::thread::scope(|scope| scope.spawn(enter).join());
-        let failed = |detail: String| HostError::Command {
-            host: self.name.clone(),
-            command: "(in the node's network)".to_owned(),
-            detail,
-        };
+        let failed = |detail| self.command_error("(in the node's network)".to_owned(), detail);
         match joined {
             Ok(entered) => entered.map_err(|errno| failed(errno.to_string())),
             Err(_) => Err(failed("panicked".to_owned())),
@@ -179,7 +171,11 @@ impl LocalHost {
         labrys_nemesis::with_syncs_reported(&crate::disks::command_file(&self.directory), || command.spawn())?
     }
 
-    fn file_error(&self, path: &Path, source: std::io::Error) -> HostError {
+    pub(crate) fn command_error(&self, command: String, detail: String) -> HostError {
+        HostError::Command { host: self.name.clone(), command, detail }
+    }
+
+    pub(crate) fn file_error(&self, path: &Path, source: std::io::Error) -> HostError {
         HostError::File { host: self.name.clone(), path: path.to_owned(), source }
     }
 
@@ -218,11 +214,8 @@ impl LocalHost {
         let log = opened.and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(|source| self.file_error(&spec.log_file, source))?;
 
-        let failed = |detail: String| HostError::Command {
-            host: self.name.clone(),
-            command: [&[spec.program.display().to_string()][..], &spec.args].concat().join(" "),
-            detail,
-        };
+        let words = [&[spec.program.display().to_string()][..], &spec.args].concat();
+        let failed = |detail| self.command_error(words.join(" "), detail);
         if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
             libfaketime.prepare(&spec.program).map_err(|error| failed(error.to_string()))?;
         }
@@ -394,11 +387,7 @@ impl Host for LocalHost {
     }
 
     fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
-        let failed = |detail: String| HostError::Command {
-            host: self.name.clone(),
-            command: [&[program][..], args].concat().join(" "),
-            detail,
-        };
+        let failed = |detail| self.command_error([&[program][..], args].concat().join(" "), detail);
         let mut command = Command::new(program);
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         self.enter_before_exec(&mut command, self.has_cpu_priority);

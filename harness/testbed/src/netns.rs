@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use labrys_host::{CLIENTS, Host, HostError};
+use labrys_host::{CLIENTS, Host};
 use labrys_simulator::control::{Request, request};
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +133,11 @@ pub fn hosts_from(config: &NetnsTestbedConfig) -> Result<Vec<Arc<dyn Host>>> {
         == config.identity;
     ensure!(is_ours, "{mismatch}: the boot ID, PID namespace or network namespaces do not match");
     let mut hosts = local_hosts(config)?;
-    hosts.push(clients_host(config)?);
+    // The clients run in the harness's own network.
+    let nodes = config.nodes.first().and_then(|node| node.directory.parent()).unwrap_or(Path::new("."));
+    let directory = nodes.with_file_name(CLIENTS);
+    let clients = TestbedNode { name: CLIENTS.to_owned(), address: HARNESS_ADDRESS.into(), directory };
+    hosts.push(local_host(config, &clients, Path::new("/proc/self/ns/net"))?);
     Ok(hosts.into_iter().map(|host| Arc::new(host.with_urgent_commands()) as Arc<dyn Host>).collect())
 }
 
@@ -143,25 +147,15 @@ fn identity_of(nodes: &[TestbedNode]) -> Result<TestbedIdentity> {
     TestbedIdentity::of_this_testbed(&inodes).context("/proc")
 }
 
-/// Returns the host for the harness's own network namespace. Its directory stays empty, because no daemon runs there.
-fn clients_host(config: &NetnsTestbedConfig) -> Result<LocalHost> {
-    let nodes = config.nodes.first().and_then(|node| node.directory.parent()).unwrap_or(Path::new("."));
-    let directory = nodes.with_file_name(CLIENTS);
-    if config.is_supervised {
-        return Ok(LocalHost::supervised(CLIENTS, HARNESS_ADDRESS.into(), &directory)?);
-    }
-    Ok(LocalHost::new(CLIENTS, HARNESS_ADDRESS.into(), Path::new("/proc/self/ns/net"), &directory)?)
+fn local_hosts(config: &NetnsTestbedConfig) -> Result<Vec<LocalHost>> {
+    config.nodes.iter().map(|node| local_host(config, node, &node.namespace())).collect()
 }
 
-fn local_hosts(config: &NetnsTestbedConfig) -> Result<Vec<LocalHost>> {
-    let host = |node: &TestbedNode| {
-        if config.is_supervised {
-            LocalHost::supervised(&node.name, node.address, &node.directory)
-        } else {
-            LocalHost::new(&node.name, node.address, &node.namespace(), &node.directory)
-        }
-    };
-    Ok(config.nodes.iter().map(host).collect::<Result<_, HostError>>()?)
+fn local_host(config: &NetnsTestbedConfig, node: &TestbedNode, namespace: &Path) -> Result<LocalHost> {
+    if config.is_supervised {
+        return Ok(LocalHost::supervised(&node.name, node.address, &node.directory)?);
+    }
+    Ok(LocalHost::new(&node.name, node.address, namespace, &node.directory)?)
 }
 
 /// Returns the names of `count` nodes without roles: `n1`, `n2` and so on.

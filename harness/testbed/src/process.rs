@@ -44,6 +44,12 @@ pub(crate) fn start_ticks(pid: i32) -> Option<u64> {
     state_and_start(pid).map(|(_, start_ticks)| start_ticks)
 }
 
+/// Returns the identity of the process `pid`, unless it has exited.
+pub(crate) fn identify_live(pid: i32) -> Option<ProcessIdentity> {
+    let (state, start_ticks) = state_and_start(pid)?;
+    (!matches!(state, 'Z' | 'X')).then_some(ProcessIdentity { pid, start_ticks })
+}
+
 /// Returns a process's state letter (`R`, `S`, `T`, `Z`, …) and start time from a single read, or `None` if there is no
 /// such process.
 pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {

@@ -35,11 +35,8 @@ impl RunningProcess {
     pub(crate) fn find(&self, host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
         let Ok(printed) = host.run("sh", &["-c", &self.pid]) else { return Ok(None) };
         let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
-        let pid: i32 = word.parse().map_err(|_| HostError::Command {
-            host: host.name().to_owned(),
-            command: self.pid.clone(),
-            detail: format!("it printed `{word}`, which is not a PID"),
-        })?;
+        let not_a_pid = || format!("it printed `{word}`, which is not a PID");
+        let pid: i32 = word.parse().map_err(|_| host.command_error(self.pid.clone(), not_a_pid()))?;
         let start_ticks = Some(pid).filter(|pid| *pid > 0).and_then(process::start_ticks);
         Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
     }
@@ -61,7 +58,7 @@ impl RunningProcess {
             }
             if Instant::now() >= deadline {
                 let detail = format!("`{}` found no process afterwards; see {}", self.pid, log.display());
-                return Err(HostError::Command { host: host.name().to_owned(), command, detail });
+                return Err(host.command_error(command, detail));
             }
             std::thread::sleep(POLL_INTERVAL);
         }

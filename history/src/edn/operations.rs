@@ -129,7 +129,7 @@ impl<'a> Operations<'a> {
         if let Some(position) = FIELDS.iter().position(|field| *field == name) {
             let bit = 1 << position;
             if *seen & bit != 0 {
-                return Err(error(start, "a duplicate field; expected each field once"));
+                return Err(Diagnostic::new(start, "a duplicate field; expected each field once"));
             }
             *seen |= bit;
         }
@@ -157,7 +157,7 @@ impl<'a> Operations<'a> {
         let start = self.parser.offset();
         let name = self.parser.keyword()?;
         EventKind::named(name)
-            .ok_or_else(|| error(start, format!("expected {EXPECTED}, found `:{}`", visible(name))))
+            .ok_or_else(|| Diagnostic::new(start, format!("expected {EXPECTED}, found `:{}`", visible(name))))
     }
 
     fn function(&mut self) -> Result<Option<Text>, Diagnostic> {
@@ -178,7 +178,7 @@ impl<'a> Operations<'a> {
         let (start, value) = self.parser.value_and_start()?;
         match process(&value, &self.names) {
             None if !value.is_nil() => {
-                Err(error(start, "expected a process: an integer from 0, a keyword or nil"))
+                Err(Diagnostic::new(start, "expected a process: an integer from 0, a keyword or nil"))
             }
             process => Ok(process),
         }
@@ -186,7 +186,7 @@ impl<'a> Operations<'a> {
 
     fn time(&mut self) -> Result<Option<Time>, Diagnostic> {
         let (start, value) = self.parser.value_and_start()?;
-        Time::of(&value).ok_or_else(|| error(start, format!("expected {}", times::EXPECTED)))
+        Time::of(&value).ok_or_else(|| Diagnostic::new(start, format!("expected {}", times::EXPECTED)))
     }
 
     /// Parses an integer. Returns `None` for nil and for negative numbers, which Jepsen uses to mean "unknown".
@@ -195,7 +195,9 @@ impl<'a> Operations<'a> {
         match &value {
             Value::Nil => Ok(None),
             Value::Int(number) if *number < 0 => Ok(None),
-            _ => unsigned(&value).map(Some).ok_or_else(|| error(start, format!("expected {expected}"))),
+            _ => unsigned(&value)
+                .map(Some)
+                .ok_or_else(|| Diagnostic::new(start, format!("expected {expected}"))),
         }
     }
 
@@ -212,12 +214,6 @@ impl<'a> Operations<'a> {
         self.parser.take();
         Ok(())
     }
-}
-
-/// Returns an error at `offset`, which the parser has already passed. Call it only on failure: formatting a message for every field would
-/// dominate the parsing time.
-fn error(offset: usize, message: impl Into<String>) -> Diagnostic {
-    Diagnostic { offset, message: message.into() }
 }
 
 /// The standard fields of an operation.

@@ -14,6 +14,7 @@ type Parsed<T> = Result<T, Diagnostic>;
 const STEP_CACHE_SIZE: usize = 1 << 11;
 
 /// A recursive-descent parser.
+#[derive(Default)]
 pub(crate) struct Parser<'a> {
     text: &'a str,
     offset: usize,
@@ -28,13 +29,7 @@ pub(crate) struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     pub(crate) fn new(text: &'a str, offset: usize) -> Parser<'a> {
-        Parser {
-            text,
-            offset,
-            reached_depth_limit: false,
-            elements: Vec::new(),
-            recent_steps: FxHashMap::default(),
-        }
+        Parser { text, offset, ..Parser::default() }
     }
 
     /// Returns the current byte offset.

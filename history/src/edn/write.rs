@@ -4,10 +4,10 @@ use std::fmt::{self, Write};
 
 use super::{atom, field, tag};
 use crate::decimal::shortest;
-use crate::{Event, EventKind, Process, Text, Value};
+use crate::{Event, Process, Text, Value};
 
 /// Writes `value` so that it round-trips.
-pub(crate) fn write_value<W: Write + ?Sized>(out: &mut W, value: &Value) -> fmt::Result {
+pub(crate) fn write_value(out: &mut impl Write, value: &Value) -> fmt::Result {
     match value {
         Value::Nil => out.write_str("nil"),
         Value::Bool(b) => write!(out, "{b}"),
@@ -34,9 +34,8 @@ pub(crate) fn write_value<W: Write + ?Sized>(out: &mut W, value: &Value) -> fmt:
 }
 
 /// Writes `event` as a Jepsen operation map.
-pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt::Result {
-    let kind: EventKind = event.kind;
-    write!(out, "{{:index {}, :type :{kind}, :process ", event.index)?;
+pub(crate) fn write_event(out: &mut impl Write, event: &Event) -> fmt::Result {
+    write!(out, "{{:index {}, :type :{}, :process ", event.index, event.kind)?;
     match &event.process {
         Process::Client(number) => write!(out, "{number}")?,
         Process::Named(name) => write_name(out, name)?,
@@ -85,7 +84,7 @@ fn can_write_inline(name: &str) -> bool {
     atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && !super::operations::is_field(name)
 }
 
-fn write_extra<W: Write + ?Sized>(out: &mut W, extra: &[(Text, Value)]) -> fmt::Result {
+fn write_extra(out: &mut impl Write, extra: &[(Text, Value)]) -> fmt::Result {
     let is_unique =
         |position: usize, name: &str| extra[..position].iter().all(|(before, _)| **before != *name);
     // Clojure rejects maps with duplicate keys, so fields are written inline only if their names are unique.
@@ -107,7 +106,7 @@ fn write_extra<W: Write + ?Sized>(out: &mut W, extra: &[(Text, Value)]) -> fmt::
     out.write_str("]")
 }
 
-fn write_pair<W: Write + ?Sized>(out: &mut W, key: &Value, value: &Value) -> fmt::Result {
+fn write_pair(out: &mut impl Write, key: &Value, value: &Value) -> fmt::Result {
     out.write_str("[")?;
     write_value(out, key)?;
     out.write_str(" ")?;
@@ -116,16 +115,16 @@ fn write_pair<W: Write + ?Sized>(out: &mut W, key: &Value, value: &Value) -> fmt
 }
 
 /// Writes a function or process name, as a keyword if possible.
-fn write_name<W: Write + ?Sized>(out: &mut W, name: &str) -> fmt::Result {
+fn write_name(out: &mut impl Write, name: &str) -> fmt::Result {
     if atom::is_keyword(name) { write!(out, ":{name}") } else { write_string(out, name) }
 }
 
-fn write_tagged_name<W: Write + ?Sized>(out: &mut W, tag: &str, name: &str) -> fmt::Result {
+fn write_tagged_name(out: &mut impl Write, tag: &str, name: &str) -> fmt::Result {
     write!(out, "#{tag} ")?;
     write_string(out, name)
 }
 
-fn write_tagged<W: Write + ?Sized>(out: &mut W, tag: &Text, value: &Value) -> fmt::Result {
+fn write_tagged(out: &mut impl Write, tag: &Text, value: &Value) -> fmt::Result {
     if atom::is_tag(tag) {
         write!(out, "#{tag} ")?;
         return write_value(out, value);
@@ -134,7 +133,7 @@ fn write_tagged<W: Write + ?Sized>(out: &mut W, tag: &Text, value: &Value) -> fm
     write_pair(out, &Value::String(tag.clone()), value)
 }
 
-fn write_char<W: Write + ?Sized>(out: &mut W, c: char) -> fmt::Result {
+fn write_char(out: &mut impl Write, c: char) -> fmt::Result {
     match c {
         '\n' => out.write_str("\\newline"),
         '\r' => out.write_str("\\return"),
@@ -149,12 +148,7 @@ fn write_char<W: Write + ?Sized>(out: &mut W, c: char) -> fmt::Result {
     }
 }
 
-fn write_sequence<W: Write + ?Sized>(
-    out: &mut W,
-    open: &str,
-    elements: &[Value],
-    close: &str,
-) -> fmt::Result {
+fn write_sequence(out: &mut impl Write, open: &str, elements: &[Value], close: &str) -> fmt::Result {
     out.write_str(open)?;
     for (position, element) in elements.iter().enumerate() {
         if position > 0 {
@@ -165,7 +159,7 @@ fn write_sequence<W: Write + ?Sized>(
     out.write_str(close)
 }
 
-fn write_map<W: Write + ?Sized>(out: &mut W, entries: &[(Value, Value)]) -> fmt::Result {
+fn write_map(out: &mut impl Write, entries: &[(Value, Value)]) -> fmt::Result {
     out.write_str("{")?;
     for (position, (key, value)) in entries.iter().enumerate() {
         if position > 0 {
@@ -178,7 +172,7 @@ fn write_map<W: Write + ?Sized>(out: &mut W, entries: &[(Value, Value)]) -> fmt:
     out.write_str("}")
 }
 
-fn write_string<W: Write + ?Sized>(out: &mut W, text: &str) -> fmt::Result {
+fn write_string(out: &mut impl Write, text: &str) -> fmt::Result {
     out.write_str("\"")?;
     let mut written = 0;
     for (position, byte) in text.bytes().enumerate() {

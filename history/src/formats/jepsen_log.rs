@@ -6,7 +6,7 @@
 //! All columns are EDN, except that errors and the nemesis's values may be plain text. If the value of a client's `:fail` or `:info` is a
 //! keyword, such as `:timed-out`, that keyword is read as the operation's error. There are no times and no indices.
 
-use memchr::{memchr, memmem};
+use memchr::memmem;
 
 use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
@@ -26,10 +26,19 @@ pub(super) static SPEC: FormatSpec = FormatSpec {
 };
 
 fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
-    let mut log = Log::new(reader.utf8()?, reader.range.start);
-    while let Some(operation) = log.next_operation() {
-        let (offset, event) = operation?;
-        reader.push_event(event, offset)?;
+    let text = reader.utf8()?;
+    let names = Names::default();
+    let mut start = reader.range.start;
+    for line in text[start..].split('\n') {
+        let end = start + line.len();
+        if let Some(column) = operation_start(line) {
+            reader.push_event(operation(&text[..end], start + column, &names)?, start)?;
+        } else if resembles_operation(line) {
+            let message =
+                "expected an operation at the start of the line, or after `jepsen.util` or `jepsen.print`";
+            return Err(Diagnostic::new(start, message));
+        }
+        start = end + 1;
     }
     Ok(())
 }
@@ -60,77 +69,42 @@ fn resembles_operation(line: &str) -> bool {
         .any(|words| !words[0].ends_with(":type") && is_type(words[1]) && words[2].starts_with(':'))
 }
 
-/// A sequential reader of a log's operations.
-struct Log<'a> {
-    text: &'a str,
-    offset: usize,
-    names: Names,
-}
-
-impl<'a> Log<'a> {
-    fn new(text: &'a str, offset: usize) -> Log<'a> {
-        Log { text, offset, names: Names::default() }
-    }
-
-    /// Returns the next operation and the offset of its line.
-    fn next_operation(&mut self) -> Option<Result<(usize, ForeignEvent), Diagnostic>> {
-        while self.offset < self.text.len() {
-            let start = self.offset;
-            let rest = &self.text.as_bytes()[start..];
-            let end = start + memchr(b'\n', rest).unwrap_or(rest.len());
-            self.offset = end + 1;
-            match operation_start(&self.text[start..end]) {
-                Some(column) => {
-                    return Some(self.operation(start + column, end).map(|event| (start, event)));
-                }
-                None if resembles_operation(&self.text[start..end]) => {
-                    let message = "expected an operation at the start of the line, or after `jepsen.util` or `jepsen.print`";
-                    return Some(Err(Diagnostic::new(start, message)));
-                }
-                None => {}
-            }
+/// Parses the operation from `start` to the end of `line`. The slice includes the text before the line, so that the parser's offsets are
+/// offsets in the file.
+fn operation(line: &str, start: usize, names: &Names) -> Result<ForeignEvent, Diagnostic> {
+    let mut parser = Parser::new(line, start);
+    let expected = "a process: an integer from 0, or a keyword";
+    let (offset, name) = part(&mut parser, expected)?;
+    let process = process(&name, names).ok_or_else(|| wrong(offset, expected, &name))?;
+    let kind = match part(&mut parser, "a type")? {
+        (_, Value::Keyword(name)) if EventKind::named(&name).is_some() => EventKind::named(&name),
+        (offset, found) => return Err(wrong(offset, ":invoke, :ok, :fail or :info", &found)),
+    };
+    let f = match part(&mut parser, "a function")? {
+        (_, Value::Keyword(name)) => Some(names.intern(&name)),
+        (_, Value::Nil) => None,
+        (offset, found) => return Err(wrong(offset, "a function: a keyword", &found)),
+    };
+    let before_value = parser.offset();
+    let (value, error) = match part(&mut parser, "a value") {
+        // If more text follows the value in its tab-separated column, the column is plain text, which extends to the next tab.
+        Ok((start, _))
+            if line[..start].ends_with('\t')
+                && !line[parser.offset()..].split('\t').next().unwrap_or_default().trim().is_empty() =>
+        {
+            let end = line[start..].find('\t').map_or(line.len(), |length| start + length);
+            (Value::string(line[start..end].trim_end()), rest_of_line(line, end))
         }
-        None
-    }
-
-    /// Parses the operation from `start` to the end of its line, `end`.
-    fn operation(&mut self, start: usize, end: usize) -> Result<ForeignEvent, Diagnostic> {
-        // Keep the text before the line in the slice, so that the parser's offsets are offsets in the file.
-        let line = &self.text[..end];
-        let mut parser = Parser::new(line, start);
-        let expected = "a process: an integer from 0, or a keyword";
-        let (offset, name) = part(&mut parser, expected)?;
-        let process = process(&name, &self.names).ok_or_else(|| wrong(offset, expected, &name))?;
-        let kind = match part(&mut parser, "a type")? {
-            (_, Value::Keyword(name)) if EventKind::named(&name).is_some() => EventKind::named(&name),
-            (offset, found) => return Err(wrong(offset, ":invoke, :ok, :fail or :info", &found)),
-        };
-        let f = match part(&mut parser, "a function")? {
-            (_, Value::Keyword(name)) => Some(self.names.intern(&name)),
-            (_, Value::Nil) => None,
-            (offset, found) => return Err(wrong(offset, "a function: a keyword", &found)),
-        };
-        let before_value = parser.offset();
-        let (value, error) = match part(&mut parser, "a value") {
-            // If more text follows the value in its tab-separated column, the column is plain text, which extends to the next tab.
-            Ok((start, _))
-                if line[..start].ends_with('\t')
-                    && !line[parser.offset()..].split('\t').next().unwrap_or_default().trim().is_empty() =>
-            {
-                let end = line[start..].find('\t').map_or(line.len(), |length| start + length);
-                (Value::string(line[start..end].trim_end()), rest_of_line(line, end))
-            }
-            Ok((_, value)) => (value, rest_of_line(line, parser.offset())),
-            Err(_) if !process.is_client() => (rest_of_line(line, before_value).unwrap_or_default(), None),
-            Err(error) => return Err(error),
-        };
-        let value_is_error = process.is_client()
-            && matches!(kind, Some(EventKind::Fail | EventKind::Info))
-            && error.is_none()
-            && matches!(value, Value::Keyword(_));
-        let (value, error) = if value_is_error { (Value::Nil, Some(value)) } else { (value, error) };
-        Ok(ForeignEvent { process: Some(process), kind, f, value, error, ..ForeignEvent::default() })
-    }
+        Ok((_, value)) => (value, rest_of_line(line, parser.offset())),
+        Err(_) if !process.is_client() => (rest_of_line(line, before_value).unwrap_or_default(), None),
+        Err(error) => return Err(error),
+    };
+    let value_is_error = process.is_client()
+        && matches!(kind, Some(EventKind::Fail | EventKind::Info))
+        && error.is_none()
+        && matches!(value, Value::Keyword(_));
+    let (value, error) = if value_is_error { (Value::Nil, Some(value)) } else { (value, error) };
+    Ok(ForeignEvent { process: Some(process), kind, f, value, error, ..ForeignEvent::default() })
 }
 
 /// Parses the rest of the line as one EDN value, or else as a string.

@@ -7,8 +7,7 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::value::ValueSeed;
 use super::{LOST, Name};
-use crate::event::MISSING;
-use crate::event::process;
+use crate::event::{MISSING, process};
 use crate::names::Names;
 use crate::{Details, Event, Process, Text, Value};
 
@@ -16,7 +15,7 @@ use crate::{Details, Event, Process, Text, Value};
 const EXTRA: &str = "$extra";
 
 /// The standard fields.
-const FIELDS: [&str; 8] = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
+pub(crate) const FIELDS: [&str; 8] = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
 
 impl Serialize for Process {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

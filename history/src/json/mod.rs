@@ -1,4 +1,4 @@
-//! Labrys's own format: JSON Lines, with one [`Event`] per line.
+//! Labrys's own format: JSON Lines, with one [`Event`](crate::Event) per line.
 //!
 //! `docs/formats.md` has the notation. If an extra field has a reserved name or starts with `$`, all extra fields are
 //! written as `"$extra":[[name,value],…]`.
@@ -19,12 +19,12 @@ use std::borrow::Cow;
 use serde::Deserialize;
 use serde::de::DeserializeSeed;
 
-pub(crate) use event::EventSeed;
+pub(crate) use event::{EventSeed, FIELDS};
 pub(crate) use numbers::added_bytes;
 pub use numbers::with_exact_numbers;
 pub(crate) use record::{FieldsSeed, parse_value};
 
-use crate::{Event, MAX_DEPTH};
+use crate::MAX_DEPTH;
 
 /// The field with which a recorder says what it could not record.
 pub(crate) const LOST: &str = "$lost";
@@ -43,17 +43,6 @@ pub(crate) fn read_all<'t, S: DeserializeSeed<'t>>(
     deserializer.disable_recursion_limit();
     let value = seed.deserialize(&mut deserializer)?;
     deserializer.end().map(|()| value)
-}
-
-/// Appends `event` and a newline to `buffer`. On an error, the buffer is unchanged.
-pub(crate) fn write_line(buffer: &mut Vec<u8>, event: &Event) -> Result<(), serde_json::Error> {
-    let before = buffer.len();
-    let written = serde_json::to_writer(&mut *buffer, event);
-    match written {
-        Ok(()) => buffer.push(b'\n'),
-        Err(_) => buffer.truncate(before),
-    }
-    written
 }
 
 /// Returns the message for a value that is nested too deeply.

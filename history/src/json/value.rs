@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde::ser::{Serialize, Serializer};
 use smallvec::SmallVec;
 
 use super::{Name, too_deep};
@@ -16,22 +16,23 @@ impl Serialize for Value {
             Value::Nil => serializer.serialize_unit(),
             Value::Bool(b) => serializer.serialize_bool(*b),
             Value::Int(number) => serializer.serialize_i64(*number),
-            Value::BigInt(digits) => single(serializer, "$integer", digits),
-            Value::Decimal(text) => single(serializer, "$decimal", text),
+            Value::BigInt(digits) => serializer.collect_map([("$integer", digits)]),
+            Value::Decimal(text) => serializer.collect_map([("$decimal", text)]),
             Value::Float(number) if number.is_finite() => serializer.serialize_f64(*number),
-            Value::Float(number) if number.is_nan() => single(serializer, "$float", "NaN"),
-            Value::Float(number) if *number > 0.0 => single(serializer, "$float", "Infinity"),
-            Value::Float(_) => single(serializer, "$float", "-Infinity"),
+            Value::Float(number) if number.is_nan() => serializer.collect_map([("$float", "NaN")]),
+            Value::Float(number) if *number > 0.0 => serializer.collect_map([("$float", "Infinity")]),
+            Value::Float(_) => serializer.collect_map([("$float", "-Infinity")]),
             Value::String(text) => serializer.serialize_str(text),
-            Value::Keyword(name) => single(serializer, "$keyword", name),
-            Value::Symbol(name) => single(serializer, "$symbol", name),
-            Value::Char(c) => single(serializer, "$char", c),
-            Value::List(elements) => single(serializer, "$list", &elements[..]),
+            Value::Keyword(name) => serializer.collect_map([("$keyword", name)]),
+            Value::Symbol(name) => serializer.collect_map([("$symbol", name)]),
+            Value::Char(c) => serializer.collect_map([("$char", c)]),
+            Value::List(elements) => serializer.collect_map([("$list", &elements[..])]),
             Value::Vector(elements) => serializer.collect_seq(elements),
-            Value::Map(entries) if is_object(entries) => serialize_object(serializer, entries),
-            Value::Map(entries) => single(serializer, "$map", &entries[..]),
-            Value::Set(elements) => single(serializer, "$set", &elements[..]),
-            Value::Tagged(tagged) => single(serializer, "$tagged", &**tagged),
+            Value::Map(entries) if is_object(entries) => serializer
+                .collect_map(entries.iter().map(|(key, value)| (key.as_text().unwrap_or_default(), value))),
+            Value::Map(entries) => serializer.collect_map([("$map", &entries[..])]),
+            Value::Set(elements) => serializer.collect_map([("$set", &elements[..])]),
+            Value::Tagged(tagged) => serializer.collect_map([("$tagged", &**tagged)]),
         }
     }
 }
@@ -39,25 +40,6 @@ impl Serialize for Value {
 /// Returns whether the map round-trips as a plain JSON object.
 fn is_object(entries: &[(Value, Value)]) -> bool {
     entries.iter().all(|(key, _)| matches!(key, Value::String(name) if !name.starts_with('$')))
-}
-
-/// Serializes a value that JSON lacks as an object with one field, whose name is the type.
-fn single<S: Serializer, T: Serialize + ?Sized>(
-    serializer: S,
-    form: &str,
-    value: &T,
-) -> Result<S::Ok, S::Error> {
-    let mut map = serializer.serialize_map(Some(1))?;
-    map.serialize_entry(form, value)?;
-    map.end()
-}
-
-fn serialize_object<S: Serializer>(serializer: S, entries: &[(Value, Value)]) -> Result<S::Ok, S::Error> {
-    let mut map = serializer.serialize_map(Some(entries.len()))?;
-    for (key, value) in entries {
-        map.serialize_entry(key.as_text().unwrap_or_default(), value)?;
-    }
-    map.end()
 }
 
 impl<'de> de::Deserialize<'de> for Value {

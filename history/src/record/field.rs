@@ -3,7 +3,7 @@
 use crate::options::is_same_name;
 
 /// The meaning of a field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     Process,
     Type,
@@ -82,24 +82,6 @@ impl Role {
 
     pub(super) fn is_time(self) -> bool {
         matches!(self, Role::Time | Role::Start | Role::End | Role::Duration)
-    }
-}
-
-/// A set of roles.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Roles(u32);
-
-impl Roles {
-    pub(super) fn contains(self, role: Role) -> bool {
-        self.0 & (1 << role as u32) != 0
-    }
-
-    pub(super) fn insert(&mut self, role: Role) {
-        self.0 |= 1 << role as u32;
-    }
-
-    pub(super) fn extend(&mut self, other: Roles) {
-        self.0 |= other.0;
     }
 }
 

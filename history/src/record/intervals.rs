@@ -7,7 +7,7 @@ use crate::event::MISSING;
 use crate::foreign::ForeignEvent;
 use crate::order::{RawEvents, separate_clients};
 use crate::times::{Scale, Time, check_comparable};
-use crate::{Details, Event, EventKind, Process, Source, Text, Value};
+use crate::{Details, Event, EventKind, Format, Process, Source, Text, Value};
 
 /// An operation with its start and end.
 pub(crate) struct Interval {
@@ -21,20 +21,10 @@ pub(crate) struct Interval {
     pub(crate) end: Option<Time>,
 }
 
-/// What to do if a client starts an operation before its previous one has ended.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Overlap {
-    /// Refuse the file: its times or its clients are wrong.
-    Refuse,
-    /// Give the operation a new client. Porcupine uses `ClientId` only for display, and many programs leave it 0.
-    Split,
-}
-
 /// Returns the events of `operations`, sorted by the start of their operation. Each completion directly follows its invocation, so the
 /// caller must still sort the events by time. `files` has the offset of each file. O(n log n).
 pub(crate) fn to_events(
     operations: Vec<(usize, Interval)>,
-    overlap: Overlap,
     files: &[usize],
     source: &mut Source,
 ) -> Result<RawEvents, Diagnostic> {
@@ -74,7 +64,8 @@ pub(crate) fn to_events(
             return Err(Diagnostic::new(offset, "expected an operation that ends at or after its start"));
         }
         let is_anonymous = completion.process.is_none();
-        let may_overlap = overlap == Overlap::Split || is_anonymous;
+        // Porcupine uses `ClientId` only for display, and many programs leave it 0.
+        let may_overlap = source.format == Some(Format::Porcupine) || is_anonymous;
         let mut completion = completion.event().map_err(|message| Diagnostic { offset, message })?;
         // A definite failure has ended, even if the file does not say when.
         let end_ns = end_ns.or((completion.kind == EventKind::Fail).then_some(start_ns));

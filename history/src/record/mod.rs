@@ -17,7 +17,7 @@ pub(crate) use extras::Extras;
 pub(crate) use field::Role;
 use field::{Field, NAMES};
 pub use field::{field_names, is_field_name};
-pub(crate) use intervals::{Interval, Overlap, to_events};
+pub(crate) use intervals::{Interval, to_events};
 use survey::Sighting;
 pub(crate) use survey::{Survey, describe_field};
 
@@ -254,11 +254,9 @@ impl Record {
     /// Describes the standard fields for the survey.
     fn sighting(&self, options: &ReadOptions) -> Sighting {
         let f = self.get(Role::F).map(|name| mapped(&code(name), options).to_owned());
-        let mut sighting = Sighting { is_bare: self.is_bare(options), f, ..Sighting::default() };
-        for (_, field, _) in self.standard.iter().flatten().filter(|(.., value)| !value.is_nil()) {
-            sighting.roles.insert(field.role);
-        }
-        sighting
+        let present = self.standard.iter().flatten().filter(|(.., value)| !value.is_nil());
+        let roles = present.map(|(_, field, _)| field.role).collect();
+        Sighting { fields: Vec::new(), roles, is_bare: self.is_bare(options), f }
     }
 
     /// Sets a standard field. A second field with the same role must agree with the first, or be null.

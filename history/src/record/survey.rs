@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::field::{Field, NAMES, Role, Roles, split_unit};
+use super::field::{Field, NAMES, Role, split_unit};
 use crate::diagnostic::visible;
 use crate::functions::standard;
 use crate::proposal::{Need, Proposal};
@@ -16,12 +16,11 @@ const LISTED: usize = 12;
 const EXAMPLES: usize = 2;
 
 /// A record that has non-standard fields.
-#[derive(Default)]
 pub(crate) struct Sighting {
     /// The fields, by their dotted path.
     pub(super) fields: Vec<(Text, Value)>,
     /// The roles of its standard fields.
-    pub(super) roles: Roles,
+    pub(super) roles: BTreeSet<Role>,
     /// Whether it has nothing that an operation has, like a header with the test's parameters.
     pub(super) is_bare: bool,
     pub(super) f: Option<String>,
@@ -41,7 +40,7 @@ pub(crate) struct Survey {
 #[derive(Default)]
 struct Column {
     /// The roles that other fields have in some of those records.
-    taken: Roles,
+    taken: BTreeSet<Role>,
     /// Its first distinct values.
     examples: Vec<Value>,
 }
@@ -52,7 +51,7 @@ impl Survey {
         self.functions.extend(sighting.f);
         for (path, value) in sighting.fields {
             let column = self.columns.entry(path).or_default();
-            column.taken.extend(sighting.roles);
+            column.taken.extend(&sighting.roles);
             if column.examples.len() < EXAMPLES && !column.examples.contains(&value) {
                 column.examples.push(value);
             }
@@ -89,7 +88,7 @@ impl Survey {
 
     /// Returns whether `column` could have `role`.
     fn allows(&self, column: &Column, role: Role) -> bool {
-        let is_free = |role: Role| !column.taken.contains(role);
+        let is_free = |role: Role| !column.taken.contains(&role);
         let all = |fits: fn(&Value) -> bool| column.examples.iter().all(fits);
         let occurs_in = |functions: &[&str]| functions.iter().any(|f| self.functions.contains(*f));
         let are_times = all(|value| Time::of(value).is_some());
@@ -119,7 +118,7 @@ impl Column {
         let examples: Vec<String> = self.examples.iter().map(visible).collect();
         let mut text = format!("`{}` is e.g. {}", visible(path), examples.join(" or "));
         if let Some(field) = Field::named(options.fields.get(path).map_or(path, String::as_str))
-            && self.taken.contains(field.role)
+            && self.taken.contains(&field.role)
         {
             text += &format!(". Another field gives a different {}", field.role.name());
         } else if let Some(Value::Map(entries)) = self.examples.first()

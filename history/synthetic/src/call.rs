@@ -121,8 +121,9 @@ pub(crate) enum PlannedOutcome {
 
 impl PlannedOutcome {
     /// Returns a random outcome, which is a crash with probability `crashed_per_mille` / 1000.
-    pub fn random(crashed_per_mille: u32, rng: &mut Rng) -> PlannedOutcome {
-        if rng.random_range(0..1_000) >= crashed_per_mille {
+    /// A read always completes, and draws nothing from `rng`.
+    pub fn random(is_read: bool, crashed_per_mille: u32, rng: &mut Rng) -> PlannedOutcome {
+        if is_read || rng.random_range(0..1_000) >= crashed_per_mille {
             return PlannedOutcome::Completes;
         }
         match rng.random_range(0..4) {
@@ -151,7 +152,9 @@ pub(crate) enum Response {
 /// The simulated object. It sees each operation's invocation, effect and completion, in time order.
 pub(crate) trait SimulatedObject {
     /// Returns the calls, with their keys, that run sequentially before all others.
-    fn setup_calls(&self) -> Vec<(Function, usize)>;
+    fn setup_calls(&self) -> Vec<(Function, usize)> {
+        Vec::new()
+    }
 
     /// Chooses the key, function and outcome of operation `number`.
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call;
@@ -181,7 +184,8 @@ impl EventWriter {
     }
 
     pub fn invoke(&mut self, now_ns: u64, process: u64, call: &Call) {
-        self.push(now_ns, process, call, EventKind::Invoke, call.function.argument(), None);
+        let event = self.event(now_ns, process, call, EventKind::Invoke, call.function.argument());
+        self.events.push(event);
     }
 
     /// Records a completion. `None` means a timeout.
@@ -197,28 +201,21 @@ impl EventWriter {
             Some(Response::Empty) => (EventKind::Fail, argument_value, Some("empty")),
             None => (EventKind::Info, argument_value, Some("timeout")),
         };
-        self.push(now_ns, process, call, kind, value, error);
-    }
-
-    fn push(
-        &mut self,
-        time_ns: u64,
-        process: u64,
-        call: &Call,
-        kind: EventKind,
-        value: Value,
-        error: Option<&'static str>,
-    ) {
-        let name = call.function.name();
-        let name = self.names.entry(name).or_insert_with(|| Text::from(name)).clone();
-        let index = self.events.len() as u64;
-        let mut event = Event::new(index, time_ns, Process::Client(process), kind, name, value);
-        event.key = self.has_keys.then_some(Value::Int(call.key as i64));
+        let mut event = self.event(now_ns, process, call, kind, value);
         if let Some(error) = error {
             let details = || Details::new(Some(Value::keyword(error)), Vec::new());
             event.details = self.errors.entry(error).or_insert_with(details).clone();
         }
         self.events.push(event);
+    }
+
+    fn event(&mut self, time_ns: u64, process: u64, call: &Call, kind: EventKind, value: Value) -> Event {
+        let name = call.function.name();
+        let name = self.names.entry(name).or_insert_with(|| Text::from(name)).clone();
+        let index = self.events.len() as u64;
+        let mut event = Event::new(index, time_ns, Process::Client(process), kind, name, value);
+        event.key = self.has_keys.then_some(Value::Int(call.key as i64));
+        event
     }
 
     pub fn into_events(self) -> Vec<Event> {

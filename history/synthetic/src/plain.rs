@@ -45,15 +45,12 @@ enum State {
 
 impl State {
     fn seen(&self) -> Value {
-        let numbers = |numbers: &mut dyn Iterator<Item = &i64>| {
-            numbers.copied().map(Value::Int).collect::<Vec<Value>>()
-        };
         match self {
             State::Text(text) => Value::string(text.as_str()),
-            State::Elements(elements) => Value::vector(numbers(&mut elements.iter())),
+            State::Elements(elements) => Value::Vector(elements.iter().copied().map(Value::Int).collect()),
             State::Total(total) => Value::Int(*total),
-            State::Members(members) => Value::set(numbers(&mut members.iter())),
-            State::Queue(queue) => Value::vector(numbers(&mut queue.iter())),
+            State::Members(members) => Value::Set(members.iter().copied().map(Value::Int).collect()),
+            State::Queue(queue) => Value::Vector(queue.iter().copied().map(Value::Int).collect()),
         }
     }
 }
@@ -235,11 +232,7 @@ impl SimulatedObject for Plain {
         let key = rng.random_range(0..self.states.len());
         let read_share = if self.object == Object::Texts { 1.0 / 3.0 } else { 0.5 };
         let is_read = rng.random_bool(read_share);
-        let outcome = if is_read {
-            PlannedOutcome::Completes
-        } else {
-            PlannedOutcome::random(self.crashed_per_mille, rng)
-        };
+        let outcome = PlannedOutcome::random(is_read, self.crashed_per_mille, rng);
         let avoid_target = outcome != PlannedOutcome::Completes
             || key == KEY
                 && matches!(
@@ -253,12 +246,9 @@ impl SimulatedObject for Plain {
             (&self.stage, self.object, self.pending_on_target)
         {
             self.stage = ViolationStage::Reserved { added_by: Some(number) };
-            call = Call {
-                function: Function::Add(TARGET_VALUE),
-                key: KEY,
-                outcome: PlannedOutcome::Completes,
-                number,
-            };
+            call.function = Function::Add(TARGET_VALUE);
+            call.key = KEY;
+            call.outcome = PlannedOutcome::Completes;
         } else if is_read {
             call.function = self.random_read(key, rng);
             if let (ViolationStage::Ready(seen), KEY) = (&self.stage, key) {

@@ -105,23 +105,20 @@ impl Queue {
 }
 
 impl SimulatedObject for Queue {
-    fn setup_calls(&self) -> Vec<(Function, usize)> {
-        Vec::new()
-    }
-
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
         self.now += 1;
         self.hold(number);
-        let (function, outcome) = if rng.random_bool(0.5) {
+        let function = if rng.random_bool(0.5) {
             self.last_unique_value += 1;
             self.open.push((self.last_unique_value, self.now));
-            (Function::Enqueue(self.last_unique_value), PlannedOutcome::random(self.crashed_per_mille, rng))
+            Function::Enqueue(self.last_unique_value)
         } else {
             if let ViolationStage::Releasing { value } = self.stage {
                 self.stage = ViolationStage::Released { value, to: number };
             }
-            (Function::Dequeue, PlannedOutcome::Completes)
+            Function::Dequeue
         };
+        let outcome = PlannedOutcome::random(function == Function::Dequeue, self.crashed_per_mille, rng);
         Call { function, key: 0, outcome, number }
     }
 

@@ -140,11 +140,7 @@ impl SimulatedObject for Register {
         self.invoked = number;
         let key = rng.random_range(0..self.current_values.len());
         let is_read = rng.random_range(0..if self.has_cas { 3 } else { 2 }) == 0;
-        let outcome = if is_read {
-            PlannedOutcome::Completes
-        } else {
-            PlannedOutcome::random(self.crashed_per_mille, rng)
-        };
+        let outcome = PlannedOutcome::random(is_read, self.crashed_per_mille, rng);
         let function = if is_read {
             Function::Read
         } else {

@@ -99,10 +99,6 @@ impl Transactions {
 }
 
 impl SimulatedObject for Transactions {
-    fn setup_calls(&self) -> Vec<(Function, usize)> {
-        Vec::new()
-    }
-
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
         if self.is_next_in_violation(number) {
             self.open = Some(number);
@@ -117,11 +113,7 @@ impl SimulatedObject for Transactions {
         }
         let steps: [Step; STEPS] = array::from_fn(|_| self.random_step(rng));
         let only_reads = steps.iter().all(|step| step.written.is_none());
-        let outcome = if only_reads {
-            PlannedOutcome::Completes
-        } else {
-            PlannedOutcome::random(self.crashed_per_mille, rng)
-        };
+        let outcome = PlannedOutcome::random(only_reads, self.crashed_per_mille, rng);
         Call { function: Function::Transaction(steps), key: 0, outcome, number }
     }
 

@@ -81,34 +81,26 @@ fn wait(disk: &mut dyn Backend, is_supervised: bool) -> io::Result<bool> {
     Ok(false)
 }
 
-fn mount(
-    command_file: &Path,
-    DiskCommand { directory, kind, is_supervised, .. }: &DiskCommand,
-) -> io::Result<Box<dyn Backend>> {
-    match kind {
+fn mount(command_file: &Path, command: &DiskCommand) -> io::Result<Box<dyn Backend>> {
+    match command.kind {
         DiskKind::Fuse | DiskKind::Journaled => {
-            let disk = Fuse::mount(
-                command_file,
-                directory,
-                *kind == DiskKind::Journaled,
-                Time::start(*is_supervised)?,
-            );
-            let failed = |error: io::Error| {
-                format!(
+            let is_journaled = command.kind == DiskKind::Journaled;
+            let time = Time::start(command.is_supervised)?;
+            let disk = Fuse::mount(command_file, &command.directory, is_journaled, time).map_err(|error| {
+                io::Error::other(format!(
                     "cannot mount a FUSE file system: {error}. Disk faults need the right to read and write /dev/fuse"
-                )
-            };
-            Ok(Box::new(disk.map_err(|error| io::Error::other(failed(error)))?))
+                ))
+            })?;
+            Ok(Box::new(disk))
         }
         DiskKind::Ext4 => {
-            let failed = |error: io::Error| {
-                format!(
+            let disk = Ext4::mount(command_file, &command.directory).map_err(|error| {
+                io::Error::other(format!(
                     "cannot mount ext4: {error}. It needs root outside a user namespace, mkfs.ext4 and loop devices; see `labrys doctor`. \
                      Power cuts also work without `disk = 'ext4'`"
-                )
-            };
-            let disk = Ext4::mount(command_file, directory);
-            Ok(Box::new(disk.map_err(|error| io::Error::other(failed(error)))?))
+                ))
+            })?;
+            Ok(Box::new(disk))
         }
     }
 }

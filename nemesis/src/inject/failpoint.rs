@@ -73,10 +73,8 @@ impl Injector for Failpoints {
             }
             match clear(node) {
                 Ok(hits) if process == Some(daemon) => {
-                    node.record_once(Effect::FailpointCleared {
-                        failpoint: failpoint_and_commands(node)?.0.clone(),
-                        hits,
-                    });
+                    let failpoint = failpoint_and_commands(node)?.0.clone();
+                    node.record_once(Effect::FailpointCleared { failpoint, hits });
                 }
                 Err(error) if !is_exiting(node, daemon)? => return Err(error),
                 _ => {}
@@ -86,10 +84,8 @@ impl Injector for Failpoints {
             if let Some(process) = process
                 && node.has_exited(process)?
             {
-                node.record_once(Effect::FailpointEnded {
-                    failpoint: failpoint_and_commands(node)?.0.clone(),
-                    process,
-                });
+                let failpoint = failpoint_and_commands(node)?.0.clone();
+                node.record_once(Effect::FailpointEnded { failpoint, process });
             }
             node.restart()?;
         }

@@ -145,8 +145,6 @@ impl Injector for Restart {
 const REFUSED: &str = "the daemon exited right after it was restarted on empty or stale data; see its log. A system may \
      legitimately refuse such data, and then cannot be tested with this fault";
 
-const ENDED_EARLY: &str = "the fault ended early";
-
 const EMPTIED: &str = "another fault has emptied its data directory";
 
 fn record_no_old_data(node: &Node<'_>, why: &str) {
@@ -167,9 +165,10 @@ fn is_wiped(node: &Node<'_>) -> bool {
 fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     let (paths, host) = (data_paths(node)?, node.host);
     if exists(host, &paths.image) {
-        if node.run.is_undone_early(node.fault_id()) || is_wiped(node) {
-            let is_undone_early = node.run.is_undone_early(node.fault_id());
-            record_no_old_data(node, if is_undone_early { ENDED_EARLY } else { EMPTIED });
+        if node.run.is_undone_early(node.fault_id()) {
+            record_no_old_data(node, "the fault ended early");
+        } else if is_wiped(node) {
+            record_no_old_data(node, EMPTIED);
         } else {
             host.run("mv", &["-T", "--", &text(&paths.image), &text(&paths.restoring)])?;
         }
@@ -206,16 +205,11 @@ fn data_paths(node: &Node<'_>) -> Result<DataPaths, StepError> {
     if !data.is_absolute() || !is_normalized || levels < 2 {
         return Err(format!("{} is not a data directory that is safe to wipe", data.display()).into());
     }
-    let name = data.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let with_suffix = |what: &str| {
+    let name = data.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let sibling = |what: &str| {
         data.with_file_name(format!("{name}.labrys-{what}-{}-{}", node.run.run_tag, node.fault_id()))
     };
-    Ok(DataPaths {
-        draft: with_suffix("draft"),
-        image: with_suffix("old"),
-        restoring: with_suffix("put-back"),
-        data,
-    })
+    Ok(DataPaths { draft: sibling("draft"), image: sibling("old"), restoring: sibling("put-back"), data })
 }
 
 impl DataPaths {

@@ -125,7 +125,7 @@ impl PartitionShape {
             PartitionShape::ClientRequests(_)
             | PartitionShape::ClientReplies(_)
             | PartitionShape::ClientLinks(_) => true,
-            PartitionShape::Links(links) => {
+            PartitionShape::Links(links) | PartitionShape::DataLinks(links) => {
                 links.iter().any(|link| link.from == CLIENTS || link.to == CLIENTS)
             }
             _ => false,

@@ -12,7 +12,7 @@ use maud::{Markup, html};
 
 use crate::describe::{display_name, shortened};
 use crate::facts::{Facts, OUTCOMES, outcome};
-use crate::nodes::{Node, State};
+use crate::nodes::{Span, State};
 use crate::proof::{Part, Proof, Shown};
 use crate::violations::find;
 
@@ -170,18 +170,14 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
         ));
     }
     // Leave out the states that faults cause (down, paused, cut off), because the fault rows already show them.
-    let is_shown = |state: State, label: &str| state == State::Leader || label == "crashed";
-    let spans = |node: &'_ Node| -> Vec<crate::nodes::Span> {
-        node.during(proof.from_ns, proof.at_ns)
-            .filter(|span| is_shown(span.state, &span.label))
-            .cloned()
-            .collect()
-    };
-    let mut ends: Vec<u64> = facts.nodes.list.iter().flat_map(spans).map(|span| span.to_ns).collect();
+    let is_shown = |span: &&Span| span.state == State::Leader || span.label == "crashed";
+    let spans = facts.nodes.list.iter().flat_map(|node| node.during(proof.from_ns, proof.at_ns));
+    let mut ends: Vec<u64> = spans.filter(is_shown).map(|span| span.to_ns).collect();
     ends.sort_unstable();
     let since_ns = ends.get(ends.len().saturating_sub(NODE_STATES_LIMIT)).copied().unwrap_or(0);
     for node in &facts.nodes.list {
-        let recent = spans(node).into_iter().filter(|span| span.to_ns >= since_ns).take(NODE_STATES_LIMIT);
+        let spans = node.during(proof.from_ns, proof.at_ns).filter(is_shown);
+        let recent = spans.filter(|span| span.to_ns >= since_ns).take(NODE_STATES_LIMIT);
         let bands: Vec<Band> = recent
             .map(|span| band(span.from_ns, span.to_ns, span.state.class().to_owned(), &span.label))
             .collect();

@@ -261,11 +261,7 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         let is_detailed = position < STATEMENTS_DETAILED;
         let (title, evidence) = match statement.evidence {
             Evidence::Anomaly(anomaly) => {
-                let named = anomaly
-                    .transactions
-                    .iter()
-                    .take(6)
-                    .map(|transaction| format!("#{}", transaction.operation));
+                let named = anomaly.transactions.iter().take(6).map(|it| format!("#{}", it.operation));
                 let title =
                     format!("{}: {}", summary::anomaly_title(anomaly), Vec::from_iter(named).join(", "));
                 (title, anomaly_body(facts, anomaly))

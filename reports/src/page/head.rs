@@ -56,12 +56,8 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
     let nodes =
         if run.nodes.is_empty() { String::new() } else { format!("{}, {}", run.nodes.len(), run.testbed) };
     let faults = if run.faults.is_empty() && is_run { "none".to_owned() } else { run.faults.join(", ") };
-    let levels = facts
-        .inputs
-        .verdict
-        .checks
-        .iter()
-        .filter_map(|check| Some(check.levels.as_ref()?.requested.as_str()));
+    let checks = &facts.inputs.verdict.checks;
+    let levels = checks.iter().filter_map(|check| Some(check.levels.as_ref()?.requested.as_str()));
     let properties = [
         ("History", if is_run { String::new() } else { run.name.clone() }),
         ("System", system),

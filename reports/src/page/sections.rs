@@ -12,7 +12,7 @@ use super::{badge, key_fragment, validity_class};
 use crate::coverage::tally_text;
 use crate::describe::{Times, count, display_name, format_latency, plural, shortened};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
-use crate::faults::Fault;
+use crate::faults::{Fault, Observation};
 use crate::logs::Logs;
 use crate::partition;
 
@@ -206,7 +206,7 @@ fn table(caption: &str, columns: &[&str], rows: &[Markup]) -> Markup {
             tbody { @for row in shown { (row) } }
         } }
         @if !hidden.is_empty() {
-            details { summary { (plural(hidden.len() as u64, "more")) }
+            details { summary { (hidden.len()) " more" }
                 div.scroll { table { thead { (head) } tbody { @for row in hidden { (row) } } } } }
         }
     }
@@ -316,26 +316,22 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     if !has_observations(facts) {
         return html! {};
     }
-    let mut by_term: BTreeMap<(Option<&String>, Option<u64>), Vec<(u64, &str)>> = BTreeMap::new();
+    // For each group and term: when a leader was first seen, and the distinct leaders.
+    let mut by_term: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
     for seen in &facts.leaders {
-        by_term
-            .entry((facts.nodes.groups.get(&seen.node), seen.term))
-            .or_default()
-            .push((seen.time_ns, &seen.node));
+        let group = facts.nodes.groups.get(&seen.node);
+        let (_, nodes) = by_term.entry((group, seen.term)).or_insert((seen.time_ns, Vec::new()));
+        if !nodes.contains(&seen.node.as_str()) {
+            nodes.push(&seen.node);
+        }
     }
     let rows: Vec<Markup> = by_term
         .iter()
-        .map(|((group, term), seen)| {
-            let mut nodes: Vec<&str> = Vec::new();
-            for (_, node) in seen {
-                if !nodes.contains(node) {
-                    nodes.push(node);
-                }
-            }
+        .map(|((group, term), (first_ns, nodes))| {
             html! { tr {
                 th scope="row" { @if let Some(group) = group { (shortened(group, TEXT_LIMIT)) ": " } (term.map_or_else(|| "–".to_owned(), |term| term.to_string())) }
                 td { (shortened(&nodes.join(", "), TEXT_LIMIT)) }
-                td.number { a href=(format!("#t={}", seen[0].0)) { (facts.times.time(seen[0].0)) } }
+                td.number { a href=(format!("#t={first_ns}")) { (facts.times.time(*first_ns)) } }
             } }
         })
         .collect();
@@ -349,18 +345,14 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
 }
 
 fn observations(facts: &Facts<'_>) -> Markup {
-    let rows: Vec<Markup> = facts
-        .observations
-        .iter()
-        .take(OBSERVATIONS_LIMIT)
-        .map(|seen| {
-            html! { tr {
-                td.number { a href=(format!("#t={}", seen.time_ns)) { (facts.times.time(seen.time_ns)) } }
-                th scope="row" { (seen.what) }
-                td { (shortened(&seen.detail, TEXT_LIMIT)) " " span.soft { "(event " (seen.index) ")" } }
-            } }
-        })
-        .collect();
+    let row = |seen: &Observation| {
+        html! { tr {
+            td.number { a href=(format!("#t={}", seen.time_ns)) { (facts.times.time(seen.time_ns)) } }
+            th scope="row" { (seen.what) }
+            td { (shortened(&seen.detail, TEXT_LIMIT)) " " span.soft { "(event " (seen.index) ")" } }
+        } }
+    };
+    let rows: Vec<Markup> = facts.observations.iter().take(OBSERVATIONS_LIMIT).map(row).collect();
     html! { @if !rows.is_empty() { (table("Other observations", &["time", "event", "details"], &rows)) } }
 }
 

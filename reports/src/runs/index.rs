@@ -100,9 +100,7 @@ fn size(run: &RunSummary) -> String {
 
 fn state(run: &RunSummary) -> &'static str {
     match run.validity {
-        Some(Validity::Valid) => "valid",
-        Some(Validity::Invalid) => "invalid",
-        Some(Validity::Unknown) => "unknown",
+        Some(validity) => validity_class(validity),
         None if run.is_running => "running",
         None => "no verdict",
     }

@@ -61,30 +61,17 @@ impl RunSummary {
     /// Returns the summary of a run that has no verdict yet.
     #[must_use]
     pub fn of(run: RunDescription) -> RunSummary {
-        let RunDescription {
-            name,
-            system,
-            defects,
-            workload,
-            faults,
-            testbed,
-            seed,
-            started,
-            command,
-            problems,
-            ..
-        } = run;
         RunSummary {
-            name,
-            system,
-            defects,
-            workload,
-            faults,
-            testbed,
-            seed,
-            started,
-            command,
-            problems,
+            name: run.name,
+            system: run.system,
+            defects: run.defects,
+            workload: run.workload,
+            faults: run.faults,
+            testbed: run.testbed,
+            seed: run.seed,
+            started: run.started,
+            command: run.command,
+            problems: run.problems,
             ..RunSummary::default()
         }
     }

@@ -123,12 +123,8 @@ impl<'a> Subject<'a> {
             let period_ns = self.period_of(shown);
             let operation = &self.facts.operations[shown.position];
             let is_answered = operation.completion().kind() != EventKind::Info;
-            Call {
-                shown,
-                operation,
-                reply: if is_answered { reply_in(steps, &period_ns) } else { None },
-                period_ns,
-            }
+            let reply = if is_answered { reply_in(steps, &period_ns) } else { None };
+            Call { shown, operation, period_ns, reply }
         };
         let teller = Teller { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
         let carriers = teller.carriers();
@@ -424,17 +420,10 @@ impl Teller<'_> {
             );
         }
         let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
-        let leaders = facts
-            .nodes
-            .leader_changes(&facts.leaders)
-            .into_iter()
-            .filter(|it| period_ns.contains(&it.time_ns));
-        told.extend(
-            leaders
-                .rev()
-                .take(most_faults)
-                .map(|it| event(it.time_ns, &it.node, "is seen to lead".to_owned())),
-        );
+        let changes = facts.nodes.leader_changes(&facts.leaders);
+        for leader in changes.iter().rev().filter(|it| period_ns.contains(&it.time_ns)).take(most_faults) {
+            told.push(event(leader.time_ns, &leader.node, "is seen to lead".to_owned()));
+        }
         told.sort_by_key(|step| step.time_ns);
         told
     }

@@ -212,24 +212,15 @@ impl<'m, M: Model> Checker<'m, M> {
             match answer {
                 Answer::Linearizable => {}
                 Answer::NonLinearizable { blocked, order } => {
-                    return explain::invalid(
-                        &machine,
-                        &partitions[position],
-                        blocked,
-                        order.as_deref(),
-                        meter,
-                    );
+                    let partition = &partitions[position];
+                    return explain::invalid(&machine, partition, blocked, order.as_deref(), meter);
                 }
                 Answer::Unknown(reason) => unknown = unknown.or(Some(reason)),
             }
         }
         match unknown {
             Some(reason) => Verdict::unknown(&reason),
-            None => Verdict {
-                validity: Validity::Valid,
-                text: "The history is linearizable".to_owned(),
-                counterexample: Vec::new(),
-            },
+            None => Verdict::new(Validity::Valid, "The history is linearizable".to_owned()),
         }
     }
 
@@ -263,12 +254,12 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    fn new(validity: Validity, text: String) -> Verdict {
+        Verdict { validity, text, counterexample: Vec::new() }
+    }
+
     fn unknown(reason: &str) -> Verdict {
-        Verdict {
-            validity: Validity::Unknown,
-            text: format!("Unknown: {reason}"),
-            counterexample: Vec::new(),
-        }
+        Verdict::new(Validity::Unknown, format!("Unknown: {reason}"))
     }
 
     /// Returns whether the history is linearizable.

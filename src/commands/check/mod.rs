@@ -55,6 +55,12 @@ pub(crate) struct Row {
     counterexample: Option<String>,
 }
 
+impl Row {
+    fn validity(&self) -> Option<Validity> {
+        self.verdict.as_ref().map(|verdict| verdict.validity)
+    }
+}
+
 /// A history with its verdict.
 struct Checked {
     read: ReadReport,
@@ -75,11 +81,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
             file.display()
         )));
     }
-    let mut pipeline = Pipeline::new(&arguments.outputs);
-    let outcome = histories
-        .map_err(Failure::usage)
-        .and_then(|histories| check_all(&histories.found, arguments, &mut pipeline));
-    pipeline.finish(outcome)
+    Pipeline::run(&arguments.outputs, |pipeline| {
+        let histories = histories.map_err(Failure::usage)?;
+        check_all(&histories.found, arguments, pipeline)
+    })
 }
 
 /// Returns whether `page` is one of `files`, under any name.
@@ -106,11 +111,7 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
         suggest_joining(found, &extents, arguments);
     }
     for parts in groups {
-        let separate = parts
-            .iter()
-            .filter_map(|part| rows[*part].verdict.as_ref())
-            .map(|verdict| verdict.validity)
-            .max();
+        let separate = parts.iter().filter_map(|part| rows[*part].validity()).max();
         let whole = Found::joined(&parts.iter().map(|part| found[*part].clone()).collect::<Vec<_>>());
         if let Some(row) =
             separate.and_then(|separate| compare_with_joined(&whole, separate, arguments, pipeline))
@@ -146,10 +147,8 @@ fn severity(code: u8) -> u8 {
 /// Returns the groups of files, by position, that could be the parts of one history.
 fn possible_parts(found: &[Found], extents: &[Option<Extent>]) -> Vec<Vec<usize>> {
     let mut groups: Vec<Vec<(usize, &Extent)>> = Vec::new();
-    for (position, extent) in
-        extents.iter().enumerate().filter(|(position, _)| matches!(found[*position].origin, Origin::Unknown))
-    {
-        let Some(extent) = extent else { continue };
+    for (position, extent) in extents.iter().enumerate() {
+        let (Some(extent), Origin::Unknown) = (extent, &found[position].origin) else { continue };
         match groups.iter_mut().find(|group| group.iter().all(|(_, other)| extent.can_join(other))) {
             Some(group) => group.push((position, extent)),
             None => groups.push(vec![(position, extent)]),
@@ -168,10 +167,8 @@ fn suggest_joining(found: &[Found], extents: &[Option<Extent>], arguments: &Argu
         && extents.iter().any(Option::is_none)
         && check(&Found::joined(found), arguments, false).is_ok()
     {
-        let command = command(
-            &format!("{} --files joined", quoted(&arguments.paths)),
-            &arguments.spec(CheckSpec::default()),
-        );
+        let files = format!("{} --files joined", quoted(&arguments.paths));
+        let command = command(&files, &arguments.spec(CheckSpec::default()));
         eprintln!("labrys: note: if the files are the parts of one history, run: {command}");
     }
 }
@@ -186,12 +183,8 @@ fn compare_with_joined(
 ) -> Option<Row> {
     let paths = &whole.names;
     let joined = check(whole, arguments, false).ok()?;
-    let verdict = labrys_checker::joined_or_separate(
-        &joined.verdict,
-        separate,
-        &arguments.spec(CheckSpec::default()),
-        &quoted(paths),
-    )?;
+    let spec = arguments.spec(CheckSpec::default());
+    let verdict = labrys_checker::joined_or_separate(&joined.verdict, separate, &spec, &quoted(paths))?;
     let (name, history) = (name_of(paths), &joined.read.history);
     let run = RunDescription { name: name.clone(), ..RunDescription::default() };
     println!("{name}: unknown, because {}", verdict.checks[0].reason);
@@ -438,15 +431,10 @@ fn table(rows: &[Row]) -> String {
     let width = rows.iter().map(|row| row.file.chars().count()).max().unwrap_or(0);
     let mut text = format!("\n{:width$}  {:>10}  {:>9}  verdict\n", "file", "operations", "ms");
     for row in rows {
-        let word = row.verdict.as_ref().map_or("error", |verdict| word(verdict.validity));
-        text.push_str(&format!(
-            "{:width$}  {:>10}  {:>9.1}  {word}\n",
-            row.file, row.operations, row.milliseconds
-        ));
+        let word = row.validity().map_or("error", word);
+        text += &format!("{:width$}  {:>10}  {:>9.1}  {word}\n", row.file, row.operations, row.milliseconds);
     }
-    let count = |validity| {
-        rows.iter().filter(|row| row.verdict.as_ref().map(|verdict| verdict.validity) == validity).count()
-    };
+    let count = |validity| rows.iter().filter(|row| row.validity() == validity).count();
     let [valid, invalid, unknown] =
         [Validity::Valid, Validity::Invalid, Validity::Unknown].map(|validity| count(Some(validity)));
     text + &format!("{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n", count(None))

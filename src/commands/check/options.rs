@@ -38,12 +38,9 @@ fn reference() -> String {
         rows.map(|(name, description)| crate::help::list_row(name, 21, description)).collect()
     }
     fn names(rows: impl Iterator<Item = &'static [&'static str]>) -> String {
-        let row = |names: &[&str]| {
-            if names.len() == 1 {
-                names[0].to_owned()
-            } else {
-                format!("{} ({})", names[0], names[1..].join(", "))
-            }
+        let row = |names: &[&str]| match names {
+            [only] => (*only).to_owned(),
+            _ => format!("{} ({})", names[0], names[1..].join(", ")),
         };
         format!("  {}\n", rows.map(row).collect::<Vec<_>>().join(", "))
     }

@@ -162,7 +162,7 @@ fn check_whole(
     let should_stop = || is_past(budget, Duration::ZERO);
     let request = r#"{"request":"check"}"#.to_owned();
     let Some(CheckResponse { violations, unknown: unknown_reason }) =
-        process.request_until(request, &should_stop)?
+        process.ask(request, &should_stop)?.transpose()?
     else {
         let why = if is_cancelled(budget) { "the check was cancelled" } else { "the time limit ran out" };
         return Ok(unknown(program.name(), &process.interrupt(why).problem));

@@ -104,6 +104,7 @@ struct Call<'h> {
     was_accepted: AtomicBool,
 }
 
+#[derive(Default)]
 struct Partition {
     key: Option<Value>,
     calls: Vec<u32>,
@@ -324,12 +325,7 @@ fn classify(worker: &mut Worker, calls: &mut [Call]) -> Result<Vec<Partition>, S
         for (position, (call, key)) in batch.iter_mut().zip(keys).enumerate() {
             call.is_read_only = read_only[position];
             call.partition = *by_key.entry(Some(key).filter(|key| !key.is_nil())).or_insert_with_key(|key| {
-                partitions.push(Partition {
-                    key: key.clone(),
-                    calls: Vec::new(),
-                    spans: Vec::new(),
-                    server: OnceLock::new(),
-                });
+                partitions.push(Partition { key: key.clone(), ..Partition::default() });
                 partitions.len() - 1
             });
             partitions[call.partition].calls.push(first + position as u32);

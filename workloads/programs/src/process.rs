@@ -218,20 +218,12 @@ impl Process {
     /// Sends a request and returns the response. After an error, the process must not be used again.
     pub fn request<T: DeserializeOwned>(&mut self, request: String, timeout: Duration) -> Result<T, Failure> {
         let deadline = Instant::now() + timeout;
-        let response = self.request_until(request, &|| Instant::now() >= deadline)?;
+        let response = self.ask(request, &|| Instant::now() >= deadline)?.transpose()?;
         response.ok_or_else(|| self.interrupt(&format!("it did not answer within {timeout:?}")))
     }
 
-    /// Like [`Process::request`], but returns `None` as soon as `should_stop` returns true.
-    pub fn request_until<T: DeserializeOwned>(
-        &mut self,
-        request: String,
-        should_stop: &dyn Fn() -> bool,
-    ) -> Result<Option<T>, Failure> {
-        self.ask(request, should_stop)?.transpose()
-    }
-
-    /// Like [`Process::request_until`], but an error with which the program responds is the inner one. The process remains usable after it.
+    /// Like [`Process::request`], but returns `None` as soon as `should_stop` returns true. An error with
+    /// which the program responds is the inner one. The process remains usable after it.
     pub fn ask<T: DeserializeOwned>(
         &mut self,
         mut request: String,

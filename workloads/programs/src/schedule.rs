@@ -45,6 +45,7 @@ struct Slot {
     from: u32,
 }
 
+#[derive(Default)]
 pub(crate) struct Schedule {
     /// By rank.
     slots: Vec<Slot>,

@@ -74,6 +74,7 @@ struct Transition {
     row: u32,
 }
 
+#[derive(Default)]
 pub(crate) struct Transitions {
     schedule: Schedule,
     /// By state and call.
@@ -103,27 +104,9 @@ struct Plan {
     limits: Limits,
 }
 
-impl Plan {
-    fn is_full(&self) -> bool {
-        self.steps.len() >= self.limits.total
-    }
-}
-
 impl Transitions {
     pub fn new(spans: &[Span]) -> Transitions {
-        Transitions {
-            schedule: Schedule::new(spans),
-            known: FxHashMap::default(),
-            successors: Vec::new(),
-            rows: Vec::new(),
-            accounts: [0; 2],
-            places: FxHashMap::default(),
-            origins: FxHashMap::default(),
-            open: Vec::new(),
-            seen: FxHashSet::default(),
-            recent_strays: FxHashMap::default(),
-            requests: 0,
-        }
+        Transitions { schedule: Schedule::new(spans), ..Transitions::default() }
     }
 
     /// Returns the states that `call` can lead to, if they are known.
@@ -230,7 +213,7 @@ impl Transitions {
     }
 
     fn can_afford(&self, plan: &Plan, guess: Guess) -> bool {
-        !plan.is_full() && self.accounts[guess as usize] > plan.limits.spare / 4
+        plan.steps.len() < plan.limits.total && self.accounts[guess as usize] > plan.limits.spare / 4
     }
 
     fn guess_ahead(&mut self, plan: &mut Plan, state: u32, mut place: Place) {

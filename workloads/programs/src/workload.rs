@@ -42,12 +42,8 @@ pub(crate) struct Generated {
 
 impl From<Generated> for Op {
     fn from(Generated { f, key, value, fields }: Generated) -> Op {
-        Op {
-            f: f.into(),
-            key,
-            value,
-            fields: fields.into_iter().map(|(name, value)| (name.into(), value)).collect(),
-        }
+        let fields = fields.into_iter().map(|(name, value)| (name.into(), value)).collect();
+        Op { f: f.into(), key, value, fields }
     }
 }
 

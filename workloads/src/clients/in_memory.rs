@@ -102,7 +102,8 @@ impl InMemory {
             _ => {}
         }
         if let Some(lease_op) = LeaseOp::parse(op) {
-            return state.apply_to_lease(op, lease_op);
+            let unknown = Outcome::Fail { error: Value::keyword(LEASE_UNKNOWN) };
+            return state.apply_to_lease(op, lease_op).map_or(unknown, Outcome::Ok);
         }
         if let Some(lock_op) = LockOp::parse(op) {
             return state.apply_to_lock(op, lock_op);
@@ -145,42 +146,27 @@ impl Client for InMemory {
     async fn invoke(&mut self, op: &Op, _: Duration) -> Outcome {
         self.perform(op)
     }
-
-    async fn close(self: Box<Self>) {}
 }
 
 impl State {
-    fn apply_to_lease(&mut self, op: &Op, lease_op: LeaseOp) -> Outcome {
-        let is_known = match lease_op {
+    /// Returns the result, or `None` if the lease is unknown.
+    fn apply_to_lease(&mut self, op: &Op, lease_op: LeaseOp) -> Option<Value> {
+        match lease_op {
             LeaseOp::Grant { ttl_ms } => {
                 self.last_id += 1;
                 self.leases.insert(self.last_id, Lease { key: None, ttl_ms, renewed_ns: self.now_ns });
-                return Outcome::Ok(lease::granted(self.last_id, ttl_ms));
+                return Some(lease::granted(self.last_id, ttl_ms));
             }
             LeaseOp::Put { lease, value } => {
-                let is_known =
-                    self.leases.get_mut(&lease).map(|lease| lease.key.clone_from(&op.key)).is_some();
-                if is_known {
-                    self.write(&op.key, value);
-                }
-                is_known
+                self.leases.get_mut(&lease)?.key.clone_from(&op.key);
+                self.write(&op.key, value);
             }
-            LeaseOp::KeepAlive { lease } => {
-                self.leases.get_mut(&lease).map(|lease| lease.renewed_ns = self.now_ns).is_some()
+            LeaseOp::KeepAlive { lease } => self.leases.get_mut(&lease)?.renewed_ns = self.now_ns,
+            LeaseOp::Revoke { lease } => {
+                self.registers.remove(&self.leases.remove(&lease)?.key);
             }
-            LeaseOp::Revoke { lease } => match self.leases.remove(&lease) {
-                Some(lease) => {
-                    self.registers.remove(&lease.key);
-                    true
-                }
-                None => false,
-            },
-        };
-        if is_known {
-            Outcome::Ok(op.value.clone())
-        } else {
-            Outcome::Fail { error: Value::keyword(LEASE_UNKNOWN) }
         }
+        Some(op.value.clone())
     }
 
     fn apply_to_lock(&mut self, op: &Op, lock_op: LockOp) -> Outcome {
@@ -237,11 +223,8 @@ impl State {
             return Value::Int(records.last().map_or(0, |(offset, _)| offset + 1));
         }
         let records = records.filter(|(offset, _)| Some(*offset) >= op.value.as_int());
-        Value::vector(
-            records
-                .map(|(offset, value)| Value::vector(vec![Value::Int(offset), value.clone()]))
-                .collect::<Vec<_>>(),
-        )
+        let pairs = records.map(|(offset, value)| Value::vector(vec![Value::Int(offset), value.clone()]));
+        Value::vector(pairs.collect::<Vec<_>>())
     }
 
     fn current(&self, key: &Option<Value>) -> Value {

@@ -22,6 +22,4 @@ impl Client for NoOp {
     async fn invoke(&mut self, op: &Op, _: Duration) -> Outcome {
         Outcome::Ok(op.value.clone())
     }
-
-    async fn close(self: Box<Self>) {}
 }

@@ -26,6 +26,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::is_silent;
+use crate::client::error;
 use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 
 /// How long to wait for a late reply before killing the program.
@@ -185,12 +186,9 @@ impl Programs {
             let _ = tokio::time::timeout(START_TIMEOUT, started).await;
             drop(permit);
         });
-        match (child.stdin.take(), child.stdout.take()) {
-            (Some(input), Some(output)) => {
-                Ok(Running { child, input, output: BufReader::new(output), id: 0, starting: Some(starting) })
-            }
-            _ => Err(std::io::ErrorKind::BrokenPipe.into()),
-        }
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let (input, output) = pipes.ok_or(std::io::ErrorKind::BrokenPipe)?;
+        Ok(Running { child, input, output: BufReader::new(output), id: 0, starting: Some(starting) })
     }
 }
 
@@ -304,8 +302,6 @@ impl Client for ProgramClient {
     fn last_node(&self) -> Option<&str> {
         self.last_node.as_deref()
     }
-
-    async fn close(self: Box<Self>) {}
 }
 
 /// Sends a request and waits for its reply.
@@ -356,10 +352,6 @@ fn outcome_of(reply: Completion, default: Option<&Value>) -> Outcome {
         ),
         None => outcome,
     }
-}
-
-fn error(name: &str, detail: &str) -> Value {
-    Value::vector(vec![Value::keyword(name), Value::from(detail)])
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ use labrys_seed::Seed;
 pub use choice::{any, mix_weighted};
 pub use context::{Context, Thread, Threads};
 pub use independent::concurrent_keys;
-pub(crate) use operations::{assign, when_free};
+pub(crate) use operations::assign;
 pub use operations::{from_fn, from_iter, repeat};
 pub(crate) use order::Shared;
 pub use order::{cycle, phases};
@@ -75,7 +75,11 @@ pub struct Invocation {
 pub trait Generator: Send {
     /// Returns when the next operation is due, assuming that only time passes. Must be cheap and idempotent: it is called at
     /// least once per operation.
-    fn peek(&mut self, context: &Context<'_>) -> Peek;
+    ///
+    /// By default, an operation is ready whenever a thread is free. A generator that ends, or wraps another, must override this.
+    fn peek(&mut self, context: &Context<'_>) -> Peek {
+        operations::when_free(context)
+    }
 
     /// Returns the next operation, assigned to a free thread.
     ///

@@ -8,7 +8,7 @@ use super::{Context, Generator, Invocation, Peek};
 use crate::Op;
 
 /// Implements `peek` for a generator that needs only a free thread.
-pub(crate) fn when_free(context: &Context<'_>) -> Peek {
+pub(super) fn when_free(context: &Context<'_>) -> Peek {
     if context.any_free() { Peek::At(context.time_ns) } else { Peek::Pending }
 }
 
@@ -34,10 +34,6 @@ struct FromFn<F> {
 }
 
 impl<F: FnMut(&mut Rng) -> Op + Send> Generator for FromFn<F> {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
-        when_free(context)
-    }
-
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let op = (self.make)(&mut self.rng);
         assign(context, op)

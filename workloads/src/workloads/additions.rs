@@ -125,9 +125,6 @@ pub(crate) fn ids(options: &WorkloadOptions) -> Workload {
 /// Returns the generator for one key. On average, `share` out of every three operations are `read`, and the rest are additions.
 /// `addition(n)` returns the n-th addition.
 pub(crate) fn mix(seed: Seed, (share, read): (u32, Op), addition: fn(i64) -> Op) -> BoxGenerator {
-    mix_weighted(
-        seed,
-        vec![(share, repeat(read).boxed()), (3 - share, from_iter((1..).map(addition)).boxed())],
-    )
-    .boxed()
+    let additions = from_iter((1..).map(addition)).boxed();
+    mix_weighted(seed, vec![(share, repeat(read).boxed()), (3 - share, additions)]).boxed()
 }

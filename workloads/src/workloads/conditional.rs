@@ -15,7 +15,7 @@ use rand::Rng as _;
 
 use super::{Update, Workload, WorkloadOptions};
 use crate::Op;
-use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
+use crate::generator::{Context, Generator, GeneratorExt, Invocation, assign};
 
 pub(crate) const NAME: &str = "conditional-write";
 pub(crate) const ETAG: &str = "etag";
@@ -61,27 +61,18 @@ struct Writers {
     etags: Vec<Value>,
 }
 
-impl Writers {
-    fn next_op(&mut self) -> Op {
+impl Generator for Writers {
+    fn take(&mut self, context: &Context<'_>) -> Invocation {
         self.written += 1;
         let value = Value::Int(self.written);
         let put = |etag: &Value| Op::new("put", value.clone()).with_field(IF_MATCH, etag.clone());
-        match (self.rng.random_range(0..10), self.etags.last()) {
+        let op = match (self.rng.random_range(0..10), self.etags.last()) {
             (0..4, _) => get(),
             (4, _) | (_, None) => Op::new("create", value.clone()),
             (5, _) => put(&self.etags[self.rng.random_range(0..self.etags.len())]),
             (_, Some(newest)) => put(newest),
-        }
-    }
-}
-
-impl Generator for Writers {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
-        when_free(context)
-    }
-
-    fn take(&mut self, context: &Context<'_>) -> Invocation {
-        assign(context, self.next_op())
+        };
+        assign(context, op)
     }
 
     fn update(&mut self, _: &Context<'_>, event: &Event) {

@@ -19,8 +19,7 @@ use rand::Rng as _;
 use super::{Workload, WorkloadOptions, used_keys};
 use crate::Op;
 use crate::generator::{
-    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, Peek, assign, concurrent_keys,
-    in_sequence, when_free,
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, assign, concurrent_keys, in_sequence,
 };
 
 pub(crate) const NAME: &str = "kafka";
@@ -69,8 +68,8 @@ fn read_to_end(is_overdue: impl Fn(u64) -> bool + Send + 'static) -> BoxGenerato
     let next = move |now_ns, previous: Option<&Event>| {
         let is_overdue = is_overdue(now_ns);
         if let Some(event) = previous {
-            let produced =
-                if *event.f == *PRODUCE && event.kind == EventKind::Ok { event.value.as_int() } else { None };
+            let is_produced = *event.f == *PRODUCE && event.kind == EventKind::Ok;
+            let produced = if is_produced { event.value.as_int() } else { None };
             match (produced, end_of(event).filter(|end| *end > position)) {
                 (Some(offset), _) => last_offset = Some(offset),
                 (_, Some(end)) => position = end,
@@ -103,10 +102,6 @@ struct Log {
 }
 
 impl Generator for Log {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
-        when_free(context)
-    }
-
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let op = match self.rng.random_range(0..8) {
             0..4 => {

@@ -19,7 +19,7 @@ use rand::Rng as _;
 
 use super::{Round, Update, Workload, WorkloadOptions};
 use crate::Op;
-use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
+use crate::generator::{Context, Generator, GeneratorExt, Invocation, assign};
 use crate::register::read;
 
 /// The name of the workload.
@@ -64,9 +64,10 @@ impl LockOp {
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let acquire = Update::Add(|key, _| Op::new("acquire", Value::Int(TTL_MS.0)).on_key(key));
-    options
-        .per_key_workload(NAME, |_, seed, round| Holders::new(seed, round).boxed(), |_| read())
-        .updating_old_keys(options, acquire)
+    let holders = |_: &Value, seed: Seed, round| {
+        Holders { rng: seed.rng(), round, tokens: Vec::new(), written: 0 }.boxed()
+    };
+    options.per_key_workload(NAME, holders, |_| read()).updating_old_keys(options, acquire)
 }
 
 /// Generator for the current and former holders of one lock.
@@ -79,16 +80,12 @@ struct Holders {
     written: i64,
 }
 
-impl Holders {
-    fn new(seed: Seed, round: Round) -> Holders {
-        Holders { rng: seed.rng(), round, tokens: Vec::new(), written: 0 }
-    }
-
-    fn next_op(&mut self) -> Op {
+impl Generator for Holders {
+    fn take(&mut self, context: &Context<'_>) -> Invocation {
         let roll = self.rng.random_range(0..50);
         // The final phase waits for a release that succeeds. If clients are slow, a lock would expire before a rare one comes.
         let releases = if self.round == Round::Again { 12 } else { 1 };
-        match self.tokens.last() {
+        let op = match self.tokens.last() {
             _ if roll < 12 => read(),
             Some(newest) if roll < 12 + releases => Op::new("release", newest.clone()),
             Some(newest) if roll < 40 => {
@@ -99,17 +96,8 @@ impl Holders {
                 Op::new("write-if-held", Value::vector(vec![token, Value::Int(self.written)]))
             }
             _ => Op::new("acquire", Value::Int(self.rng.random_range(TTL_MS.0..=TTL_MS.1))),
-        }
-    }
-}
-
-impl Generator for Holders {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
-        when_free(context)
-    }
-
-    fn take(&mut self, context: &Context<'_>) -> Invocation {
-        assign(context, self.next_op())
+        };
+        assign(context, op)
     }
 
     fn update(&mut self, _: &Context<'_>, event: &Event) {

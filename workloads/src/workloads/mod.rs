@@ -452,11 +452,7 @@ pub enum WorkloadError {
 }
 
 impl WorkloadError {
-    pub(crate) fn option(
-        option: &'static str,
-        value: impl fmt::Display,
-        reason: impl Into<String>,
-    ) -> WorkloadError {
+    fn option(option: &'static str, value: impl fmt::Display, reason: impl Into<String>) -> WorkloadError {
         WorkloadError::Option { option, value: value.to_string(), reason: reason.into() }
     }
 }

@@ -71,7 +71,7 @@ fn keys_of(event: &Event) -> Vec<Value> {
 
 impl Workload {
     /// Fills in [`Workload::old_keys`].
-    pub(crate) fn updating_old_keys(self, options: &WorkloadOptions, update: Update) -> Workload {
+    pub(crate) fn updating_old_keys(mut self, options: &WorkloadOptions, update: Update) -> Workload {
         let old = OldKeys::default();
         let (in_main, in_again, in_reads) = (old.clone(), old.clone(), old.clone());
         let note_keys = move |event: &Event| {
@@ -88,7 +88,7 @@ impl Workload {
             }
         };
         let patiently = |generator: BoxGenerator| clients(generator.patience(options.recovery())).boxed();
-        let old_keys = match update {
+        self.old_keys = match update {
             Update::Add(add) => patiently(old.on_each(move |key, number, _| Some(add(key, number)))),
             Update::Overwrite { read, write } => {
                 let reads = patiently(old.on_each(move |key, _, _| Some(read(key)))).inspect(note_read);
@@ -96,11 +96,8 @@ impl Workload {
                 phases(vec![reads.boxed(), writes]).boxed()
             }
         };
-        Workload {
-            generator: self.generator.inspect(note_keys).boxed(),
-            again: self.again.inspect(note_kind).boxed(),
-            old_keys,
-            final_generator: self.final_generator,
-        }
+        self.generator = self.generator.inspect(note_keys).boxed();
+        self.again = self.again.inspect(note_kind).boxed();
+        self
     }
 }

@@ -70,20 +70,15 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let readers = move |round| if round == Round::Main { threads / 2 } else { 0 };
     let WorkloadOptions { values, compare_and_set, reads_after_outages, .. } = *options;
     let updates = move || Updates { values, compare_and_set, written: 0, recent: VecDeque::new() };
-    options
-        .per_key_workload(
-            NAME,
-            move |_, seed, round| {
-                let inner = operations(readers(round), updates(), seed);
-                if reads_after_outages && round == Round::Main {
-                    reading_after_outages(inner, ONE_KEY)
-                } else {
-                    inner
-                }
-            },
-            |_| read(),
-        )
-        .updating_old_keys(options, OVERWRITE)
+    let on_key = move |_: &Value, seed: Seed, round: Round| {
+        let inner = operations(readers(round), updates(), seed);
+        if reads_after_outages && round == Round::Main {
+            reading_after_outages(inner, ONE_KEY)
+        } else {
+            inner
+        }
+    };
+    options.per_key_workload(NAME, on_key, |_| read()).updating_old_keys(options, OVERWRITE)
 }
 
 pub(crate) const OVERWRITE: Update = Update::Overwrite {

@@ -24,7 +24,7 @@ use rand::Rng as _;
 
 use super::{Update, Workload, WorkloadOptions};
 use crate::Op;
-use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
+use crate::generator::{Context, Generator, GeneratorExt, Invocation, assign};
 
 /// The workload's name.
 pub const NAME: &str = "watch";
@@ -127,10 +127,6 @@ impl Watchers {
 }
 
 impl Generator for Watchers {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
-        when_free(context)
-    }
-
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         assign(context, self.next_op())
     }

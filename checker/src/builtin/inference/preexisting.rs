@@ -3,8 +3,16 @@
 use labrys_history::{Completion, EventKind, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::builtin::declaration::Inference;
 use crate::types::initial::Candidates;
 use crate::types::model::elements;
+
+/// The inference for a workload checker that needs only the elements that must have been there.
+pub(crate) const LEAST: Inference = Inference::Candidates {
+    candidates: least,
+    is_plausible: |operations, _| is_shown(operations),
+    open: None,
+};
 
 fn adds(operation: &Operation<'_>) -> bool {
     matches!(operation.f(), "add" | "append" | "broadcast" | "enqueue" | "insert" | "push" | "write")

@@ -14,9 +14,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::WorkloadChecker;
 use super::findings::Findings;
-use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
-};
+use crate::builtin::declaration::{Declaration, Detection, Function, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::{elements, wrong_argument, wrong_initial, wrong_result};
 use crate::types::checker::CheckError;
@@ -30,11 +28,7 @@ pub(crate) static CAUSAL_REVERSE: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: preexisting::least,
-        is_plausible: |operations, _| preexisting::is_shown(operations),
-        open: None,
-    },
+    inference: preexisting::LEAST,
     time: Time::Order,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload {

@@ -32,9 +32,7 @@ use rustc_hash::FxHashMap;
 use super::findings::Findings;
 use super::is_marked_final;
 use super::{FINAL_FIELDS, WorkloadChecker};
-use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
-};
+use crate::builtin::declaration::{Declaration, Detection, Function, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::{elements, wrong_initial, wrong_result};
 use crate::types::checker::CheckError;
@@ -48,11 +46,7 @@ pub(crate) static SET_FULL: Declaration = Declaration {
     fields: FINAL_FIELDS,
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: preexisting::least,
-        is_plausible: |operations, _| preexisting::is_shown(operations),
-        open: None,
-    },
+    inference: preexisting::LEAST,
     time: Time::Order,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload {
@@ -75,11 +69,7 @@ pub(crate) static RECORD_APPEND: Declaration = Declaration {
     fields: FINAL_FIELDS,
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: preexisting::least,
-        is_plausible: |operations, _| preexisting::is_shown(operations),
-        open: None,
-    },
+    inference: preexisting::LEAST,
     time: Time::Order,
     detection: Detection::Never,
     property: Property::Workload {

@@ -12,9 +12,8 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
-use super::is_marked_final;
-use super::{FINAL_FIELDS, WorkloadChecker};
-use crate::builtin::declaration::{Declaration, Detection, Inference, InitialValue, Keys, Property, Time};
+use super::{FINAL_FIELDS, WorkloadChecker, is_marked_final};
+use crate::builtin::declaration::{Declaration, Detection, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::disciplines::QUEUE;
 use crate::builtin::models::{ContainerCall, ModelChoiceError, Queue, elements, wrong_initial};
@@ -30,11 +29,7 @@ pub(crate) static TOTAL_QUEUE: Declaration = Declaration {
     fields: FINAL_FIELDS,
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: preexisting::least,
-        is_plausible: |operations, _| preexisting::is_shown(operations),
-        open: None,
-    },
+    inference: preexisting::LEAST,
     time: Time::Ignored,
     detection: Detection::Never,
     property: Property::Workload {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{Completion, Operation, Value, is_lost_result, shows_final_state};
 
-use super::run::{Run, attempts, count, error_of, is_answered, is_ok, keys_of, kind_of, node_of};
+use super::run::{Run, attempts, count, is_answered, is_ok, keys_of, kind_of, node_of};
+use crate::run::statistics::error_of;
 use crate::types::account::{FunctionCoverage, Gap};
 use crate::types::observer::Observation;
 
@@ -24,17 +25,11 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FunctionCoverage> {
     let (main, last) = run.phases();
     for operation in main {
         let FunctionCoverage { before, during, after } = functions.entry(kind_of(operation)).or_default();
-        let time_ns = operation.invoke_time_ns();
-        count(
-            if time_ns < first_ns {
-                before
-            } else if time_ns < last_ns {
-                during
-            } else {
-                after
-            },
-            operation,
-        );
+        match operation.invoke_time_ns() {
+            time_ns if time_ns < first_ns => count(before, operation),
+            time_ns if time_ns < last_ns => count(during, operation),
+            _ => count(after, operation),
+        }
     }
     for operation in last {
         count(&mut functions.entry(kind_of(operation)).or_default().after, operation);

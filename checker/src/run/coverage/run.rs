@@ -2,6 +2,7 @@
 
 use labrys_history::{Completion, History, Operation, Value, operation_kind};
 
+use crate::run::statistics::error_of;
 use crate::support::spans::merged;
 use crate::types::account::{Attempts, Tally};
 use crate::types::observer::{AppliedFault, Observation, Planned, applied_faults, observations};
@@ -106,13 +107,6 @@ pub(super) fn keys_of<'h>(operation: &Operation<'h>) -> impl Iterator<Item = &'h
 
 pub(super) fn node_of<'h>(operation: &Operation<'h>) -> Option<&'h str> {
     operation.completion_field("node")?.as_text()
-}
-
-pub(super) fn error_of<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
-    match operation.completion() {
-        Completion::Ok { .. } => None,
-        Completion::Fail { error, .. } | Completion::Info { error, .. } => error,
-    }
 }
 
 pub(super) fn is_ok(operation: &Operation<'_>) -> bool {

@@ -7,7 +7,7 @@ use labrys_history::History;
 use super::{crash, verdict};
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::observer::{Observation, applied_faults, groups, observations, well_formed};
+use crate::types::observer::{AT_REST, Observation, applied_faults, groups, observations, well_formed};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, gist_of_report};
 
 /// A checker that is a stateless function of observer events.
@@ -73,11 +73,7 @@ fn replicas_agree(history: &History, name: &str) -> Result<CheckVerdict, CheckEr
         }
     }
     Ok(check_agreement(name, Anomaly::DivergingReplicas, seen, |index, states| {
-        let when = if index == crate::types::observer::AT_REST {
-            "at rest".to_owned()
-        } else {
-            format!("at index {index}")
-        };
+        let when = if index == AT_REST { "at rest".to_owned() } else { format!("at index {index}") };
         format!("replicas differ {when}: {}", states.join(", "))
     }))
 }
@@ -119,13 +115,10 @@ fn aftermaths_ns(history: &History) -> Vec<(u64, u64)> {
     let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect == Some(true));
     let active = effective.filter_map(|fault| fault.active_ns(fault.undone_ns.unwrap_or(u64::MAX)).pop());
     // A peer that backs off exponentially may learn of a broken connection as late as the fault has lasted.
-    merged(
-        active
-            .map(|(from_ns, to_ns)| {
-                (from_ns, to_ns.saturating_add(to_ns.saturating_sub(from_ns)).saturating_add(recovery_ns))
-            })
-            .collect(),
-    )
+    let extended = active.map(|(from_ns, to_ns)| {
+        (from_ns, to_ns.saturating_add(to_ns.saturating_sub(from_ns)).saturating_add(recovery_ns))
+    });
+    merged(extended.collect())
 }
 
 fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -213,11 +206,8 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let (validity, reason) = match (failed, liveness.into_iter().next()) {
         (Some((_, (_, what, _))), _) => (Validity::Unknown, what),
         (None, Some((event, (false, what)))) => {
-            return Ok(verdict(
-                name,
-                statistics,
-                vec![Evidence::broken(Anomaly::NoRecovery, what, vec![event])],
-            ));
+            let violation = Evidence::broken(Anomaly::NoRecovery, what, vec![event]);
+            return Ok(verdict(name, statistics, vec![violation]));
         }
         (None, passed) => (Validity::Valid, passed.map(|(_, (_, what))| what).unwrap_or_default()),
     };

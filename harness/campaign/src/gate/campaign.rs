@@ -12,10 +12,9 @@ use labrys_harness::config::{RecordedFailure, TestOptions, TestbedKind};
 use labrys_harness::interrupt;
 use labrys_seed::Seed;
 
-use super::GateFile;
-use super::QueuedRun;
 use super::findings::signature;
 use super::results::Reproduction;
+use super::{GateFile, QueuedRun};
 use crate::files::write_file;
 use crate::runner::jobs_for;
 use crate::series::MAX_CONSECUTIVE_ERRORS;
@@ -74,12 +73,8 @@ impl Campaign {
 
     /// Writes `runs.json`, from which the index learns about the runs that have no run directory.
     pub fn write_list(&self, runs: &[RunResult]) -> anyhow::Result<()> {
-        crate::runs::write_list(
-            &self.directory,
-            &self.options,
-            Some(&self.directory.join("campaign.toml")),
-            runs,
-        )
+        let file = self.directory.join("campaign.toml");
+        crate::runs::write_list(&self.directory, &self.options, Some(&file), runs)
     }
 
     /// Executes the next batch of runs: as many as may run concurrently.
@@ -140,12 +135,10 @@ impl Campaign {
             write_file(&file, campaign)?;
             let is_same =
                 |repetition: &&RunResult| repetition.violates.iter().any(|other| other.id == violation.id);
-            let (repetitions, failed) =
-                (repeated.len() as u64, repeated.iter().filter(is_same).count() as u64);
-            reproductions.insert(
-                signature(&self.name, &violation.id),
-                Reproduction { file, testbed: config.testbed, repetitions, failed },
-            );
+            let repetitions = repeated.len() as u64;
+            let failed = repeated.iter().filter(is_same).count() as u64;
+            let reproduction = Reproduction { file, testbed: config.testbed, repetitions, failed };
+            reproductions.insert(signature(&self.name, &violation.id), reproduction);
         }
         Ok(reproductions)
     }

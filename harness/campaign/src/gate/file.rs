@@ -72,10 +72,8 @@ impl GateFile {
         }
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let campaign = Campaign::File(path.file_name().unwrap_or_default().into());
-        GateFile::validate(
-            RawGateFile { campaigns: BTreeMap::from([(name, campaign)]), ..RawGateFile::default() },
-            path,
-        )
+        let campaigns = BTreeMap::from([(name, campaign)]);
+        GateFile::validate(RawGateFile { campaigns, ..RawGateFile::default() }, path)
     }
 
     fn validate(raw: RawGateFile, path: &Path) -> anyhow::Result<GateFile> {

@@ -12,11 +12,10 @@ use super::findings::{Day, Findings};
 use super::summary::{Report, Summary};
 use crate::RunResult;
 use crate::files::write_file;
+use crate::shard::MAX_SHARDS;
 
 /// Name of the results file.
 pub const FILE: &str = "gate.json";
-/// Largest number of shards in a file. Merging lists every missing shard, so this bounds its time and memory.
-const MAX_SHARDS: u64 = 100_000;
 
 /// The runs of a gate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,19 +100,14 @@ impl Results {
 
     /// Writes `gate.json` into `directory`, with relative paths so that the directory can be moved to another machine.
     pub(super) fn write(&self, directory: &Path) -> anyhow::Result<()> {
-        let results = &self.relative_to(directory);
-        let summary = &Summary::of(results, Vec::new());
-        write_file(&directory.join(FILE), serde_json::to_vec_pretty(&Report { results, summary })?)
-    }
-
-    fn relative_to(&self, directory: &Path) -> Results {
         let mut results = self.clone();
         for path in results.paths() {
             if let Ok(below) = path.strip_prefix(directory) {
                 *path = below.to_owned();
             }
         }
-        results
+        let report = Report { results: &results, summary: &Summary::of(&results, Vec::new()) };
+        write_file(&directory.join(FILE), serde_json::to_vec_pretty(&report)?)
     }
 
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {

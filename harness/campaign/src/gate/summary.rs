@@ -171,17 +171,15 @@ impl<'a> Summary<'a> {
             .keys()
             .filter(|known| is_complete && !failures.contains_key(*known) && !excused.contains(known));
         let not_seen = not_seen.map(String::as_str).collect();
-        let interrupted = results.interrupted;
-        let exit_code = exit_code(&campaigns, &missing_shards, interrupted);
         Summary {
-            exit_code,
+            exit_code: exit_code(&campaigns, &missing_shards, results.interrupted),
             campaigns,
             failures,
             not_seen,
             undecided,
             missing_shards,
             first_error,
-            interrupted,
+            interrupted: results.interrupted,
         }
     }
 

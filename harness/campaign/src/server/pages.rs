@@ -4,15 +4,14 @@ use std::time::{Duration, Instant};
 
 use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
-use labrys_checker::Budget;
-use labrys_checker::is_path;
 use labrys_checker::verdict::Verdict;
+use labrys_checker::{Budget, is_path};
 use labrys_harness::memory::memory_budget_bytes;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::verdict::check_run;
 use labrys_history::{History, ReadOptions, read_history};
+use labrys_reports::Inputs;
 use labrys_reports::runs::{self as render, Links};
-use labrys_reports::{Inputs, RunDescription};
 
 use super::Root;
 use super::response::{self, HttpError};
@@ -30,8 +29,7 @@ pub(super) fn live(root: &Root, path: &str) -> Result<Response, HttpError> {
     if directory.report().join("index.html").is_file() {
         return Ok(Redirect::to(&format!("/{path}/report/index.html")).into_response());
     }
-    let page = render::live(&Loaded::read(&directory)?.inputs(), runs::is_running(&directory));
-    Ok(response::page(page.map_err(anyhow::Error::from)?))
+    Ok(response::page(render_live(&directory)?))
 }
 
 pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
@@ -55,37 +53,26 @@ fn open(root: &Root, path: &str) -> Result<RunDirectory, HttpError> {
     Ok(directory)
 }
 
-/// The part of a run that has been recorded so far.
-struct Loaded {
-    description: RunDescription,
-    history: History,
-    verdict: Verdict,
-}
-
-impl Loaded {
-    fn read(directory: &RunDirectory) -> anyhow::Result<Loaded> {
-        let config = directory.read_config()?;
-        let has_events = std::fs::metadata(directory.history()).is_ok_and(|file| file.len() > 0);
-        let history = if has_events {
-            read_history(directory.history(), &ReadOptions::default())?.history
-        } else {
-            History::default()
-        };
-        let started = Instant::now();
-        let clock = || started.elapsed();
-        let budget = Budget::unlimited().with_time_limit(&clock, CHECK_TIME_LIMIT);
-        let verdict = if directory.verdict().exists() {
-            directory.read_verdict()?
-        } else if is_path(config.checked_by()) {
-            // The model is a program, and one that a run directory merely names must never be executed.
-            Verdict::of(Vec::new())
-        } else {
-            check_run(&config, &history, budget.with_memory_limit_bytes(memory_budget_bytes() / 4))?
-        };
-        Ok(Loaded { description: runs::describe(&config, directory), history, verdict })
-    }
-
-    fn inputs(&self) -> Inputs<'_> {
-        Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
-    }
+/// Renders the part of a run that has been recorded so far.
+fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
+    let config = directory.read_config()?;
+    let has_events = std::fs::metadata(directory.history()).is_ok_and(|file| file.len() > 0);
+    let history = if has_events {
+        read_history(directory.history(), &ReadOptions::default())?.history
+    } else {
+        History::default()
+    };
+    let started = Instant::now();
+    let clock = || started.elapsed();
+    let budget = Budget::unlimited().with_time_limit(&clock, CHECK_TIME_LIMIT);
+    let verdict = if directory.verdict().exists() {
+        directory.read_verdict()?
+    } else if is_path(config.checked_by()) {
+        // The model is a program, and one that a run directory merely names must never be executed.
+        Verdict::of(Vec::new())
+    } else {
+        check_run(&config, &history, budget.with_memory_limit_bytes(memory_budget_bytes() / 4))?
+    };
+    let inputs = Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, directory) };
+    Ok(render::live(&inputs, runs::is_running(directory))?)
 }

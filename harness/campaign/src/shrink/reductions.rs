@@ -175,15 +175,9 @@ impl<'a> Search<'a> {
     }
 
     fn reduce_load(&mut self) -> Tried {
-        self.each_of([fewer_threads, fewer_keys, fewer_operations])
-    }
-
-    /// Tries each group of candidates in turn, deriving each from the best run so far.
-    fn each_of<const GROUPS: usize>(&mut self, groups: [Candidates; GROUPS]) -> Tried {
         let mut helped = false;
-        for group in groups {
-            let candidates = group(&self.best);
-            helped |= self.first_of(candidates)?;
+        for fewer in [fewer_threads, fewer_keys, fewer_operations] {
+            helped |= self.first_of(fewer(&self.best))?;
         }
         Ok(helped)
     }
@@ -202,9 +196,6 @@ fn as_clean_loss(mut fault: Fault) -> Fault {
     }
     fault
 }
-
-/// Derives smaller candidates from a run.
-type Candidates = fn(&TestConfig) -> Vec<TestConfig>;
 
 fn fewer_threads(best: &TestConfig) -> Vec<TestConfig> {
     let threads = [1, 2, 3, 5].into_iter().filter(|threads| *threads < best.threads());
@@ -257,30 +248,21 @@ fn with_target(timed: &TimedFault, target: Target) -> TimedFault {
 fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
     let is_kept = |name: &str| (1..=nodes).any(|number| name == format!("n{number}"));
     let is_kept_endpoint = |name: &str| is_kept(name) || name == CLIENTS;
-    let restrict = |timed: TimedFault| -> Option<TimedFault> {
-        match &timed.fault {
-            Fault::Partition(cut) if cut.shape.links().is_some() => {
-                let links = cut
-                    .shape
-                    .links()
-                    .into_iter()
-                    .flatten()
-                    .filter(|link| is_kept_endpoint(&link.from) && is_kept_endpoint(&link.to));
-                let links: Vec<_> = links.cloned().collect();
-                let fault = Fault::partition(match cut.shape {
-                    PartitionShape::DataLinks(_) => PartitionShape::DataLinks(links.clone()),
-                    _ => PartitionShape::Links(links.clone()),
-                });
-                (!links.is_empty()).then_some(TimedFault { fault, ..timed })
-            }
-            fault => match fault.target() {
-                Some(Target::Named(names)) => {
-                    let names: Vec<String> = names.iter().filter(|name| is_kept(name)).cloned().collect();
-                    (!names.is_empty()).then(|| with_target(&timed, Target::Named(names)))
-                }
-                _ => Some(timed),
-            },
+    let restrict = |timed: TimedFault| {
+        if let Fault::Partition(cut) = &timed.fault
+            && let Some(links) = cut.shape.links()
+        {
+            let mut links = links.to_vec();
+            links.retain(|link| is_kept_endpoint(&link.from) && is_kept_endpoint(&link.to));
+            let fault = Fault::partition(match cut.shape {
+                PartitionShape::DataLinks(_) => PartitionShape::DataLinks(links.clone()),
+                _ => PartitionShape::Links(links.clone()),
+            });
+            return (!links.is_empty()).then_some(TimedFault { fault, ..timed });
         }
+        let Some(Target::Named(names)) = timed.fault.target() else { return Some(timed) };
+        let names: Vec<String> = names.iter().filter(|name| is_kept(name)).cloned().collect();
+        (!names.is_empty()).then(|| with_target(&timed, Target::Named(names)))
     };
     with_each_fault(&TestConfig { nodes, ..config.clone() }, restrict)
 }

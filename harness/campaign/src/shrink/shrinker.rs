@@ -15,7 +15,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::observer::{AppliedFault, applied_faults};
-use labrys_checker::verdict::Verdict;
+use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind, invalid};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
@@ -33,7 +33,7 @@ use tempfile::TempDir;
 use super::cause::{self, Continuation, Experiment};
 use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults};
 use crate::files::write_file;
-use crate::result::completed_ns;
+use crate::result::{completed_ns, violations};
 use crate::{Runner, child, in_parallel, job_count, runs};
 
 const REQUIRED_FAILURES: usize = 2;
@@ -121,7 +121,6 @@ impl<'a> Shrinker<'a> {
         }
         // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
         let out = tempfile::Builder::new().prefix("shrinking-").tempdir_in(journal.with_file_name("."))?;
-        let started = Instant::now();
         Ok(Shrinker {
             runner,
             journal: file,
@@ -129,7 +128,7 @@ impl<'a> Shrinker<'a> {
             out,
             violates,
             preserved: None,
-            started,
+            started: Instant::now(),
             budget,
             step_ends: budget,
             last_error: None,
@@ -208,13 +207,8 @@ impl<'a> Shrinker<'a> {
         };
         let before = before.unwrap_or(failed.size);
         let is_original = best == *config && told.as_ref() == Some(&failed.failure);
-        Ok(Some(Reproduced {
-            config: TestConfig { out: TestConfig::defaults().out, ..best },
-            failed,
-            before,
-            is_original,
-            rate,
-        }))
+        let config = TestConfig { out: TestConfig::defaults().out, ..best };
+        Ok(Some(Reproduced { config, failed, before, is_original, rate }))
     }
 
     /// Searches for a smaller run. `report` is called on each improvement.
@@ -332,25 +326,12 @@ impl<'a> Shrinker<'a> {
         let pins = Vec::from_iter(
             all.iter().filter_map(|it| Some(labrys_harness::faults::pin(it.id, &it.resolved.point()?))),
         );
-        let pinned = |batch: &[Continuation]| {
-            Vec::from_iter(
-                batch.iter().map(|it| Continuation { kept: [&it.kept[..], &pins].concat(), ..it.clone() }),
-            )
-        };
         let tell = |fault: &Suspect| log(&fault.to_string());
-        cause::screen(
-            &mut cause.faults,
-            &ids,
-            &|batch| self.continued(&config, &failure.id, &pinned(batch)),
-            &tell,
-        );
+        let perform = |batch: &[Continuation]| self.continued(&config, &failure.id, &pins, batch);
+        cause::screen(&mut cause.faults, &ids, &perform, &tell);
         self.allow(STEP_SHARE);
-        cause::confirm(
-            &mut cause.faults,
-            &ids,
-            &|batch| self.continued(&config, &failure.id, &pinned(batch)),
-            &tell,
-        );
+        let perform = |batch: &[Continuation]| self.continued(&config, &failure.id, &pins, batch);
+        cause::confirm(&mut cause.faults, &ids, &perform, &tell);
 
         self.allow(STEP_SHARE);
         let is_suspect = |id| {
@@ -364,7 +345,7 @@ impl<'a> Shrinker<'a> {
 
         self.allow(STEP_SHARE);
         log("Moment");
-        cause::find_moment(&mut cause, &|batch| self.continued(&config, &failure.id, batch));
+        cause::find_moment(&mut cause, &|batch| self.continued(&config, &failure.id, &[], batch));
         log(&format!("  {}", cause.describe_moment()));
         add_to_report(&run, &cause)?;
         if let Some(original) = original
@@ -391,30 +372,33 @@ impl<'a> Shrinker<'a> {
         assumption.ok()?
     }
 
-    /// Performs continuations of `config`, as [`cause::Perform`] describes.
+    /// Performs continuations of `config`, as [`cause::Perform`] describes. Each also keeps the `pins`.
     fn continued(
         &self,
         config: &TestConfig,
         failure: &FailureId,
+        pins: &[u64],
         batch: &[Continuation],
     ) -> Vec<Option<bool>> {
         in_parallel(batch.iter(), job_count(None, batch.len() as u64), |continuation| {
             if !self.may_start() {
                 return None;
             }
-            let experiment = Experiment { continuation: Some(continuation.clone()), ..Experiment::default() };
-            let failures = self.with_run(config, Some(&experiment), |run| failures(config, run));
+            let mut continuation = continuation.clone();
+            continuation.kept.extend(pins);
+            let experiment = Experiment { continuation: Some(continuation), ..Experiment::default() };
+            let outcome = self.outcome(config, Some(&experiment));
             if self.is_stopped() {
                 return None;
             }
-            let failures = failures.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
+            let (_, failures) = outcome.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
             Some(failures.iter().any(|it| it.failure.id.is_alike(failure)))
         })
     }
 
     /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. Outcomes from the
     /// journal are not reused: the search accepted `config` because those runs failed, so they would bias the failure rate upwards.
-    pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
+    pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> Rate {
         let (mut failed, mut runs) = (0, 0);
         while runs < repeats && !self.is_stopped() {
             let failures = self.execute(&attempted(config, "reproduction", runs + 1));
@@ -423,7 +407,7 @@ impl<'a> Shrinker<'a> {
                 failed += u64::from(failures.is_ok_and(|failures| self.choose(failures).is_some()));
             }
         }
-        (failed, runs)
+        Rate { failed, runs }
     }
 
     /// Returns the failure that is being preserved, if it is among these. The first failure that has the user's name is preserved from then
@@ -444,33 +428,28 @@ impl<'a> Shrinker<'a> {
     fn start(&self, config: &TestConfig, experiment: Option<&Experiment>) -> anyhow::Result<RunDirectory> {
         let options = TestOptions::parse(&config.to_toml(), Path::new("a candidate"))?;
         let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
-        let result = child::run(
-            self.runner,
-            &crate::configure(&options, config.seed)?.0,
-            experiment,
-            self.started.checked_add(self.budget),
-        )?;
+        let (config, _) = crate::configure(&options, config.seed)?;
+        let deadline = self.started.checked_add(self.budget);
+        let result = child::run(self.runner, &config, None, experiment, deadline)?;
         ensure!(!self.is_stopped(), "the run was stopped by an interrupt, or at the end of --budget");
         RunDirectory::open(&result.run_directory.ok_or_else(|| anyhow!(result.error.unwrap_or_default()))?)
     }
 
-    /// Performs a run, lets `read` examine its directory, and removes that.
-    fn with_run<T>(
+    /// Performs a run, reads its verdict and its failures, and removes its directory.
+    fn outcome(
         &self,
         config: &TestConfig,
         experiment: Option<&Experiment>,
-        read: impl FnOnce(&RunDirectory) -> anyhow::Result<T>,
-    ) -> anyhow::Result<T> {
+    ) -> anyhow::Result<(Validity, Vec<Failed>)> {
         let run = self.start(config, experiment)?;
-        let result = read(&run);
+        let result = run.read_verdict().and_then(|verdict| Ok((verdict.validity, failures(config, &run)?)));
         fs::remove_dir_all(run.path()).with_context(|| run.path().display().to_string())?;
         result
     }
 
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
         let experiment = config.is_simulated().then(Experiment::default);
-        let read = |run: &RunDirectory| Ok((run.read_verdict()?.validity, failures(config, run)?));
-        let result = self.with_run(config, experiment.as_ref(), read);
+        let result = self.outcome(config, experiment.as_ref());
         let verdict =
             result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
         let (faults, length_s) = (config.faults.0.len(), config.time_limit.as_secs_f64());
@@ -569,18 +548,13 @@ fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<
 fn add_to_report(run: &RunDirectory, cause: &Cause) -> anyhow::Result<PathBuf> {
     write_file(&run.cause(), serde_json::to_vec_pretty(cause)?)?;
     let (config, history, verdict) = (run.read_config()?, history_of(run)?, run.read_verdict()?);
-    runs::write_report(
-        &config,
-        run,
-        &Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, run) },
-    )
+    let inputs = Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, run) };
+    runs::write_report(&config, run, &inputs)
 }
 
 /// Returns when the history first shows `failure`, or one like it.
 fn detected_ns(failure: &Failure, history: &History, verdict: &Verdict) -> Option<u64> {
-    let all =
-        verdict.checks.iter().flat_map(|check| check.violations().map(move |evidence| (check, evidence)));
-    let alike = all.filter(|(check, evidence)| FailureId::of_evidence(check, evidence).is_alike(&failure.id));
+    let alike = violations(verdict).filter(|(id, _)| id.is_alike(&failure.id));
     alike.filter_map(|(_, evidence)| completed_ns(evidence, history)).min()
 }
 
@@ -638,11 +612,10 @@ fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
         {
             command.clone_from(ran);
         }
-        Some(if is_relative_to_leader(&planned) {
-            planned
-        } else {
-            Scheduled { fault: fault.resolved.into(), ..planned }
-        })
+        if !is_relative_to_leader(&planned) {
+            planned.fault = fault.resolved.into();
+        }
+        Some(planned)
     });
     let mut faults: Vec<Scheduled> = faults.collect();
     faults.sort_by_key(|fault| fault.id);

@@ -54,7 +54,7 @@ impl Cluster {
             }
             Question::Requests(requests) => Asker::Requests {
                 address: self.addresses[node].clone(),
-                from: self.observer_address,
+                from: self.settings.observer_address,
                 requests: requests.iter().map(fill).collect(),
             },
         }

@@ -159,17 +159,12 @@ impl Cluster {
                 // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
                 let mut counts: BTreeMap<&String, u64> =
                     followed[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
-                counts.extend(
-                    state_patterns
-                        .iter()
-                        .map(|(state, pattern)| (state, states::count_matches(pattern, &log))),
-                );
-                let observation = |(state, count): (&String, u64)| Observation::State {
-                    node: name.to_owned(),
-                    name: state.clone(),
-                    count,
-                };
-                findings.extend(counts.into_iter().map(observation));
+                for (state, pattern) in &state_patterns {
+                    counts.insert(state, states::count_matches(pattern, &log));
+                }
+                for (state, count) in counts {
+                    findings.push(Observation::State { node: name.to_owned(), name: state.clone(), count });
+                }
                 findings.extend(processes.assertions(node)?);
                 Ok((findings, watcher::exits_with_log(processes, node)?))
             };
@@ -303,7 +298,7 @@ impl Cluster {
                 &self.node_names(),
                 self.group_ranges(),
                 sources,
-                self.observes_clocks,
+                self.settings.clock.is_some(),
             );
             (0..self.addresses.len())
                 .for_each(|node| watcher.follow(&self.processes, node, self.follower(node)));
@@ -322,7 +317,7 @@ impl Cluster {
     fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         let protocol =
             self.system.protocol.as_ref().filter(|protocol| protocol.has_status(&self.members[node].role))?;
-        protocol.status(&self.addresses[node], self.observer_address)
+        protocol.status(&self.addresses[node], self.settings.observer_address)
     }
 
     /// Requests a fresh status from `nodes` in parallel, on new connections. Returns `None` if the protocol has no status for

@@ -13,7 +13,7 @@ mod steps;
 mod traffic;
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
@@ -31,8 +31,7 @@ use super::watcher::Watcher;
 use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
 
-pub(super) use commands::CommandLine;
-pub(super) use commands::join_existing;
+pub(super) use commands::{CommandLine, join_existing};
 pub(crate) use executions::{Executed, Execution, Place};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
@@ -54,8 +53,6 @@ pub struct Cluster {
     clients: Arc<dyn ClientFactory>,
     /// Whether the cluster was already running (`--attach`), so that Labrys neither starts nor stops it.
     pub(super) is_attached: bool,
-    observer_address: Option<IpAddr>,
-    observes_clocks: bool,
     watcher: Mutex<Option<Watcher>>,
     /// The step of the set-up that is in progress, and when it began.
     step: Mutex<Option<(String, Instant)>>,
@@ -160,8 +157,6 @@ impl Cluster {
             addresses,
             clients,
             is_attached: settings.running.is_some(),
-            observer_address: settings.observer_address,
-            observes_clocks: settings.clock.is_some(),
             watcher: Mutex::default(),
             step: Mutex::default(),
             reported: Mutex::default(),
@@ -231,12 +226,8 @@ impl Cluster {
             .collect();
         let prepare = description.prepare.iter().map(|line| self.preparing_line(node, line));
         let lines: Vec<CommandLine> = prepare.collect();
-        let links = version_links(
-            &self.system,
-            &self.members[node],
-            &self.processes.nodes[node].directory,
-            &self.settings,
-        );
+        let directory = &self.processes.nodes[node].directory;
+        let links = version_links(&self.system, &self.members[node], directory, &self.settings);
         let image = self.image_node(node);
         self.blocking(move |processes| {
             let NodeProcess { host, directory, data_directory, .. } = &processes.nodes[node];

@@ -408,12 +408,8 @@ impl<'a> Trial<'a> {
     }
 
     async fn find_leader(&mut self) -> StepResult {
-        let deadline = Instant::now()
-            + if self.cluster.members.iter().any(|member| member.description.leads.is_some()) {
-                WARM_UP_TIMEOUT
-            } else {
-                TIMEOUT
-            };
+        let has_leads = self.cluster.members.iter().any(|member| member.description.leads.is_some());
+        let deadline = Instant::now() + if has_leads { WARM_UP_TIMEOUT } else { TIMEOUT };
         loop {
             self.cluster.observe().await?;
             let leaders = self.cluster.primaries();

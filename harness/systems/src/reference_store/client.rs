@@ -43,6 +43,7 @@ use labrys_store::machine::{
 };
 use labrys_workloads::additions::{Addition, DEQUEUE};
 use labrys_workloads::bank::BankOp;
+use labrys_workloads::client::error;
 use labrys_workloads::lease::{self, LEASE_UNKNOWN, LeaseOp};
 use labrys_workloads::lock::LockOp;
 use labrys_workloads::register::{PRECONDITION_FAILED, RegisterOp};
@@ -56,7 +57,7 @@ use super::locks;
 use super::rows;
 use super::transactions::{self, TransactionMode};
 use super::watches::{self, PendingWatch};
-use crate::registers::{self, error};
+use crate::registers;
 
 /// Opens sessions with the store.
 ///
@@ -64,11 +65,8 @@ use crate::registers::{self, error};
 /// cluster only because every run has its own cluster. Two runs with the same seed against one cluster would share sessions, and
 /// the second run's writes would be deduplicated against the first's.
 pub(super) struct Sessions {
-    addresses: Vec<String>,
+    endpoints: Endpoints,
     options: ClientOptions,
-    /// The requested isolation level. Empty means strict serializability.
-    consistency: String,
-    sessions: Seed,
     /// Number of times that a client has been opened for each process.
     openings: Mutex<BTreeMap<u64, u64>>,
     retried_writes: Arc<AtomicU64>,
@@ -76,13 +74,9 @@ pub(super) struct Sessions {
 
 impl Sessions {
     pub fn new(endpoints: &Endpoints, options: ClientOptions) -> Sessions {
-        let Endpoints { addresses, consistency, seed, .. } = endpoints.clone();
-        let sessions = seed.fork("labrys-store-sessions");
         Sessions {
-            addresses,
+            endpoints: endpoints.clone(),
             options,
-            consistency,
-            sessions,
             openings: Mutex::default(),
             retried_writes: Arc::default(),
         }
@@ -91,7 +85,7 @@ impl Sessions {
     fn next_session(&self, process: u64) -> u128 {
         let mut openings = self.openings.lock().unwrap_or_else(PoisonError::into_inner);
         let opening = openings.entry(process).or_insert(0);
-        let session = session_of(self.sessions, process, *opening);
+        let session = session_of(self.endpoints.seed.fork("labrys-store-sessions"), process, *opening);
         *opening += 1;
         session
     }
@@ -110,17 +104,18 @@ impl ClientFactory for Sessions {
     /// The library connects lazily, so a connection error becomes a `fail` of the first operation.
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let options = ClientOptions { session: Some(self.next_session(process)), ..self.options.clone() };
-        let session = StoreClient::connect(self.addresses.clone(), node, options).map_err(|error| {
-            OpenError { process, address: error.address.clone(), detail: error.to_string() }
+        let nodes = self.endpoints.addresses.clone();
+        let session = StoreClient::connect(nodes.clone(), node, options).map_err(|error| OpenError {
+            process,
+            address: error.address.clone(),
+            detail: error.to_string(),
         })?;
-        let transactions = TransactionMode::for_client(process, &self.consistency);
-        let (nodes, retried_writes) = (self.addresses.clone(), Arc::clone(&self.retried_writes));
         Ok(Box::new(LabrysStoreClient {
             session,
-            transactions,
+            transactions: TransactionMode::for_client(process, &self.endpoints.consistency),
             nodes,
             node,
-            retried_writes,
+            retried_writes: Arc::clone(&self.retried_writes),
             is_watching: false,
         }))
     }
@@ -167,10 +162,6 @@ impl Client for LabrysStoreClient {
 
     fn last_node(&self) -> Option<&str> {
         if self.is_watching { None } else { self.session.last_address() }
-    }
-
-    async fn close(self: Box<Self>) {
-        // Dropping the session is enough: the store expires it.
     }
 }
 

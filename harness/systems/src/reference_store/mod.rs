@@ -63,37 +63,26 @@ pub fn client_options(config: &TestConfig) -> Result<ClientOptions, ConfigError>
 }
 
 fn client_options_of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Result<ClientOptions, ConfigError> {
-    let read_mode = |text: &str| -> Result<ReadMode, ConfigError> {
-        text.parse().map_err(|error| invalid("--option", format!("{READ_MODE}: {error}")))
-    };
-    let milliseconds = |text: &str| {
-        let number = text.parse::<u64>().ok().filter(|ms| *ms > 0);
-        number.ok_or_else(|| {
+    let begins_at_preferred = value(CLIENTS) == Some("own-node");
+    let mut options = ClientOptions { begins_at_preferred, ..ClientOptions::default() };
+    if let Some(text) = value(READ_MODE) {
+        let mode = text.parse::<ReadMode>();
+        options.read_mode = mode.map_err(|error| invalid("--option", format!("{READ_MODE}: {error}")))?;
+    }
+    if let Some(text) = value(ATTEMPT_TIMEOUT) {
+        options.attempt_timeout_ms = text.parse::<u64>().ok().filter(|ms| *ms > 0).ok_or_else(|| {
             invalid("--option", format!("{ATTEMPT_TIMEOUT}: `{text}` is not a number of milliseconds"))
-        })
-    };
-    let defaults = ClientOptions::default();
-    Ok(ClientOptions {
-        read_mode: value(READ_MODE).map_or(Ok(defaults.read_mode), read_mode)?,
-        attempt_timeout_ms: value(ATTEMPT_TIMEOUT).map_or(Ok(defaults.attempt_timeout_ms), milliseconds)?,
-        begins_at_preferred: value(CLIENTS) == Some("own-node"),
-        ..defaults
-    })
+        })?;
+    }
+    Ok(options)
 }
 
 /// Returns the defects that a test of a single Raft group enables. Refuses defects of the sharded store, which would have no effect.
 pub fn defects(config: &TestConfig) -> Result<Defects, ConfigError> {
     let defects = all_defects(config)?;
-    match defects.iter().find(|defect| defect.is_sharded()) {
-        Some(defect) => Err(invalid(
-            "--defect",
-            format!(
-                "`{defect}` is a defect of the sharded store. Use labrys test --system {}",
-                sharded::NAME
-            ),
-        )),
-        None => Ok(defects),
-    }
+    let Some(defect) = defects.iter().find(|defect| defect.is_sharded()) else { return Ok(defects) };
+    let fix = format!("Use labrys test --system {}", sharded::NAME);
+    Err(invalid("--defect", format!("`{defect}` is a defect of the sharded store. {fix}")))
 }
 
 fn all_defects(config: &TestConfig) -> Result<Defects, ConfigError> {
@@ -137,10 +126,8 @@ fn check_failpoints(config: &TestConfig) -> Result<(), ConfigError> {
         else {
             continue;
         };
-        let point: Result<Point, _> = at.parse();
-        point.map_err(|unknown| invalid("--faults", format!("at: {unknown}")))?;
-        let action: Result<Action, _> = action.parse();
-        action.map_err(|unknown| invalid("--faults", format!("action: {unknown}")))?;
+        at.parse::<Point>().map_err(|unknown| invalid("--faults", format!("at: {unknown}")))?;
+        action.parse::<Action>().map_err(|unknown| invalid("--faults", format!("action: {unknown}")))?;
     }
     Ok(())
 }

@@ -25,6 +25,7 @@ use labrys_store::percolator::{Error, KeyRange};
 use labrys_store::security::Security;
 use labrys_workloads::additions::Addition;
 use labrys_workloads::bank::{BankOp, balances};
+use labrys_workloads::client::error;
 use labrys_workloads::transactions::{Step, completed, steps_of};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use tokio::time::Instant;
@@ -32,7 +33,6 @@ use tokio::time::Instant;
 use super::client::decode;
 use super::transactions::{Access, Change};
 use super::{ReferenceStore, all_defects};
-use crate::registers::error;
 
 /// The name of the protocol, and of the system.
 pub const NAME: &str = "labrys-sharded";
@@ -107,8 +107,6 @@ impl Client for ShardedClient {
     fn last_node(&self) -> Option<&str> {
         Some(self.0.last_address())
     }
-
-    async fn close(self: Box<Self>) {}
 }
 
 impl ShardedClient {

@@ -12,8 +12,8 @@ use labrys_history::Value;
 use labrys_store::client::logic::Request;
 use labrys_store::client::{Success, Written};
 use labrys_store::machine::{
-    Commit, Done, Found, Isolation, Operation, Query, ReadItem, Reading, Revision, Step as StoreStep,
-    StepResult, Transaction,
+    Commit, Done, Found, Isolation, Operation, Query, ReadItem, Reading, Step as StoreStep, StepResult,
+    Transaction,
 };
 use labrys_workloads::Outcome;
 use labrys_workloads::transactions::{Action, Step, completed};
@@ -179,22 +179,16 @@ fn interactive(
         return ControlFlow::Continue(seen);
     }
     match replies.next() {
-        None => send(Request::Write(Operation::Commit(commit(*snapshot, isolation, values, &changed)))),
+        None => {
+            // The read set omits written keys, which the store validates anyway.
+            let (writes, reads): (Vec<_>, Vec<_>) =
+                values.into_iter().partition(|(key, _)| changed.contains(key));
+            let reads = reads.into_iter().map(|(key, _)| ReadItem::Key(key)).collect();
+            send(Request::Write(Operation::Commit(Commit { snapshot: *snapshot, isolation, reads, writes })))
+        }
         Some(Success::Written(Written { done: Done::Committed, .. })) => ControlFlow::Continue(seen),
         Some(_) => refused("conflict"),
     }
-}
-
-/// Builds the commit. The read set omits written keys, which the store validates anyway.
-fn commit(
-    snapshot: Revision,
-    isolation: Isolation,
-    values: BTreeMap<Bytes, Option<Bytes>>,
-    changed: &BTreeSet<Bytes>,
-) -> Commit {
-    let (writes, reads): (Vec<_>, Vec<_>) = values.into_iter().partition(|(key, _)| changed.contains(key));
-    let reads = reads.into_iter().map(|(key, _)| ReadItem::Key(key)).collect();
-    Commit { snapshot, isolation, reads, writes }
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use labrys_store::client::{Success, Watch, WatchEvent};
 use labrys_store::machine::{
     Found, Operation, Query, RangeQuery, Reading, Record, Revision, RevisionChanges,
 };
+use labrys_workloads::client::error;
 use labrys_workloads::watch::{WatchOp, delivered};
 use labrys_workloads::{Op, Outcome};
 
 use super::client::{Next, decode, decode_record, encode, key_of, outcome_of};
-use crate::registers::error;
 
 /// A watch that collects all changes of one key up to a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,17 +69,14 @@ pub(super) fn next(op: &Op, watch_op: WatchOp, replies: &[Success]) -> Next {
         (WatchOp::Send(_), Some(reply)) => Next::Done(outcome_of(op, reply)),
         (WatchOp::Poll { .. }, None) => Next::Send(Request::Read(Query::Get { key, revision: None })),
         (WatchOp::Poll { known, position }, Some(reply)) => {
-            let watching = match reply {
-                Success::Read(Reading { found: Found::Value(Some(record)), .. }) => {
-                    Some(PendingWatch::new(key, record, known, &position))
+            if let Success::Read(Reading { found: Found::Value(Some(record)), .. }) = reply {
+                let watching = PendingWatch::new(key, record, known, &position);
+                if watching.from <= watching.until {
+                    return Next::Watch(watching);
                 }
-                _ => None,
-            };
-            match watching.filter(|watching| watching.from <= watching.until) {
-                Some(watching) => Next::Watch(watching),
-                // Nothing has changed.
-                None => Next::Done(Outcome::Ok(delivered(known, []))),
             }
+            // Nothing has changed.
+            Next::Done(Outcome::Ok(delivered(known, [])))
         }
     }
 }

@@ -15,7 +15,7 @@ use labrys_nemesis::{
     Observation, Request, RunTag, Step,
 };
 
-use super::connection::AgentConnection;
+use super::connection::{AgentConnection, CallError};
 use super::protocol::{Response, Work};
 use crate::FaultLink;
 use crate::process::lock;
@@ -83,21 +83,13 @@ impl Agents {
         request: &Request,
     ) -> Vec<(String, AgentResult)> {
         std::thread::scope(|threads| {
-            let requests: Vec<_> = self
-                .agents
-                .iter()
-                .filter(|(node, _)| nodes.contains(*node))
-                .map(|(node, agent)| {
-                    let broadcast =
-                        move || parse_response(node, step, agent.call(Work::Nemesis(request.clone())));
-                    (node.clone(), threads.spawn(broadcast))
-                })
-                .collect();
-            let panicked = || Err(unknown_outcome("the request thread panicked".to_owned()));
-            requests
-                .into_iter()
-                .map(|(node, thread)| (node, thread.join().unwrap_or_else(|_| panicked())))
-                .collect()
+            let mut requests = Vec::new();
+            for (node, agent) in self.agents.iter().filter(|(node, _)| nodes.contains(*node)) {
+                requests.push((node, threads.spawn(move || ask(agent, step, request))));
+            }
+            let panicked = |_| Err(unknown_outcome("the request thread panicked".to_owned()));
+            let results = requests.into_iter().map(|(node, thread)| (node.clone(), thread.join()));
+            results.map(|(node, result)| (node, result.unwrap_or_else(panicked))).collect()
         })
     }
 
@@ -105,9 +97,8 @@ impl Agents {
     /// been applied.
     pub(super) fn apply(&self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
-        let all = self.all();
-        let result =
-            self.broadcast(&all, Step::Apply, &Request::Apply { fault_id, resolved: resolved.clone() });
+        let request = Request::Apply { fault_id, resolved: resolved.clone() };
+        let result = self.broadcast(&self.all(), Step::Apply, &request);
         let is_applied =
             |result: &AgentResult| result.as_ref().map_or_else(|error| error.may_be_applied, |_| true);
         let on_nodes = result.iter().filter(|(_, result)| is_applied(result)).map(|(node, _)| node.clone());
@@ -217,25 +208,19 @@ impl FaultLink for Agents {
     }
 }
 
-fn parse_response(
-    node: &str,
-    step: Step,
-    response: Result<Response, super::connection::CallError>,
-) -> AgentResult {
-    match response {
+/// Sends `request` to one agent, and waits for its response.
+fn ask(agent: &AgentConnection, step: Step, request: &Request) -> AgentResult {
+    match agent.call(Work::Nemesis(request.clone())) {
         Ok(Response::Nemesis(outcome)) => outcome.map_err(|failure| {
             let may_be_applied = !failure.left_behind.is_empty();
             AgentFailure { failure, may_be_applied }
         }),
         Ok(other) => Err(unknown_outcome(format!("unexpected response: {other:?}"))),
-        Err(call_error) => {
-            let detail = call_error.to_string();
-            let failure = NodeFailure { node: node.to_owned(), step, detail: detail.clone() };
-            let faults = vec![FaultReport { failures: vec![failure], ..FaultReport::default() }];
-            Err(AgentFailure {
-                failure: Failure { message: detail, faults, left_behind: Vec::new() },
-                may_be_applied: true,
-            })
+        Err(CallError(detail)) => {
+            let mut unknown = unknown_outcome(detail.clone());
+            let failures = vec![NodeFailure { node: agent.setup().node.clone(), step, detail }];
+            unknown.failure.faults.push(FaultReport { failures, ..FaultReport::default() });
+            Err(unknown)
         }
     }
 }

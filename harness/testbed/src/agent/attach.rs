@@ -11,6 +11,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::channel;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -42,34 +43,22 @@ fn relay(
 ) -> std::io::Result<()> {
     let (to_agent, from_agent) = (stream.try_clone()?, stream.try_clone()?);
     let (done, is_done) = channel();
-    let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
-        std::thread::Builder::new().name(name.to_owned()).spawn(body).map(drop)
-    };
-    spawn(
-        "to-agent",
-        Box::new(move || {
-            copy(input, &to_agent);
-            // The harness disconnected. Shutting down the socket ends this process. The agent keeps running and waits for a new
-            // connection.
-            let _ = to_agent.shutdown(std::net::Shutdown::Both);
-        }),
-    )?;
+    thread::Builder::new().name("to-agent".to_owned()).spawn(move || {
+        copy(input, &to_agent);
+        // The harness disconnected. Shutting down the socket ends this process. The agent keeps running and waits for a new
+        // connection.
+        let _ = to_agent.shutdown(std::net::Shutdown::Both);
+    })?;
     let all_written = done.clone();
-    spawn(
-        "from-agent",
-        Box::new(move || {
-            copy(&from_agent, output);
-            let _ = all_written.send(RelayEvent::Written);
-        }),
-    )?;
-    spawn(
-        "hang-up",
-        Box::new(move || {
-            // `poll` always reports a hang-up, even with no flags. Retry on EINTR.
-            while poll(&mut [PollFd::new(&stream, PollFlags::empty())], None).unwrap_or(0) == 0 {}
-            let _ = done.send(RelayEvent::HungUp);
-        }),
-    )?;
+    thread::Builder::new().name("from-agent".to_owned()).spawn(move || {
+        copy(&from_agent, output);
+        let _ = all_written.send(RelayEvent::Written);
+    })?;
+    thread::Builder::new().name("hang-up".to_owned()).spawn(move || {
+        // `poll` always reports a hang-up, even with no flags. Retry on EINTR.
+        while poll(&mut [PollFd::new(&stream, PollFlags::empty())], None).unwrap_or(0) == 0 {}
+        let _ = done.send(RelayEvent::HungUp);
+    })?;
     if let Ok(RelayEvent::HungUp) = is_done.recv() {
         let _ = is_done.recv_timeout(FLUSH_TIMEOUT);
     }

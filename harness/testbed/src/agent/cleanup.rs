@@ -95,11 +95,7 @@ fn stop_daemon(host: &LocalHost) -> Option<String> {
 fn kill_and_wait(leftover: ProcessIdentity) {
     // The process may have exited already.
     let _ = process::send(leftover, Signal::Kill);
-    let is_gone = || {
-        process::state_and_start(leftover.pid)
-            .is_none_or(|(state, start)| start != leftover.start_ticks || matches!(state, 'Z' | 'X'))
-    };
-    eventually(KILL_TIMEOUT, is_gone);
+    eventually(KILL_TIMEOUT, || process::identify_live(leftover.pid) != Some(leftover));
 }
 
 /// Returns the live processes started by this directory's agent, including descendants, each with a description.
@@ -114,10 +110,9 @@ fn marked_processes(directory: &Path) -> Vec<(ProcessIdentity, String)> {
         {
             continue;
         }
-        let Some((state, start_ticks)) = process::state_and_start(pid) else { continue };
-        if !matches!(state, 'Z' | 'X') {
+        if let Some(identity) = process::identify_live(pid) {
             let command = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-            found.push((ProcessIdentity { pid, start_ticks }, format!("{pid} ({})", command.trim())));
+            found.push((identity, format!("{pid} ({})", command.trim())));
         }
     }
     found

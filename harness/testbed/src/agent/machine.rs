@@ -39,7 +39,6 @@ pub(super) fn hosts(setup: &AgentSetup, host: &LocalHost) -> Vec<Arc<dyn Host>> 
 }
 
 pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, HostError> {
-    let file_error = |path: PathBuf, source| HostError::File { host: host.name().to_owned(), path, source };
     Ok(match work {
         HostWork::Run { program, args, within_ms } => {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
@@ -63,7 +62,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
                 file.take(limit.min(MAX_READ_BYTES)).read_to_end(&mut content)?;
                 Ok(content)
             };
-            json(Bytes(read().map_err(|source| file_error(path.clone(), source))?))
+            json(Bytes(read().map_err(|source| host.file_error(&path, source))?))
         }
         HostWork::WriteFile { path, append: false, content } => {
             host.write_file(&path, &content.0)?;
@@ -72,10 +71,10 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
         HostWork::WriteFile { path, append: true, content } => {
             let opened = File::options().append(true).open(&path);
             let written = opened.and_then(|mut file| file.write_all(&content.0));
-            written.map_err(|source| file_error(path, source))?;
+            written.map_err(|source| host.file_error(&path, source))?;
             Value::Null
         }
-        HostWork::ListFiles { path } => json(list(&path).map_err(|source| file_error(path, source))?),
+        HostWork::ListFiles { path } => json(list(&path).map_err(|source| host.file_error(&path, source))?),
     })
 }
 

@@ -24,8 +24,8 @@ impl AgentConnection {
         self.call_host("list files", HostWork::ListFiles { path: directory.to_owned() })
     }
 
-    /// Downloads a file, which may still be growing, up to the first end of file. Returns the number of bytes.
-    pub fn download(&self, path: &Path, to: &Path) -> Result<u64, HostError> {
+    /// Downloads a file, which may still be growing, up to the first end of file.
+    pub fn download(&self, path: &Path, to: &Path) -> Result<(), HostError> {
         let failed =
             |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
         let made = to.parent().map_or(Ok(()), std::fs::create_dir_all);
@@ -33,12 +33,12 @@ impl AgentConnection {
         self.read_chunks(path, |chunk| std::io::Write::write_all(&mut file, chunk).map_err(failed))
     }
 
-    /// Passes the file to `take` in chunks. Returns the number of bytes.
+    /// Passes the file to `take` in chunks.
     fn read_chunks(
         &self,
         path: &Path,
         mut take: impl FnMut(&[u8]) -> Result<(), HostError>,
-    ) -> Result<u64, HostError> {
+    ) -> Result<(), HostError> {
         let mut offset = 0_u64;
         loop {
             let work = HostWork::ReadFile { path: path.to_owned(), offset, limit: READ_CHUNK_BYTES as u64 };
@@ -46,7 +46,7 @@ impl AgentConnection {
             take(&chunk)?;
             offset += chunk.len() as u64;
             if chunk.len() < READ_CHUNK_BYTES {
-                return Ok(offset);
+                return Ok(());
             }
         }
     }
@@ -117,15 +117,11 @@ impl Host for AgentConnection {
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
         // The first chunk creates the file, so it is sent even if it is empty.
         let (first, rest) = content.split_at(content.len().min(WRITE_CHUNK_BYTES));
-        let chunks =
-            std::iter::once((false, first)).chain(rest.chunks(WRITE_CHUNK_BYTES).map(|chunk| (true, chunk)));
-        for (append, chunk) in chunks {
-            let content = Bytes(chunk.to_vec());
-            self.call_host::<()>(
-                "write a file",
-                HostWork::WriteFile { path: path.to_owned(), append, content },
-            )?;
-        }
-        Ok(())
+        let write = |append, chunk: &[u8]| -> Result<(), HostError> {
+            let work = HostWork::WriteFile { path: path.to_owned(), append, content: Bytes(chunk.to_vec()) };
+            self.call_host("write a file", work)
+        };
+        write(false, first)?;
+        rest.chunks(WRITE_CHUNK_BYTES).try_for_each(|chunk| write(true, chunk))
     }
 }

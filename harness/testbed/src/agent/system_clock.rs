@@ -20,7 +20,7 @@ pub struct ThisMachine;
 
 impl Machine for ThisMachine {
     fn boot_id(&self) -> io::Result<String> {
-        Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
+        crate::identity::boot_id()
     }
 
     fn read(&self) -> io::Result<Reading> {
@@ -78,7 +78,9 @@ impl Machine for ThisMachine {
 
     fn keep(&mut self, service: &str, runs: bool) -> io::Result<()> {
         let action = if runs { "start" } else { "stop" };
-        if systemctl(&[action, service])? {
+        let mut command = Command::new("systemctl");
+        command.args([action, service]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        if command.status()?.success() {
             Ok(())
         } else {
             Err(io::Error::other(format!("`systemctl {action} {service}` failed")))
@@ -106,13 +108,6 @@ fn adjust(mut change: libc::timex) -> io::Result<libc::timex> {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(change),
     }
-}
-
-/// Runs `systemctl`, and returns whether it succeeded.
-fn systemctl(arguments: &[&str]) -> io::Result<bool> {
-    let mut command = Command::new("systemctl");
-    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Ok(command.status()?.success())
 }
 
 #[cfg(test)]

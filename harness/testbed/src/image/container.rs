@@ -69,11 +69,8 @@ impl Launcher {
 
     /// Returns the directory of this launcher's writable layer. `Start` and `Exec` share one layer.
     fn layer(self, node: &str) -> PathBuf {
-        Path::new(STATE).join(node).join(if self == Launcher::StartOtherVersion {
-            "other-layer"
-        } else {
-            "layer"
-        })
+        let name = if self == Launcher::StartOtherVersion { "other-layer" } else { "layer" };
+        Path::new(STATE).join(node).join(name)
     }
 }
 

@@ -21,15 +21,10 @@ impl Root {
 
     /// Returns an `O_PATH` descriptor, which identifies the file but cannot read or write it. Use [`path_of`] to access the file.
     pub fn open(&self, path: &Path) -> io::Result<OwnedFd> {
+        let path = Path::new("/").join(path);
+        let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         loop {
-            let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-            match openat2(
-                &self.0,
-                Path::new("/").join(path),
-                OFlags::PATH | OFlags::CLOEXEC,
-                Mode::empty(),
-                resolve,
-            ) {
+            match openat2(&self.0, &path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve) {
                 // A rename or a mount happened during the lookup, so try again.
                 Err(Errno::AGAIN) => {}
                 result => return Ok(result?),

@@ -12,6 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use anyhow::{Context, Result, anyhow};
 use labrys_host::ProcessIdentity;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
@@ -36,9 +37,6 @@ pub(super) struct InitConfig {
     pub signal_mask: SigSet,
 }
 
-/// Which step failed, and why.
-type SetUpError = (&'static str, String);
-
 const STARTING: &str = "starting the harness";
 
 /// The signals that the parent and init wait for: termination requests and SIGCHLD.
@@ -55,7 +53,7 @@ pub(super) fn main(config: &InitConfig, parents_end: &UnixStream, report_to: &Un
     }
     let report = match set_up_namespaces(config).and_then(|()| start_harness(config)) {
         Ok(harness) => reap_until_exit(harness),
-        Err((stage, detail)) => InitReport::SetUpFailed { stage: stage.to_owned(), detail },
+        Err(error) => InitReport::SetUpFailed(format!("{error:#}")),
     };
     let line = serde_json::to_vec(&report).unwrap_or_default();
     let mut report_to = report_to;
@@ -77,22 +75,22 @@ fn die_with_parent(report_to: &UnixStream) -> bool {
     is_parent_alive && report_to.set_nonblocking(false).is_ok()
 }
 
-fn set_up_namespaces(config: &InitConfig) -> Result<(), SetUpError> {
+fn set_up_namespaces(config: &InitConfig) -> Result<()> {
     if let Some((user, group)) = config.user {
-        map_user(user, group).map_err(|error| ("mapping the user", error.to_string()))?;
+        map_user(user, group).context("mapping the user")?;
     }
     detach_from_terminal();
     let none: Option<&str> = None;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
-        .map_err(|errno| ("making the mounts private", errno.to_string()))?;
+        .context("making the mounts private")?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("proc"), "/proc", Some("proc"), flags | MsFlags::MS_NOEXEC, none).map_err(|errno| {
         let hint = "; in a container, parts of /proc must not be masked (docker: --security-opt systempaths=unconfined)";
-        ("mounting /proc", format!("{errno}{}", if errno == Errno::EPERM { hint } else { "" }))
+        anyhow!("mounting /proc: {errno}{}", if errno == Errno::EPERM { hint } else { "" })
     })?;
-    mount_run(flags).map_err(|error| ("mounting /run", error.to_string()))?;
-    mount_shared_memory(flags).map_err(|errno| ("mounting /dev/shm", errno.to_string()))?;
-    crate::ip::set_loopback_up().map_err(|error| ("bringing up the loopback device", format!("{error:#}")))
+    mount_run(flags).context("mounting /run")?;
+    mount_shared_memory(flags).context("mounting /dev/shm")?;
+    crate::ip::set_loopback_up().context("bringing up the loopback device")
 }
 
 /// Maps root inside to the user outside. A process may map its own IDs without `newuidmap` once it denies `setgroups`.
@@ -140,7 +138,7 @@ fn detach_from_terminal() {
 }
 
 #[allow(unsafe_code, reason = "pre_exec has no safe form")]
-fn start_harness(config: &InitConfig) -> Result<Pid, SetUpError> {
+fn start_harness(config: &InitConfig) -> Result<Pid> {
     let mut command = Command::new("/proc/self/exe");
     command
         .args(&config.arguments)
@@ -153,7 +151,7 @@ fn start_harness(config: &InitConfig) -> Result<Pid, SetUpError> {
     let mask = config.signal_mask;
     // SAFETY: the closure makes one async-signal-safe system call and does not allocate.
     unsafe { command.pre_exec(move || mask.thread_set_mask().map_err(std::io::Error::from)) };
-    let child = command.spawn().map_err(|error| (STARTING, error.to_string()))?;
+    let child = command.spawn().context(STARTING)?;
     // `reap_all` reaps it, so the handle is dropped.
     Ok(Pid::from_raw(child.id().cast_signed()))
 }
@@ -172,10 +170,7 @@ fn reap_until_exit(harness: Pid) -> InitReport {
                 // The harness has not been reaped, so its PID cannot have been reused.
                 let _ = kill(harness, signal);
             }
-            Err(errno) => {
-                let (stage, detail) = (STARTING.to_owned(), format!("sigwait: {errno}"));
-                return InitReport::SetUpFailed { stage, detail };
-            }
+            Err(errno) => return InitReport::SetUpFailed(format!("{STARTING}: sigwait: {errno}")),
         }
     }
 }
@@ -185,10 +180,7 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
     loop {
         // Peek before reaping, while an orphan's start time can still be read.
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-        let pid = match waitid(Id::All, flags) {
-            Ok(status) => status.pid()?,
-            Err(_) => return None,
-        };
+        let pid = waitid(Id::All, flags).ok()?.pid()?;
         let start_ticks = process::start_ticks(pid.as_raw());
         let status = waitpid(pid, Some(WaitPidFlag::WNOHANG)).ok()?;
         if pid == harness {

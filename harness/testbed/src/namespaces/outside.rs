@@ -29,7 +29,7 @@ const INIT_STACK_BYTES: usize = 1 << 20;
 #[serde(rename_all = "kebab-case")]
 pub(super) enum InitReport {
     /// Setting up the namespaces failed.
-    SetUpFailed { stage: String, detail: String },
+    SetUpFailed(String),
     /// The harness exited with this code.
     Exited(u8),
     /// The harness was killed by this signal.
@@ -134,8 +134,8 @@ fn finish(status: WaitStatus, report: Option<InitReport>, was_asked_to_end: bool
         Ok(Entered::Finished { exit_code: ENVIRONMENT_FAILED, message, was_asked_to_end })
     };
     match (report, status) {
-        (Some(InitReport::SetUpFailed { stage, detail }), _) => {
-            bail!("cannot set up the namespaces that the test runs in: {stage}: {detail}")
+        (Some(InitReport::SetUpFailed(problem)), _) => {
+            bail!("cannot set up the namespaces that the test runs in: {problem}")
         }
         (Some(InitReport::Exited(exit_code)), _) => {
             Ok(Entered::Finished { exit_code, message: None, was_asked_to_end })

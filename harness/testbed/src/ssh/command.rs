@@ -67,8 +67,8 @@ pub(super) fn script(
          echo \"foreign directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \"$d\"; done; echo \"machine $(uname -s) $(uname -m)\"; \
          sum() {{ sha256sum | cut -d ' ' -f 1; }}; "
     );
-    for Program { name, sum, length_bytes, .. } in programs {
-        let file = format!("{programs_directory}/{}", Program::file_name(name, sum));
+    for program @ Program { name, sum, length_bytes, .. } in programs {
+        let file = program.on(directory).display().to_string();
         let is_intact =
             if is_verified { "true".to_owned() } else { format!("[ \"$(sum < \"$f\")\" = {sum} ]") };
         script.push_str(&format!(

@@ -286,7 +286,7 @@ mod tests {
     use super::*;
     use crate::probe::ProbeStatus;
 
-    const COMPLETE: &str = "machine Linux ARCHITECTURE\nuser u\nroot 0\nnow 5000000000\ncapabilities 000001ffffffffff\nkeepers chrony\niptables works\nmodules all\nfree 4194304\nport free 7000\nfuse there\nend .\n";
+    const COMPLETE: &str = "machine Linux ARCHITECTURE\nuser u\nroot 0\nnow 5000000000\ncapabilities 000001ffffffffff\niptables works\nmodules all\nfree 4194304\nport free 7000\nfuse there\nend .\n";
 
     fn probes_from(text: &str, connection: ProbeResult) -> Vec<Probe> {
         let login =

@@ -124,25 +124,22 @@ impl Inventory {
         let mut addresses = BTreeSet::new();
         for (number, machine) in (1..).zip(&self.machines) {
             let Machine { name, address, .. } = machine;
+            let refuse = |problem: String| Err(format!("machine {number}: {problem}"));
             let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
             if name.is_empty() || name.len() > 60 || !name.bytes().all(is_word) {
-                return Err(format!(
-                    "machine {number}: `{name}` is not a valid name. Use up to 60 letters, digits, - and _"
+                return refuse(format!(
+                    "`{name}` is not a valid name. Use up to 60 letters, digits, - and _"
                 ));
             }
             if labrys_nemesis::is_reserved(name) {
-                return Err(format!(
-                    "machine {number}: `{name}` is reserved as a fault target. Use another name"
-                ));
+                return refuse(format!("`{name}` is reserved as a fault target. Use another name"));
             }
             if !names.insert(name) {
-                return Err(format!("machine {number}: duplicate name `{name}`"));
+                return refuse(format!("duplicate name `{name}`"));
             }
             // Link faults identify nodes by address alone.
             if !addresses.insert(if self.faults { machine.host() } else { address.as_str() }) {
-                return Err(format!(
-                    "machine {number}: `{address}` is already in use. Each node needs its own address"
-                ));
+                return refuse(format!("`{address}` is already in use. Each node needs its own address"));
             }
             let targets =
                 [Some(address), machine.ssh_address.as_ref(), machine.user.as_ref(), self.user.as_ref()];
@@ -150,7 +147,7 @@ impl Inventory {
             if let Some(bad) =
                 targets.into_iter().flatten().find(|target| target.is_empty() || target.starts_with('-'))
             {
-                return Err(format!("machine {number}: `{bad}` is not a valid address or user"));
+                return refuse(format!("`{bad}` is not a valid address or user"));
             }
         }
         Ok(())
@@ -202,17 +199,12 @@ impl FromStr for Inventory {
 impl Machine {
     /// Returns the IP address, resolving a host name if necessary.
     pub fn ip_address(&self) -> Result<IpAddr, String> {
-        if let Ok(address) = self.host().parse() {
-            return Ok(address);
-        }
-        let found = (self.host(), 0).to_socket_addrs().map_err(|error| error.to_string());
+        let host = self.host();
+        // An IP address is parsed without a lookup.
+        let found = (host, 0).to_socket_addrs().map_err(|error| error.to_string());
         let first = found.and_then(|mut found| found.next().ok_or_else(|| "no address found".to_owned()));
         first.map(|address| address.ip()).map_err(|error| {
-            format!(
-                "{}: cannot resolve `{}`: {error}. Set its IP address in hosts.toml",
-                self.name,
-                self.host()
-            )
+            format!("{}: cannot resolve `{host}`: {error}. Set its IP address in hosts.toml", self.name)
         })
     }
 

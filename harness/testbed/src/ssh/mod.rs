@@ -122,19 +122,16 @@ impl SshTestbed {
                 real_clock: inventory.real_clock,
                 process: process.cloned(),
             };
-            let connection = AgentConnection::open(setup, Box::new(transport));
-            connection.map_err(|error| error.to_string())
+            AgentConnection::open(setup, Box::new(transport)).map_err(|error| error.to_string())
         };
         let connected = in_parallel(inventory.machines.iter().zip(&nodes), connect);
         let mut problems: Vec<String> =
             connected.iter().filter_map(|host| host.as_ref().err().cloned()).collect();
         let hosts: Vec<AgentConnection> = connected.into_iter().flatten().collect();
         if problems.is_empty() {
-            let send = |(host, node): (&AgentConnection, &TestbedNode)| {
-                let sent = send_files(host, &node.directory.join(SYSTEM_DIRECTORY), &files);
-                sent.map_err(|error| error.to_string())
-            };
-            problems.extend(in_parallel(hosts.iter().zip(&nodes), send).into_iter().filter_map(Result::err));
+            let sent =
+                in_parallel(&hosts, |host| send_files(host, &files).map_err(|error| error.to_string()));
+            problems.extend(sent.into_iter().filter_map(Result::err));
         }
         if !problems.is_empty() {
             problems.extend(stop_agents(&hosts, true));
@@ -171,29 +168,11 @@ impl SshTestbed {
 
     /// Downloads each node's files to `to/NODE/`, including its data only if `with_data`. Returns the error messages.
     pub fn collect(&self, to: &Path, with_data: bool) -> Vec<String> {
-        let collect = |(host, node): (&AgentConnection, &TestbedNode)| {
-            let failed = |error| format!("downloading the files of {}: {error}", node.name);
-            let files = host.list_files(&node.directory).map_err(failed)?;
-            let is_data = |file: &Path| DATA_DIRECTORIES.iter().any(|directory| file.starts_with(directory));
-            let is_sent = |file: &Path| file.starts_with(SYSTEM_DIRECTORY);
-            let wanted = files.keys().filter(|file| !is_sent(file) && (with_data || !is_data(file)));
-            wanted.into_iter().try_for_each(|file| {
-                // Reject path traversal from an untrusted machine.
-                if !file.components().all(|part| matches!(part, std::path::Component::Normal(_))) {
-                    return Err(format!(
-                        "downloading the files of {}: {} is outside the node's directory",
-                        node.name,
-                        file.display()
-                    ));
-                }
-                let copied = host.download(&node.directory.join(file), &to.join(&node.name).join(file));
-                copied.map(drop).map_err(failed)
-            })
+        let collect = |host: &AgentConnection| {
+            download_files(host, &to.join(host.name()), with_data)
+                .map_err(|error| format!("downloading the files of {}: {error}", host.name()))
         };
-        in_parallel(self.hosts.iter().zip(&self.config.nodes), collect)
-            .into_iter()
-            .filter_map(Result::err)
-            .collect()
+        in_parallel(&self.hosts, collect).into_iter().filter_map(Result::err).collect()
     }
 
     /// Shuts down the agents and everything they started, and deletes the nodes' directories if `remove`. Returns the
@@ -209,9 +188,9 @@ fn stop_agents(hosts: &[AgentConnection], remove: bool) -> Vec<String> {
         host.close();
         let name = host.name();
         match response {
-            Ok(Response::CleanedUp(CleanupReport { left, .. })) if left.is_empty() => Ok(()),
-            Ok(Response::CleanedUp(CleanupReport { left, .. })) => {
-                Err(format!("{name} is not clean: {}", left.join("; ")))
+            Ok(Response::CleanedUp(report)) if report.left.is_empty() => Ok(()),
+            Ok(Response::CleanedUp(report)) => {
+                Err(format!("{name} is not clean: {}", report.left.join("; ")))
             }
             Ok(other) => Err(format!("unexpected response from the agent of {name}: {other:?}")),
             Err(error) => Err(format!("the agent of {name}: {error}")),
@@ -220,9 +199,25 @@ fn stop_agents(hosts: &[AgentConnection], remove: bool) -> Vec<String> {
     in_parallel(hosts, end).into_iter().filter_map(Result::err).collect()
 }
 
-fn send_files(host: &AgentConnection, directory: &Path, files: &[UploadFile]) -> Result<(), HostError> {
+/// Copies a node's files into `to`, except those that were uploaded.
+fn download_files(host: &AgentConnection, to: &Path, with_data: bool) -> Result<()> {
+    let directory = &host.setup().directory;
+    for file in host.list_files(directory)?.keys() {
+        let is_data = DATA_DIRECTORIES.iter().any(|data| file.starts_with(data));
+        if file.starts_with(SYSTEM_DIRECTORY) || (is_data && !with_data) {
+            continue;
+        }
+        // Reject path traversal from an untrusted machine.
+        let is_inside = file.components().all(|part| matches!(part, std::path::Component::Normal(_)));
+        anyhow::ensure!(is_inside, "{} is outside the node's directory", file.display());
+        host.download(&directory.join(file), &to.join(file))?;
+    }
+    Ok(())
+}
+
+fn send_files(host: &AgentConnection, files: &[UploadFile]) -> Result<(), HostError> {
     for file in files {
-        let path = directory.join(&file.path);
+        let path = host.setup().directory.join(SYSTEM_DIRECTORY).join(&file.path);
         host.write_file(&path, &file.content)?;
         if file.is_executable {
             host.run("chmod", &["755", "--", &path.to_string_lossy()])?;

@@ -1,7 +1,5 @@
 //! [`Program`]: an executable to upload, identified by its checksum.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
@@ -17,29 +15,15 @@ pub(super) struct Program {
 
 impl Program {
     pub fn read(name: &str, path: &Path) -> std::io::Result<Program> {
-        let mut file = File::open(path)?;
-        let mut hasher = Sha256::new();
-        let mut length_bytes = 0;
-        let mut buffer = vec![0; 1 << 20];
-        loop {
-            let length = file.read(&mut buffer)?;
-            if length == 0 {
-                break;
-            }
-            hasher.update(&buffer[..length]);
-            length_bytes += length as u64;
-        }
-        let sum = hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        let content = std::fs::read(path)?;
+        let length_bytes = content.len() as u64;
+        let sum = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
         Ok(Program { name: name.to_owned(), path: path.to_owned(), sum, length_bytes })
-    }
-
-    pub fn file_name(name: &str, sum: &str) -> String {
-        format!("{name}-{}", &sum[..16])
     }
 
     /// Returns the program's remote path under the working directory `directory`.
     pub fn on(&self, directory: &Path) -> PathBuf {
-        directory.join("bin").join(Program::file_name(&self.name, &self.sum))
+        directory.join("bin").join(format!("{}-{}", self.name, &self.sum[..16]))
     }
 }
 

@@ -60,11 +60,6 @@ impl SshTransport {
         }
     }
 
-    fn connect_error(&self, stderr: &str) -> ConnectError {
-        let (reason, is_final) = explain(&self.login, stderr);
-        ConnectError { reason, is_final }
-    }
-
     fn fatal_error(&self, problem: &str) -> ConnectError {
         ConnectError { reason: format!("{}: {problem}", self.login.name), is_final: true }
     }
@@ -98,7 +93,12 @@ impl SshTransport {
                 Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
                     return Err(self.fatal_error(&format!("malformed output from the remote shell: {error}")));
                 }
-                Ok(None) | Err(_) => return Err(self.connect_error(&connection.end())),
+                Ok(None) | Err(_) => {
+                    // Read the error output before the caller kills `ssh`, which may not have written all of it yet.
+                    let stderr = connection.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
+                    let (reason, is_final) = explain(&self.login, &stderr);
+                    return Err(ConnectError { reason, is_final });
+                }
             };
             watchdog.record_activity();
             greeting_bytes += line.len();
@@ -184,15 +184,6 @@ struct Connection {
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     stderr: Receiver<String>,
-}
-
-impl Connection {
-    /// Reaps ssh after it has closed its output. Returns its standard error.
-    fn end(&mut self) -> String {
-        let stderr = self.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
-        end(&self.child);
-        stderr
-    }
 }
 
 fn end(child: &Mutex<Child>) {

@@ -87,6 +87,7 @@ impl Found {
 }
 
 /// The histories that the command line names.
+#[derive(Default)]
 pub struct Histories {
     pub found: Vec<Found>,
     /// The directories with the contents of archives, which are removed when this is dropped.
@@ -101,13 +102,7 @@ pub struct Histories {
 
 /// Returns the named files, and the histories in the named directories and archives. A path may lead into an archive.
 pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> {
-    let mut histories = Histories {
-        found: Vec::new(),
-        extracted: Vec::new(),
-        limit_bytes,
-        visited: BTreeSet::new(),
-        has_jepsen_run: false,
-    };
+    let mut histories = Histories { limit_bytes, ..Histories::default() };
     for path in paths {
         let file = match path.ancestors().find(|archive| archive::is_archive(archive)) {
             Some(archive) => {
@@ -220,15 +215,12 @@ impl Histories {
     /// Adds the history of a run. Tests put all kinds of files beside it, so another file counts only if it has operations.
     fn add_jepsen_run(&mut self, directory: &File, entries: &[File], run: &JepsenRun) -> anyhow::Result<()> {
         let before = self.found.len();
-        let history = jepsen::history(entries);
         let by_key =
             entries.iter().find(|entry| entry.path.ends_with(jepsen::INDEPENDENT) && entry.path.is_dir());
-        match (history, by_key) {
-            (Some(history), _) => {
-                self.found.push(Found::single(history.clone(), Origin::Jepsen(run.clone())))
-            }
-            (None, Some(by_key)) => self.search(by_key)?,
-            (None, None) => {}
+        if let Some(history) = jepsen::history(entries) {
+            self.found.push(Found::single(history.clone(), Origin::Jepsen(run.clone())));
+        } else if let Some(by_key) = by_key {
+            self.search(by_key)?;
         }
         if self.found.len() == before
             && let Some(log) = run.log_with_operations(self.limit_bytes)

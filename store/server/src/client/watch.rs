@@ -112,12 +112,16 @@ impl Watch {
             let left = deadline.saturating_duration_since(Instant::now());
             match tokio::time::timeout(left, self.receive()).await {
                 Err(_) => return Err(WatchEnd::Timeout { detail }),
-                Ok(Ok(())) => self.backoff = BACKOFF[0],
-                Ok(Err(ReceiveError::End(end))) => {
-                    self.disconnect();
-                    return Err(end);
+                Ok(Ok(WatchReply::Changes(changes))) => {
+                    self.waiting.extend(changes.revisions);
+                    self.through = Some(changes.through);
+                    self.backoff = BACKOFF[0];
                 }
-                Ok(Err(ReceiveError::Connection(lost))) => {
+                Ok(Ok(WatchReply::Compacted { first })) => {
+                    self.disconnect();
+                    return Err(WatchEnd::Compacted { first });
+                }
+                Ok(Err(lost)) => {
                     self.disconnect();
                     detail = lost;
                     let left = deadline.saturating_duration_since(Instant::now());
@@ -128,32 +132,19 @@ impl Watch {
         }
     }
 
-    /// Receives one message, connecting first if necessary.
-    async fn receive(&mut self) -> Result<(), ReceiveError> {
-        let lost = |error: &dyn std::error::Error| ReceiveError::Connection(chain(error));
+    /// Receives one message, connecting first if necessary. The error says how the connection was lost.
+    async fn receive(&mut self) -> Result<WatchReply, String> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             empty => {
-                let mut connection = self.remotes[self.node].connect().await.map_err(|error| lost(&error))?;
+                let mut connection =
+                    self.remotes[self.node].connect().await.map_err(|error| chain(&error))?;
                 let request = WatchRequest { from: self.next, range: self.range.clone() };
-                let reply = connection.watch(request).await.map_err(|status| lost(&status))?;
+                let reply = connection.watch(request).await.map_err(|status| chain(&status))?;
                 empty.insert(reply.into_inner())
             }
         };
-        match stream.message().await.map_err(|status| lost(&status))? {
-            Some(WatchReply::Changes(changes)) => {
-                self.waiting.extend(changes.revisions);
-                self.through = Some(changes.through);
-                Ok(())
-            }
-            Some(WatchReply::Compacted { first }) => Err(ReceiveError::End(WatchEnd::Compacted { first })),
-            None => Err(ReceiveError::Connection("the node ended the watch".to_owned())),
-        }
+        let message = stream.message().await.map_err(|status| chain(&status))?;
+        message.ok_or_else(|| "the node ended the watch".to_owned())
     }
-}
-
-/// The reason why `receive` failed.
-enum ReceiveError {
-    Connection(String),
-    End(WatchEnd),
 }

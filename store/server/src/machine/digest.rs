@@ -43,9 +43,9 @@ impl Digests {
             }
         }
         add_encoded(&mut hasher, &outcome);
-        for changes in state.keys.changes_from(before.next()) {
-            hasher.update(&changes.revision.0.to_le_bytes());
-            for change in changes.changes {
+        for (revision, keys) in state.keys.changed_from(before.next()) {
+            hasher.update(&revision.0.to_le_bytes());
+            for change in state.keys.changes_of(revision, keys.iter()).changes {
                 add_encoded(&mut hasher, &(change.key, change.record));
             }
         }

@@ -221,21 +221,14 @@ impl Keys {
         }
     }
 
-    /// Iterates over the changes of the revisions starting at `from`.
-    pub(super) fn changes_from(&self, from: Revision) -> impl Iterator<Item = RevisionChanges> + '_ {
-        self.changed_from(from).map(|(revision, keys)| self.changes_of(revision, keys.iter()))
-    }
-
     /// Returns the changes that `revision` made to `keys`. Every key in `keys` must be one that `revision` changed.
     pub(super) fn changes_of<'a>(
         &self,
         revision: Revision,
         keys: impl IntoIterator<Item = &'a Bytes>,
     ) -> RevisionChanges {
-        RevisionChanges {
-            revision,
-            changes: keys.into_iter().map(|key| self.change(key, revision)).collect(),
-        }
+        let changes = keys.into_iter().map(|key| self.change(key, revision)).collect();
+        RevisionChanges { revision, changes }
     }
 
     /// Iterates over the changed keys of the revisions starting at `from`.

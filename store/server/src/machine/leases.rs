@@ -23,7 +23,8 @@ pub(super) struct Lease {
 pub(super) struct Leases {
     by_id: OrdMap<LeaseId, Lease>,
     by_expiry: OrdSet<(u64, LeaseId)>,
-    last: LeaseId,
+    /// The id of the last granted lease.
+    pub(super) last: LeaseId,
 }
 
 impl Leases {
@@ -49,15 +50,6 @@ impl Leases {
     pub(super) fn restore(&mut self, id: LeaseId, ttl_ms: u64, expires_ms: u64) {
         self.by_id.insert(id, Lease { ttl_ms, expires_ms, keys: OrdSet::new(), locks: OrdSet::new() });
         self.by_expiry.insert((expires_ms, id));
-    }
-
-    /// Returns the id of the last granted lease.
-    pub(super) fn last(&self) -> LeaseId {
-        self.last
-    }
-
-    pub(super) fn restore_last(&mut self, last: LeaseId) {
-        self.last = last;
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&LeaseId, &Lease)> {

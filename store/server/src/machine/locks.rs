@@ -10,64 +10,38 @@
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::{LeaseId, LockHolder, LockToken};
+use super::state::State;
+use super::{Done, LeaseId, LockHolder, LockToken};
 
-/// The locks that are held.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Locks {
-    held: OrdMap<Bytes, LockHolder>,
-    last_token: LockToken,
-}
+/// The locks that are held, by name.
+pub(super) type Locks = OrdMap<Bytes, LockHolder>;
 
-impl Locks {
-    pub(super) fn len(&self) -> usize {
-        self.held.len()
-    }
-
-    pub(super) fn holder(&self, name: &[u8]) -> Option<LockHolder> {
-        self.held.get(name).copied()
-    }
-
-    /// Acquires a lock for `lease`. The error is the current holder.
-    pub(super) fn acquire(&mut self, name: &Bytes, lease: LeaseId) -> Result<LockToken, LockHolder> {
-        match self.holder(name) {
-            Some(holder) if holder.lease == lease => Ok(holder.token),
-            Some(holder) => Err(holder),
+impl State {
+    /// Acquires a lock for `lease`. A lease that already holds the lock keeps its token.
+    pub(super) fn acquire(&mut self, name: &Bytes, lease: LeaseId) -> Done {
+        let Some(holding) = self.leases.get_mut(lease) else { return Done::LeaseUnknown };
+        let token = match self.locks.get(name).copied() {
+            Some(holder) if holder.lease == lease => holder.token,
+            Some(holder) => return Done::LockBusy { holder },
             None => {
                 self.last_token = self.last_token.next();
-                self.restore(name.clone(), LockHolder { lease, token: self.last_token });
-                Ok(self.last_token)
+                self.locks.insert(name.clone(), LockHolder { lease, token: self.last_token });
+                self.last_token
             }
+        };
+        holding.locks.insert(name.clone());
+        Done::LockAcquired { token }
+    }
+
+    /// Releases a lock if it is held under `token`.
+    pub(super) fn release(&mut self, name: &Bytes, token: LockToken) -> Done {
+        let Some(holder) = self.locks.get(name).filter(|holder| holder.token == token) else {
+            return Done::LockNotHeld;
+        };
+        if let Some(lease) = self.leases.get_mut(holder.lease) {
+            lease.locks.remove(name);
         }
-    }
-
-    /// Releases a lock if it is held under `token`, and returns the former holder.
-    pub(super) fn release(&mut self, name: &[u8], token: LockToken) -> Option<LockHolder> {
-        let holder = self.holder(name).filter(|holder| holder.token == token)?;
-        self.free(name);
-        Some(holder)
-    }
-
-    /// Returns the last issued token.
-    pub(super) fn last(&self) -> LockToken {
-        self.last_token
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &LockHolder)> {
-        self.held.iter()
-    }
-
-    /// Inserts a lock, which must be free.
-    pub(super) fn restore(&mut self, name: Bytes, holder: LockHolder) {
-        self.held.insert(name, holder);
-    }
-
-    pub(super) fn restore_last(&mut self, last: LockToken) {
-        self.last_token = last;
-    }
-
-    /// Releases a lock regardless of its holder.
-    pub(super) fn free(&mut self, name: &[u8]) {
-        self.held.remove(name);
+        self.locks.remove(name);
+        Done::LockReleased
     }
 }

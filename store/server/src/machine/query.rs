@@ -109,14 +109,10 @@ impl Machine {
         let mut bytes = 0;
         for (revision, all) in keys.changed_from(from).take(max_revisions) {
             let changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
-            bytes += changed
-                .changes
-                .iter()
-                .map(|change| {
-                    change.key.len()
-                        + change.record.as_ref().map_or(RECORD_BYTES, |record| record.size_bytes())
-                })
-                .sum::<usize>();
+            for change in &changed.changes {
+                let record_bytes = change.record.as_deref().map_or(RECORD_BYTES, Record::size_bytes);
+                bytes += change.key.len() + record_bytes;
+            }
             if bytes > max_bytes && !batch.revisions.is_empty() {
                 break;
             }

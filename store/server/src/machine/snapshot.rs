@@ -85,8 +85,8 @@ impl Machine {
                 machine.digests = Digests::new(applied, head.digest, options.kept_digests);
                 machine.state.time_ms = head.time_ms;
                 machine.state.keys.restore_summary(head.keys);
-                machine.state.leases.restore_last(head.last_lease);
-                machine.state.locks.restore_last(head.last_token);
+                machine.state.leases.last = head.last_lease;
+                machine.state.last_token = head.last_token;
             }
             Record::Head(head) => return Err(records.malformed(&format!("has version {}", head.version))),
             _ => return Err(records.malformed("is not a head")),
@@ -124,7 +124,7 @@ impl State {
                 if let Some(lease) = self.leases.get_mut(holder.lease) {
                     lease.locks.insert(name.clone());
                 }
-                self.locks.restore(name, holder);
+                self.locks.insert(name, holder);
             }
             Record::Session { id, session } => self.sessions.restore(id, session),
             Record::Shard(item) => self.shard.restore(item),
@@ -143,7 +143,8 @@ impl MachineSnapshot {
 
     /// Serializes the snapshot. It makes many small writes, so `sink` should be buffered.
     pub fn write_to(&self, sink: &mut dyn Write) -> io::Result<()> {
-        let State { applied: _, time_ms, keys, leases, locks, sessions, shard, deferred } = &self.state;
+        let State { applied: _, time_ms, keys, leases, locks, last_token, sessions, shard, deferred } =
+            &self.state;
         let mut records = 0;
         let mut write = |record: &Record| {
             records += 1;
@@ -154,8 +155,8 @@ impl MachineSnapshot {
             digest: self.digest,
             time_ms: *time_ms,
             keys: keys.summary(),
-            last_lease: leases.last(),
-            last_token: locks.last(),
+            last_lease: leases.last,
+            last_token: *last_token,
         }))?;
         for (id, lease) in leases.iter() {
             write(&Record::Lease { id: *id, ttl_ms: lease.ttl_ms, expires_ms: lease.expires_ms })?;
@@ -169,7 +170,7 @@ impl MachineSnapshot {
         for (revision, keys) in keys.changed_from(Revision(0)) {
             write(&Record::Changed { revision, keys: keys.to_vec() })?;
         }
-        for (name, holder) in locks.iter() {
+        for (name, holder) in locks {
             write(&Record::Lock { name: name.clone(), holder: *holder })?;
         }
         for (id, session) in sessions.iter() {

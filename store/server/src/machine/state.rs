@@ -1,7 +1,6 @@
 //! The replicated state and command execution. Execution depends only on the state and the log; it reads
 //! [`LocalContext`] only when a defect is enabled.
 
-use bytes::Bytes;
 use labrys_raft::{Defect, Defects, LogIndex};
 
 use super::keys::{Keys, Writes};
@@ -11,7 +10,8 @@ use super::outcome::{Done, RevisionProblem, StepProblem, StepResult, Written};
 use super::sessions::Sessions;
 use super::transaction::{self, Overlay};
 use super::{
-    Body, Command, Commit, LeaseId, MachineOptions, Operation, Outcome, Revision, Stamped, Step, Transaction,
+    Body, Command, Commit, LeaseId, LockToken, MachineOptions, Operation, Outcome, Revision, Stamped, Step,
+    Transaction,
 };
 use crate::percolator::shard::Shard;
 
@@ -45,6 +45,8 @@ pub(super) struct State {
     pub(super) keys: Keys,
     pub(super) leases: Leases,
     pub(super) locks: Locks,
+    /// The last fencing token issued.
+    pub(super) last_token: LockToken,
     pub(super) sessions: Sessions,
     pub(super) shard: Shard,
     /// Writes that the defect `txn-not-atomic` has deferred.
@@ -143,15 +145,7 @@ impl State {
             }
             Operation::Shard(command) => Done::Shard(self.shard.apply(command, setting.defects)),
             Operation::AcquireLock { name, lease } => self.acquire(&name, lease),
-            Operation::ReleaseLock { name, token } => match self.locks.release(&name, token) {
-                Some(holder) => {
-                    if let Some(lease) = self.leases.get_mut(holder.lease) {
-                        lease.locks.remove(&name);
-                    }
-                    Done::LockReleased
-                }
-                None => Done::LockNotHeld,
-            },
+            Operation::ReleaseLock { name, token } => self.release(&name, token),
         }
     }
 
@@ -209,17 +203,6 @@ impl State {
         self.keys.commit(writes, now_ms);
     }
 
-    fn acquire(&mut self, name: &Bytes, lease: LeaseId) -> Done {
-        let Some(holding) = self.leases.get_mut(lease) else { return Done::LeaseUnknown };
-        match self.locks.acquire(name, lease) {
-            Ok(token) => {
-                holding.locks.insert(name.clone());
-                Done::LockAcquired { token }
-            }
-            Err(holder) => Done::LockBusy { holder },
-        }
-    }
-
     fn expire_leases(&mut self, setting: &Setting) {
         let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
         while let Some(lease) = self.leases.expired(now_ms) {
@@ -232,7 +215,7 @@ impl State {
     fn end_lease(&mut self, id: LeaseId, setting: &Setting) -> bool {
         let Some(lease) = self.leases.remove(id) else { return false };
         for name in &lease.locks {
-            self.locks.free(name);
+            self.locks.remove(name);
         }
         let (mut writes, mut bytes) = (Writes::new(), 0);
         for key in lease.keys {

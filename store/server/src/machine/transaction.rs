@@ -188,9 +188,7 @@ pub(super) fn holds(condition: &Condition, keys: &Keys, locks: &Locks, defects: 
             }
         }
         Condition::LockHeld { .. } if defects.has(Defect::LockWithoutFencing) => true,
-        Condition::LockHeld { name, token } => {
-            locks.holder(name).is_some_and(|holder| holder.token == *token)
-        }
+        Condition::LockHeld { name, token } => locks.get(name).is_some_and(|holder| holder.token == *token),
     }
 }
 
@@ -218,14 +216,18 @@ pub(super) fn conflict(commit: &Commit, keys: &Keys, defects: Defects) -> Option
         }
     }
     if commit.isolation == Isolation::Serializable && !defects.has(Defect::TxnCommitSkipsReadCheck) {
+        let mut ranges = Vec::new();
         for item in &commit.reads {
-            if let ReadItem::Key(key) = item
-                && let Some(conflict) = changed_since(key, commit.snapshot, keys)
-            {
-                return Some(conflict);
+            match item {
+                ReadItem::Range(query) => ranges.push(query),
+                ReadItem::Key(key) => {
+                    if let Some(conflict) = changed_since(key, commit.snapshot, keys) {
+                        return Some(conflict);
+                    }
+                }
             }
         }
-        return ranges_changed_since(&commit.reads, commit.snapshot, keys);
+        return ranges_changed_since(&ranges, commit.snapshot, keys);
     }
     None
 }
@@ -235,15 +237,8 @@ fn changed_since(key: &Bytes, snapshot: Revision, keys: &Keys) -> Option<Done> {
     (revision > snapshot).then(|| Done::Conflict { key: key.clone(), revision })
 }
 
-/// Returns the first conflict in the ranges of `reads`. O(changes since the snapshot × ranges).
-fn ranges_changed_since(reads: &[ReadItem], snapshot: Revision, keys: &Keys) -> Option<Done> {
-    let ranges: Vec<&RangeQuery> = reads
-        .iter()
-        .filter_map(|item| match item {
-            ReadItem::Range(query) => Some(query),
-            ReadItem::Key(_) => None,
-        })
-        .collect();
+/// Returns the first conflict in `ranges`. O(changes since the snapshot × ranges).
+fn ranges_changed_since(ranges: &[&RangeQuery], snapshot: Revision, keys: &Keys) -> Option<Done> {
     if ranges.is_empty() {
         return None;
     }

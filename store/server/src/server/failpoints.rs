@@ -74,20 +74,13 @@ points! {
         "The snapshot thread has a complete, synced snapshot under a temporary name. An error stops the node."
 }
 
-/// Error for an unknown failpoint name.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("unknown failpoint `{name}`; failpoints: {}", Point::ALL.iter().map(|point| point.name()).collect::<Vec<_>>().join(", "))]
-pub struct UnknownPoint {
-    /// The requested name.
-    pub name: String,
-}
-
 impl FromStr for Point {
-    type Err = UnknownPoint;
+    type Err = String;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         let point = Point::ALL.iter().copied().find(|point| point.name() == name);
-        point.ok_or_else(|| UnknownPoint { name: name.to_owned() })
+        let names: Vec<&str> = Point::ALL.iter().map(|point| point.name()).collect();
+        point.ok_or_else(|| format!("unknown failpoint `{name}`; failpoints: {}", names.join(", ")))
     }
 }
 
@@ -102,19 +95,12 @@ pub enum Action {
     Error,
 }
 
-/// Error for an invalid action.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("`{text}` is not a failpoint action; actions: `pause MS` (1 to {MAX_PAUSE_MS}), `exit`, `error`")]
-pub struct UnknownAction {
-    /// The invalid text.
-    pub text: String,
-}
-
 impl FromStr for Action {
-    type Err = UnknownAction;
+    type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let unknown = || UnknownAction { text: text.to_owned() };
+        let actions = format!("`pause MS` (1 to {MAX_PAUSE_MS}), `exit`, `error`");
+        let unknown = || format!("`{text}` is not a failpoint action; actions: {actions}");
         match text.split_ascii_whitespace().collect::<Vec<_>>()[..] {
             ["exit"] => Ok(Action::Exit),
             ["error"] => Ok(Action::Error),
@@ -311,9 +297,10 @@ mod tests {
             assert_eq!(text.parse::<Action>().unwrap().to_string(), text);
         }
         for text in ["", "pause", "pause 0", "pause 600001", "pause -1", "pause 1 2", "sleep 3", "exit 1"] {
-            assert_eq!(text.parse::<Action>(), Err(UnknownAction { text: text.to_owned() }));
+            let refusal = text.parse::<Action>().unwrap_err();
+            assert!(refusal.starts_with(&format!("`{text}` is not a failpoint action")), "{refusal}");
         }
-        let refusal = "before-lunch".parse::<Point>().unwrap_err().to_string();
+        let refusal = "before-lunch".parse::<Point>().unwrap_err();
         assert!(refusal.contains("before-lunch") && refusal.contains("before-wal-sync"), "{refusal}");
     }
 

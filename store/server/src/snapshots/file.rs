@@ -7,6 +7,7 @@
 //! Numbers are little-endian. The footer is a [`Snapshot`] in postcard: index, term, configuration, and the body's
 //! length and CRC32C. It comes last because the body is streamed, so its length and checksum are known only at the end.
 
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 
 use labrys_raft::Snapshot;
@@ -102,28 +103,23 @@ impl<'a> BodyWriter<'a> {
     ) -> BodyWriter<'a> {
         BodyWriter { body, disk, should_continue, buffer: Vec::with_capacity(CHUNK_BYTES) }
     }
-
-    /// Flushes the buffer.
-    pub(super) fn finish(&mut self) -> io::Result<()> {
-        if !(self.should_continue)() {
-            return Err(io::Error::other("cancelled"));
-        }
-        self.body.try_append(self.disk, &self.buffer)?;
-        self.buffer.clear();
-        Ok(())
-    }
 }
 
 impl Write for BodyWriter<'_> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         self.buffer.extend_from_slice(data);
         if self.buffer.len() >= CHUNK_BYTES {
-            self.finish()?;
+            self.flush()?;
         }
         Ok(data.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        if !(self.should_continue)() {
+            return Err(io::Error::other("cancelled"));
+        }
+        self.body.try_append(self.disk, &self.buffer)?;
+        self.buffer.clear();
         Ok(())
     }
 }
@@ -135,34 +131,36 @@ pub(super) struct BodyReader<'a> {
     length: u64,
     /// Offset of the next chunk to load.
     offset: u64,
-    chunk: Vec<u8>,
-    read: usize,
+    /// The unread part of the loaded chunk.
+    chunk: VecDeque<u8>,
     checksum: u32,
 }
 
 impl<'a> BodyReader<'a> {
     pub(super) fn new(disk: &'a dyn Disk, name: &'a str, length: u64) -> BodyReader<'a> {
-        BodyReader { disk, name, length, offset: 0, chunk: Vec::new(), read: 0, checksum: 0 }
+        BodyReader { disk, name, length, offset: 0, chunk: VecDeque::new(), checksum: 0 }
     }
 
-    /// Returns the checksum of the chunks loaded so far.
-    pub(super) fn checksum(&self) -> u32 {
-        self.checksum
+    /// Reads the rest of the body, and checks that the whole body has the checksum `expected`.
+    pub(super) fn verify(mut self, expected: u32) -> Result<(), StorageError> {
+        io::copy(&mut self, &mut io::sink()).map_err(|source| StorageError::of("read", self.name, source))?;
+        if self.checksum != expected {
+            return Err(StorageError::damaged(self.name, "its checksum is wrong"));
+        }
+        Ok(())
     }
 }
 
 impl Read for BodyReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.read == self.chunk.len() {
+        if self.chunk.is_empty() {
             let length = (self.length - self.offset).min(CHUNK_BYTES as u64);
-            self.chunk = self.disk.read_range(self.name, HEADER_BYTES + self.offset, length)?;
-            self.checksum = crc32c::crc32c_append(self.checksum, &self.chunk);
-            (self.offset, self.read) = (self.offset + length, 0);
+            let chunk = self.disk.read_range(self.name, HEADER_BYTES + self.offset, length)?;
+            self.checksum = crc32c::crc32c_append(self.checksum, &chunk);
+            self.offset += length;
+            self.chunk = chunk.into();
         }
-        let count = into.len().min(self.chunk.len() - self.read);
-        into[..count].copy_from_slice(&self.chunk[self.read..self.read + count]);
-        self.read += count;
-        Ok(count)
+        self.chunk.read(into)
     }
 }
 

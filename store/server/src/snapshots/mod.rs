@@ -16,7 +16,7 @@ mod file;
 #[cfg(test)]
 mod tests;
 
-use std::io;
+use std::io::Write;
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects, Entry, LogIndex, Snapshot, SnapshotPoint, Term};
@@ -136,14 +136,14 @@ impl SnapshotStore {
         self.remove(temporary)?;
         let mut body = Body::begin(self.disk.as_mut(), temporary)?;
         let mut writer = file::BodyWriter::new(&mut body, self.disk.as_mut(), should_continue);
-        let written = machine.write_to(&mut writer).and_then(|()| writer.finish());
+        let written = machine.write_to(&mut writer).and_then(|()| writer.flush());
         if !should_continue() {
             return Ok(None);
         }
         written.map_err(|source| StorageError::of("write to", temporary, source))?;
         let snapshot = Snapshot { point, length_bytes: body.length(), checksum: body.checksum() };
         body.end(self.disk.as_mut(), &snapshot)?;
-        self.sync_and_rename(temporary.to_owned(), &name)?;
+        self.sync_and_rename(temporary, &name)?;
         Ok(Some(snapshot))
     }
 
@@ -184,7 +184,7 @@ impl SnapshotStore {
         body.end(self.disk.as_mut(), &snapshot)?;
         // Decode the snapshot before making it durable, because a durable snapshot may replace the log and so must be usable.
         let machine = self.restore(RECEIVING, &snapshot)?;
-        self.sync_and_rename(RECEIVING.to_owned(), &snapshot_name(snapshot.index(), snapshot.term()))?;
+        self.sync_and_rename(RECEIVING, &snapshot_name(snapshot.index(), snapshot.term()))?;
         Ok(Received::Whole(Box::new(machine)))
     }
 
@@ -196,21 +196,11 @@ impl SnapshotStore {
         };
         let name = snapshot_name(index, term);
         if offset == 0 {
-            self.check(&name)?;
+            let snapshot = file::describe(self.disk.as_ref(), &name)?;
+            BodyReader::new(self.disk.as_ref(), &name, snapshot.length_bytes).verify(snapshot.checksum)?;
         }
         let bytes = self.disk.read_range(&name, file::HEADER_BYTES + offset, length);
         bytes.map(|bytes| Some(Bytes::from(bytes))).map_err(|source| StorageError::of("read", &name, source))
-    }
-
-    /// Verifies the checksum of a complete file.
-    fn check(&self, name: &str) -> Result<(), StorageError> {
-        let snapshot = file::describe(self.disk.as_ref(), name)?;
-        let mut body = BodyReader::new(self.disk.as_ref(), name, snapshot.length_bytes);
-        io::copy(&mut body, &mut io::sink()).map_err(|source| StorageError::of("read", name, source))?;
-        if body.checksum() == snapshot.checksum {
-            return Ok(());
-        }
-        Err(StorageError::damaged(name, "its checksum is wrong"))
     }
 
     /// Removes the snapshots below `index`. The removal need not be durable.
@@ -249,11 +239,7 @@ impl SnapshotStore {
         let mut body = BodyReader::new(self.disk.as_ref(), name, snapshot.length_bytes);
         let restored = Machine::restore(&mut body, snapshot.index(), self.options, self.defects);
         // Check the checksum first: a decoding error in a corrupt file is only a symptom.
-        let rest = io::copy(&mut body, &mut io::sink());
-        rest.map_err(|source| StorageError::of("read", name, source))?;
-        if body.checksum() != snapshot.checksum {
-            return Err(StorageError::damaged(name, "its checksum is wrong"));
-        }
+        body.verify(snapshot.checksum)?;
         restored.map_err(|source| StorageError::UnusableSnapshot {
             file: name.to_owned(),
             detail: source.to_string(),
@@ -261,12 +247,12 @@ impl SnapshotStore {
     }
 
     /// Syncs a complete file and durably gives it its final name.
-    fn sync_and_rename(&mut self, temporary: String, name: &str) -> Result<(), StorageError> {
-        self.disk.sync(&temporary).map_err(|source| StorageError::of_sync(&temporary, source))?;
+    fn sync_and_rename(&mut self, temporary: &str, name: &str) -> Result<(), StorageError> {
+        self.disk.sync(temporary).map_err(|source| StorageError::of_sync(temporary, source))?;
         if temporary != name {
             self.disk
-                .rename(&temporary, name)
-                .map_err(|source| StorageError::of("rename", &temporary, source))?;
+                .rename(temporary, name)
+                .map_err(|source| StorageError::of("rename", temporary, source))?;
         }
         if self.defects.has(Defect::NoDirFsync) {
             return Ok(());

@@ -8,6 +8,7 @@
 
 use std::borrow::Cow;
 
+use bytes::Buf;
 use labrys_raft::{Defect, Defects, HardState, LogIndex, NodeId, PersistBatch};
 use serde::{Deserialize, Serialize};
 
@@ -67,11 +68,10 @@ pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'stat
     if header[0..4] != MAGIC {
         return Err("no record begins here");
     }
-    let length = u32::from_le_bytes([header[4], header[5], header[6], header[7]]) as usize;
-    let number = u64::from_le_bytes([
-        header[8], header[9], header[10], header[11], header[12], header[13], header[14], header[15],
-    ]);
-    let crc = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
+    let mut fields = &header[MAGIC.len()..];
+    let length = fields.get_u32_le() as usize;
+    let number = fields.get_u64_le();
+    let crc = fields.get_u32_le();
     let Some(frame) = HEADER_BYTES.checked_add(length).and_then(|end| bytes.get(..end)) else {
         return Err("the record is truncated");
     };
@@ -84,8 +84,5 @@ pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'stat
 /// Returns whether `bytes` contains an intact frame numbered above `after`. O(bytes), unless the magic number occurs often in `bytes`:
 /// each occurrence can cost a checksum.
 pub(super) fn any_intact(bytes: &[u8], after: u64) -> bool {
-    let starts = bytes.windows(MAGIC.len()).enumerate().filter(|(_, window)| *window == MAGIC);
-    starts
-        .map(|(offset, _)| offset)
-        .any(|offset| decode(&bytes[offset..], Defects::NONE).is_ok_and(|found| found.number > after))
+    (0..bytes.len()).any(|at| decode(&bytes[at..], Defects::NONE).is_ok_and(|found| found.number > after))
 }

@@ -106,8 +106,7 @@ pub fn segment_name(segment: u64, next_index: LogIndex) -> String {
 impl Wal {
     /// Opens the log of `node`, creating it or repairing a torn tail as needed. Everything returned is durable, even if
     /// a crashed process wrote it without syncing.
-    pub fn open(disk: Box<dyn Disk>, node: NodeId, options: WalOptions) -> Result<Opened, StorageError> {
-        let mut disk = disk;
+    pub fn open(mut disk: Box<dyn Disk>, node: NodeId, options: WalOptions) -> Result<Opened, StorageError> {
         let mut found = recovery::recover(disk.as_mut(), node, options.defects)?;
         let segment = found.segments.pop_back();
         let is_new = segment.is_none();
@@ -235,11 +234,8 @@ impl Wal {
     fn write_frame(&mut self, payload: &FramePayload<'_>) -> Result<(), StorageError> {
         let name = &self.segment.name;
         self.buffer = frame::encode(self.next_frame, payload, std::mem::take(&mut self.buffer))?;
-        match self
-            .disk
-            .append(name, &self.buffer)
-            .map_err(|source| StorageError::of("append to", name, source))
-        {
+        let appended = self.disk.append(name, &self.buffer);
+        match appended.map_err(|source| StorageError::of("append to", name, source)) {
             Err(StorageError::Full { .. }) if self.options.defects.has(Defect::DiskFullSwallowed) => {}
             written => written?,
         }

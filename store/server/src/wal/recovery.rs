@@ -43,6 +43,7 @@ impl fmt::Display for Repair {
 }
 
 /// The recovered log. If `segments` is empty, the caller must create the first one.
+#[derive(Default)]
 pub(super) struct RecoveredLog {
     pub hard_state: HardState,
     /// Consecutive entries. They start above index 1 if the log was compacted or reset by a snapshot.
@@ -68,14 +69,7 @@ pub(super) fn recover(
     defects: Defects,
 ) -> Result<RecoveredLog, StorageError> {
     let segments = segments(disk)?;
-    let log = RecoveredLog {
-        hard_state: HardState::default(),
-        entries: Vec::new(),
-        repairs: Vec::new(),
-        segments: VecDeque::new(),
-        next_frame: 1,
-        next_index: LogIndex(1),
-    };
+    let log = RecoveredLog { next_frame: 1, next_index: LogIndex(1), ..RecoveredLog::default() };
     let mut reader = Reader { node, defects, log, has_begun: false };
     let last = segments.last().map(|segment| segment.number);
     for segment in segments {

@@ -243,14 +243,9 @@ impl Shared {
     }
 
     fn close(&self, why: &str) {
-        let mut state = lock(&self.state);
-        state.closed.get_or_insert_with(|| why.to_owned());
-        let watchdog = state.watchdog.take();
-        drop(state);
+        lock(&self.state).closed.get_or_insert_with(|| why.to_owned());
         self.changed.notify_all();
-        if let Some(watchdog) = watchdog {
-            watchdog.cut();
-        }
+        self.cut();
     }
 }
 

@@ -17,9 +17,7 @@ impl Shared {
     /// Opens a channel, performs the handshake, and resends all unanswered requests. Fails if the channel is idle for
     /// `within`.
     pub(super) fn connect(&self, within: Duration) -> Result<Reader, ConnectError> {
-        let node = &self.setup.node;
-        let watchdog = Watchdog::start(within)
-            .map_err(|error| ConnectError { reason: format!("{node}: {error}"), is_final: false })?;
+        let watchdog = Watchdog::start(within).map_err(|error| self.temporary_error(error))?;
         let mut state = lock(&self.state);
         if let Some(closed) = &state.closed {
             return Err(ConnectError { reason: closed.clone(), is_final: true });
@@ -27,21 +25,18 @@ impl Shared {
         // From here on, `close` aborts this attempt at any stage.
         state.watchdog = Some(Arc::clone(&watchdog));
         drop(state);
-        let result = self.handshake(&watchdog);
-        result.map_err(|connect_error| {
+        self.handshake(&watchdog).map_err(|connect_error| {
             watchdog.cut();
-            match watchdog.timed_out_after() {
-                // The timeout is the real cause of the transport's error.
-                Some(silent) => ConnectError {
-                    reason: format!(
-                        "{node}: nothing was received for {:.1} s while connecting",
-                        silent.as_secs_f64()
-                    ),
-                    is_final: false,
-                },
-                None => connect_error,
-            }
+            let Some(silent) = watchdog.timed_out_after() else { return connect_error };
+            // The timeout is the real cause of the transport's error.
+            let seconds = silent.as_secs_f64();
+            self.temporary_error(format!("nothing was received for {seconds:.1} s while connecting"))
         })
+    }
+
+    /// Returns an error after which another attempt to connect may succeed.
+    fn temporary_error(&self, problem: impl std::fmt::Display) -> ConnectError {
+        ConnectError { reason: format!("{}: {problem}", self.setup.node), is_final: false }
     }
 
     fn handshake(&self, watchdog: &Arc<Watchdog>) -> Result<Reader, ConnectError> {
@@ -50,27 +45,21 @@ impl Shared {
         let reader = ActivityReader { reader, on_activity: move || activity.record_activity() };
         let mut reader: Reader = BufReader::new(Box::new(reader));
         let node = &self.setup.node;
-        let temporary = |reason: String| ConnectError { reason, is_final: false };
-        let hello =
-            line(&ToAgent::Hello(self.setup.clone())).map_err(|error| temporary(error.to_string()))?;
+        let hello = line(&ToAgent::Hello(self.setup.clone())).map_err(|error| self.temporary_error(error))?;
         let message = writer.write_all(hello.as_bytes()).and_then(|()| writer.flush());
         let reply = message.and_then(|()| read_line(&mut reader, self.timing.max_line_bytes));
         let read = reply.as_ref().ok().cloned().flatten().and_then(|text| serde_json::from_str(&text).ok());
         let (incarnation, undone) = match read {
             Some(FromAgent::Welcome { incarnation, undone }) => (incarnation, undone),
             Some(FromAgent::Refused { reason }) => {
-                return Err(ConnectError {
-                    reason: format!("{node}: the agent rejected the connection: {reason}"),
-                    is_final: true,
-                });
+                let reason = format!("{node}: the agent rejected the connection: {reason}");
+                return Err(ConnectError { reason, is_final: true });
             }
             _ => {
                 watchdog.cut();
                 let detail = reply.err().map(|error| format!(" ({error})")).unwrap_or_default();
-                return Err(temporary(format!(
-                    "{node}: the agent did not start{detail}: {}",
-                    close_reason()
-                )));
+                let reason = close_reason();
+                return Err(self.temporary_error(format!("the agent did not start{detail}: {reason}")));
             }
         };
         watchdog.set_timeout(self.timing.idle_timeout);

@@ -109,11 +109,8 @@ impl Agent {
                     return Ok(());
                 }
                 if self.heartbeat_deadline() < Instant::now() {
-                    let why = format!(
-                        "it had received nothing for {:.1} s",
-                        self.heartbeat_timeout().as_secs_f64()
-                    );
-                    self.end(&why, false);
+                    let seconds = self.heartbeat_timeout().as_secs_f64();
+                    self.end(&format!("it had received nothing for {seconds:.1} s"), false);
                     return Ok(());
                 }
                 // Retry on EINTR.
@@ -196,8 +193,7 @@ impl Agent {
             }
         };
         let welcome = FromAgent::Welcome { incarnation: self.incarnation, undone: session.undone.clone() };
-        let is_taken = self.link.take_over(number, stream, &welcome);
-        match is_taken {
+        match self.link.take_over(number, stream, &welcome) {
             Ok(true) => {
                 tracing::info!(number, "connection accepted");
                 self.record_activity();
@@ -230,10 +226,8 @@ impl Agent {
         match &*lifecycle {
             Lifecycle::Running(known) if known.setup == setup => return Ok(Arc::clone(known)),
             Lifecycle::Running(known) => {
-                return Err(format!(
-                    "it is the agent of {} in run {}",
-                    known.setup.node, known.setup.run_tag
-                ));
+                let AgentSetup { node, run_tag, .. } = &known.setup;
+                return Err(format!("it is the agent of {node} in run {run_tag}"));
             }
             Lifecycle::Ended => {
                 return Err("it has undone all faults, stopped the node and is exiting".to_owned());

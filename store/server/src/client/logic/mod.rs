@@ -67,7 +67,6 @@ enum Phase {
 #[derive(Debug)]
 struct Running {
     request: Request,
-    sequence: u64,
     deadline_ms: u64,
     phase: Phase,
     attempts: u32,
@@ -163,7 +162,6 @@ impl ClientLogic {
         }
         self.running = Some(Running {
             request,
-            sequence: self.sequence,
             deadline_ms,
             phase: Phase::Waiting { until_ms: now_ms },
             attempts: 0,
@@ -234,8 +232,8 @@ impl ClientLogic {
             Request::Read(query) => ClientRequest::Read(query.clone(), self.options.read_mode),
             Request::Write(operation) => {
                 self.retried_writes += u64::from(running.in_doubt);
-                let (session, sequence, established) = (self.session, running.sequence, self.established);
-                let write_id = WriteId { session, sequence, established };
+                let write_id =
+                    WriteId { session: self.session, sequence: self.sequence, established: self.established };
                 ClientRequest::Write(Command { write_id, operation: operation.clone() })
             }
             Request::Change(change) => ClientRequest::Change(change.clone()),

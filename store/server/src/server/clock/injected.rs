@@ -57,7 +57,7 @@ pub struct Reading {
 }
 
 /// A linear mapping from real time to the faulty clock.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Deviation {
     /// The clock's reading at real time `since`.
     base: Duration,
@@ -79,7 +79,7 @@ impl Deviation {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct InjectedClock {
     file: PathBuf,
     deviation: Deviation,
@@ -94,14 +94,7 @@ pub(super) struct InjectedClock {
 impl InjectedClock {
     pub fn new(file: &Path) -> InjectedClock {
         let deviation = Deviation { base: Duration::ZERO, since: Duration::ZERO, rate_permille: 1000 };
-        InjectedClock {
-            file: file.to_owned(),
-            deviation,
-            checked_at: None,
-            content: Vec::new(),
-            jumped: BTreeSet::new(),
-            has_begun: false,
-        }
+        InjectedClock { file: file.to_owned(), deviation, ..InjectedClock::default() }
     }
 
     /// Returns the clock's reading at real time `machine`, after polling the file if that is due.

@@ -134,9 +134,7 @@ impl NodeLoop {
             // follower's promise not to vote during the leader's lease starts no earlier than the arrival of the leader's message.
             self.inputs[0] = ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
             self.pass(Point::BeforeStep)?;
-            let mut inputs = std::mem::take(&mut self.inputs);
-            self.node.replica.handle(inputs.drain(..), &mut self.outputs);
-            self.inputs = inputs;
+            self.node.replica.handle(self.inputs.drain(..), &mut self.outputs);
             let latest = self.node.replica.machine().revision();
             self.revisions.send_if_modified(|revision| std::mem::replace(revision, latest) != latest);
             self.perform()?;

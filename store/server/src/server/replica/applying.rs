@@ -35,12 +35,9 @@ impl Replica {
         if self.defects.has(Defect::UnackedBatchReorder) {
             outcomes.reverse();
         }
-        outputs.extend(
-            tokens
-                .into_iter()
-                .zip(outcomes)
-                .map(|(token, outcome)| ReplicaOutput::Answer { token, reply: reply_of(outcome) }),
-        );
+        for (token, outcome) in tokens.into_iter().zip(outcomes) {
+            outputs.push(ReplicaOutput::Answer { token, reply: reply_of(outcome) });
+        }
         self.clock.applied(self.now_ms, self.machine.time_ms(), leads);
         self.inputs.push(Input::Applied { index: self.machine.applied() });
     }

@@ -199,11 +199,17 @@ impl Replica {
             Effect::Persist(batch) => outputs.push(ReplicaOutput::Persist(batch)),
             Effect::Send(message) => outputs.push(ReplicaOutput::Send(message)),
             Effect::Apply { entries } => self.apply(entries, outputs),
-            effect @ (Effect::RestoreSnapshot { .. }
-            | Effect::ReadSnapshotChunk { .. }
-            | Effect::WriteSnapshotChunk { .. }
-            | Effect::CompactLog { .. }
-            | Effect::DropSnapshots { .. }) => self.perform_snapshot_effect(effect, outputs),
+            Effect::RestoreSnapshot { snapshot } => self.restore(&snapshot, outputs),
+            Effect::CompactLog { up_to } => outputs.push(ReplicaOutput::CompactLog { up_to }),
+            Effect::DropSnapshots { below } => {
+                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::DropBelow { index: below }));
+            }
+            Effect::WriteSnapshotChunk { snapshot, offset, data } => {
+                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Receive { snapshot, offset, data }));
+            }
+            Effect::ReadSnapshotChunk { to, index, offset, length } => {
+                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Read { to, index, offset, length }));
+            }
             Effect::ReadReady { token, valid_until_ms, .. } => {
                 if let Some(query) = self.reads.remove(&token) {
                     let reply = Reply::Ok(Success::Read(self.machine.read(&query)));

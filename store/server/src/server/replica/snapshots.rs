@@ -4,7 +4,7 @@
 //! snapshot arrives here already decoded into a state machine.
 
 use bytes::Bytes;
-use labrys_raft::{Defect, Effect, Entry, Input, LogIndex, NodeId, Payload, Snapshot, SnapshotPoint, Token};
+use labrys_raft::{Defect, Entry, Input, LogIndex, NodeId, Payload, Snapshot, SnapshotPoint, Token};
 
 use super::{Replica, ReplicaOutput};
 use crate::machine::{Machine, MachineSnapshot};
@@ -106,24 +106,8 @@ impl Replica {
         self.inputs.push(input);
     }
 
-    pub(super) fn perform_snapshot_effect(&mut self, effect: Effect, outputs: &mut Vec<ReplicaOutput>) {
-        let job = match effect {
-            Effect::RestoreSnapshot { snapshot } => return self.restore(&snapshot, outputs),
-            Effect::CompactLog { up_to } => return outputs.push(ReplicaOutput::CompactLog { up_to }),
-            Effect::DropSnapshots { below } => SnapshotJob::DropBelow { index: below },
-            Effect::WriteSnapshotChunk { snapshot, offset, data } => {
-                SnapshotJob::Receive { snapshot, offset, data }
-            }
-            Effect::ReadSnapshotChunk { to, index, offset, length } => {
-                SnapshotJob::Read { to, index, offset, length }
-            }
-            _ => return,
-        };
-        outputs.push(ReplicaOutput::Snapshot(job));
-    }
-
     /// Replaces the state machine with that of a received snapshot.
-    fn restore(&mut self, snapshot: &Snapshot, outputs: &mut Vec<ReplicaOutput>) {
+    pub(super) fn restore(&mut self, snapshot: &Snapshot, outputs: &mut Vec<ReplicaOutput>) {
         let Some(position) = self.snapshots.received.iter().position(|(received, _)| received == snapshot)
         else {
             // Reached only with a defect: the core installed the snapshot before its data arrived.
@@ -187,11 +171,8 @@ impl Replica {
         }
         let Some(point) = self.node.snapshot_point() else { return };
         self.snapshots.is_requested = false;
-        let machine = if self.defects.has(Defect::AppliedIndexNonatomic) {
-            self.snapshots.earlier.clone().unwrap_or_else(|| self.machine.snapshot())
-        } else {
-            self.machine.snapshot()
-        };
+        // `earlier` is set only with `Defect::AppliedIndexNonatomic`.
+        let machine = self.snapshots.earlier.clone().unwrap_or_else(|| self.machine.snapshot());
         self.snapshots.is_taking = true;
         self.snapshots.bytes_since = 0;
         let machine = Box::new(machine);
