@@ -624,6 +624,14 @@ impl<'a> Reader<'a> {
         if !self.places.argument {
             results::require_arguments(&self.raw)?;
         }
+        if self.places.new
+            && !self.places.expected
+            && let Some(position) = self.raw.events.iter().position(|event| &*event.f == "cas")
+        {
+            let message =
+                "no cas says which value it expects. Record that in `expected`, as null if there is none";
+            return Err(self.raw.error_at(position, message.to_owned()));
+        }
         if !self.places.result
             && let Some((need, position)) = results::settle_unrecorded(&mut self.raw.events, self.options)
         {

@@ -30,14 +30,19 @@ const NULL: &str = "null";
 pub(crate) struct Places {
     pub(crate) argument: bool,
     pub(crate) result: bool,
+    /// The two halves of the argument of a `cas`, if they are separate fields.
+    pub(crate) expected: bool,
+    pub(crate) new: bool,
 }
 
 impl Places {
-    pub(crate) const BOTH: Places = Places { argument: true, result: true };
+    pub(crate) const BOTH: Places = Places { argument: true, result: true, expected: false, new: false };
 
     pub(crate) fn extend(&mut self, other: Places) {
         self.argument |= other.argument;
         self.result |= other.result;
+        self.expected |= other.expected;
+        self.new |= other.new;
     }
 }
 
@@ -64,7 +69,7 @@ pub(crate) fn settle_unrecorded(events: &mut [Event], options: &ReadOptions) -> 
         if !events[completed].value.is_nil() {
             with_results.insert(f.clone());
         } else if events[completed].field(FOUND).is_none()
-            && (only_returns(f) || &**f == "remove" && argument.is_nil())
+            && (only_returns(f) || matches!(&**f, "list" | "remove") && argument.is_nil())
         {
             silent.push(completed);
         }

@@ -61,8 +61,13 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let (mut interpreter, mut row, options) = (Interpreter::default(), StringRecord::new(), reader.options);
     let roles: Vec<Option<Role>> = columns.iter().map(|name| interpreter.role(name, options)).collect();
     // A read may have its result in `value`.
-    let argument = roles.contains(&Some(Role::Value));
-    reader.places.extend(Places { argument, result: argument || roles.contains(&Some(Role::Result)) });
+    let has = |role| roles.contains(&Some(role));
+    reader.places.extend(Places {
+        argument: has(Role::Value),
+        result: has(Role::Value) || has(Role::Result),
+        expected: has(Role::Expected) || has(Role::From),
+        new: false,
+    });
     let ambiguous = ambiguous_cells(open(), &roles, options);
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);

@@ -61,7 +61,11 @@ impl Interpreter {
         event.places = Places {
             argument: has_value,
             result: record.get(Role::Result).is_some()
-                || has_value && outcome == Outcome::Ok && (only_returns(&f) || matches!(&*f, "" | "remove")),
+                || has_value
+                    && outcome == Outcome::Ok
+                    && (only_returns(&f) || matches!(&*f, "" | "list" | "remove")),
+            expected: record.get(Role::Expected).or(record.get(Role::From)).is_some(),
+            new: &*f == "cas" && record.get(Role::New).or(record.get(Role::To)).is_some(),
         };
         let argument = record.take_argument(&f);
         let result = record.take_result(&f, argument.as_ref(), &mut event)?;

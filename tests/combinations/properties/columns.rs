@@ -31,6 +31,8 @@ fn is_exempt(sample: &Sample, sheet: &Sheet, column: &str) -> bool {
         "status" | "ok" | "unknown" => values != BTreeSet::from(["ok"]),
         // Without the timeout that the user lets overrule it, a failure is certain.
         "error" => sample.option("--outcome").is_some_and(|outcome| outcome.ends_with("=info")),
+        // Only the mark of final reads says that the system promises no more than convergence, unless the user names the model.
+        "final" | "final?" => sample.option("--model").is_none(),
         // Without these, a request is for one key, or for a whole range.
         "prefix" | "range_end" | "limit" => true,
         _ => false,
