@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use labrys_campaign::configure;
 use labrys_campaign::files::write_file;
 use labrys_campaign::fix::{Before, Conclusion, Variations};
 use labrys_campaign::shrink::Shrunk;
+use labrys_campaign::{RunResult, configure};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::run_directory::RunDirectory;
@@ -82,8 +82,14 @@ impl Replayed {
         config: &TestConfig,
         replay: RunDirectory,
     ) -> Result<(TestConfig, RunDirectory), Failure> {
-        let verdict = replay.read_verdict()?;
-        if verdict.validity != Validity::Valid {
+        let mut verdict = replay.read_verdict()?;
+        if RunResult::of_verdict(config, &verdict).has_missed_operations {
+            // That is common in a shrunk run. The variations decide instead, and each of those must meet an operation.
+            verdict.checks.retain(|check| check.validity == Validity::Valid);
+            if let Some(coverage) = &mut verdict.coverage {
+                coverage.gaps.retain(|gap| !gap.is_decisive());
+            }
+        } else if verdict.validity != Validity::Valid {
             return Ok((config.clone(), replay));
         }
         if let Some(why) = self.doubt(config, &replay) {

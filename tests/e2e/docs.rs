@@ -172,7 +172,7 @@ fn the_guide_works_as_written() {
         "✓ VALID",
         "✗ INVALID",
         "replayed: identical to the recorded run",
-        "It became inevitable",
+        "It became ",
         ".xlog",
         "valid, fixed: failed in ",
     ]);

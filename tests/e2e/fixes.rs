@@ -82,3 +82,21 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
     let gate = run(home, "gate lost.toml --test-count 5 --json").expect_code(INVALID).json();
     assert_eq!(gate["summary"]["campaigns"]["lost"]["runs"], 1, "{gate}");
 }
+
+#[test]
+#[requires("cc")]
+fn a_replay_whose_fault_meets_no_operation_is_still_varied() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    fs::write(home.join("system.toml"), DESCRIPTION).unwrap();
+    fs::write(home.join("kill.toml"), CAMPAIGN.replace("duration-ms = 100", "duration-ms = 10")).unwrap();
+    compile(home, "1");
+    let misses = |seed| {
+        run(home, &format!("sim kill.toml --rate 50 --seed {seed}")).stdout.contains("no fault overlapped")
+    };
+    assert!((1..=30).any(misses));
+    let missed = fs::read_to_string(home.join("labrys-runs/latest/test.toml")).unwrap();
+    let failure = "failure = { checker = 'linearizable', failed = 8, runs = 8 }";
+    fs::write(home.join("lost.toml"), format!("{failure}\n{missed}")).unwrap();
+    run(home, "sim lost.toml").expect_code(0).expect_words(&["in 0 of 30 now"]);
+}
