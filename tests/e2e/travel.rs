@@ -70,6 +70,8 @@ fn a_run_replays_for_another_user_with_other_paths_and_another_environment() {
         ("HOME", "/nonexistent"),
         ("PYTHONPATH", "/opt"),
     ]);
+    // These are switches, which a replay does not restore. `cargo xtask test --all` sets some.
+    replay.envs(std::env::vars().filter(|(name, _)| name.starts_with("LABRYS_")));
     finish(&mut replay).expect_code(0).expect_words(&["replayed: identical"]);
     assert!(checkout.join("labrys-runs/latest").exists());
 }
