@@ -85,8 +85,11 @@ async def register(op):
             if reads != "confirmed" or await publish(subject, value, revision):
                 return value
         elif value != op.value[0]:
-            # `precondition-failed` would claim that the key had another value, but this read may be stale.
-            raise labrys.Fail("another value")
+            # `precondition-failed` claims that the key had another value, and an unconfirmed read may be stale.
+            if reads != "confirmed":
+                raise labrys.Fail("another value")
+            if await publish(subject, value, revision):
+                raise labrys.Fail("precondition-failed")
         elif await publish(subject, op.value[1], revision):
             return op.value
     raise labrys.Fail("contention")
