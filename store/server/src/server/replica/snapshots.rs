@@ -31,11 +31,11 @@ impl Default for SnapshotPolicy {
 pub enum SnapshotJob {
     /// Durably write the state at `point`, then report [`SnapshotEvent::Taken`].
     Take { point: SnapshotPoint, machine: Box<MachineSnapshot> },
-    /// See [`Effect::WriteSnapshotChunk`].
+    /// See [`labrys_raft::Effect::WriteSnapshotChunk`].
     Receive { snapshot: Snapshot, offset: u64, data: Bytes },
-    /// See [`Effect::ReadSnapshotChunk`].
+    /// See [`labrys_raft::Effect::ReadSnapshotChunk`].
     Read { to: NodeId, index: LogIndex, offset: u64, length: u64 },
-    /// See [`Effect::DropSnapshots`].
+    /// See [`labrys_raft::Effect::DropSnapshots`].
     DropBelow { index: LogIndex },
 }
 
