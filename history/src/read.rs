@@ -531,6 +531,7 @@ impl<'a> Reader<'a> {
         for position in 0..self.raw.events.len() {
             let (event, offset) = (&mut self.raw.events[position], self.raw.offsets[position]);
             if event.process.is_client() {
+                self.places.extend(interpreter.places_in_extras(event, self.options));
                 let notes = interpreter.apply_extras(event, Extras { others, has_processes }, self.options);
                 self.note(notes.map_err(|message| Diagnostic { offset, message })?, offset);
             }

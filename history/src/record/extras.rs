@@ -8,6 +8,7 @@ use crate::diagnostic::visible;
 use crate::functions::only_returns;
 use crate::order::ORIGINAL_TIME;
 use crate::proposal::{Need, Proposal};
+use crate::results::Places;
 use crate::times::Time;
 use crate::{Details, Event, EventKind, ReadOptions, Text, Value};
 
@@ -41,6 +42,17 @@ pub(crate) struct Extras {
 }
 
 impl Interpreter {
+    /// Returns which halves of the argument of a `cas` are among the extra fields of `event`.
+    pub(crate) fn places_in_extras(&mut self, event: &Event, options: &ReadOptions) -> Places {
+        let mut places = Places::default();
+        for (name, value) in event.extra() {
+            let role = self.role(name, options);
+            places.expected |= matches!(role, Some(Role::Expected | Role::From));
+            places.new |= role == Some(Role::New) && !value.is_nil();
+        }
+        places
+    }
+
     /// Applies the extra fields of `event` that have a meaning. Returns the notes about them.
     ///
     /// # Errors
