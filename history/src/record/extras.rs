@@ -48,7 +48,7 @@ impl Interpreter {
         for (name, value) in event.extra() {
             let role = self.role(name, options);
             places.expected |= matches!(role, Some(Role::Expected | Role::From));
-            places.new |= role == Some(Role::New) && !value.is_nil();
+            places.new |= &*event.f == "cas" && matches!(role, Some(Role::New | Role::To)) && !value.is_nil();
         }
         places
     }
