@@ -8,8 +8,13 @@ pub trait Object: Clone + 'static {
     /// Whether one object holds all keys. Otherwise each key is an independent object.
     const HOLDS_KEYS: bool = false;
 
-    /// Functions that count as having no effect if their outcome is unknown.
-    const LOST_IF_UNKNOWN: &[&str] = &[];
+    /// Functions that return a new ID first, and matter only to the calls whose argument starts with it.
+    const RETURNING_IDS: &[&str] = &[];
+
+    /// Returns the states that `--initial` does not tell from this one.
+    fn alike(&self) -> Vec<Self> {
+        vec![self.clone()]
+    }
 
     /// Returns whether the model allows only the [answers](Object::answers) of this object.
     fn is_exact(&self) -> bool {
@@ -121,9 +126,7 @@ impl<O: Object> System<O> {
             Some(Bug::FalseFailure) => (Outcome::Failed, next),
             None => match draw.mishap() {
                 None => (answer, next),
-                Some(Outcome::Unknown) if !O::LOST_IF_UNKNOWN.contains(&call.f) && draw.chance(0.6) => {
-                    (Outcome::Unknown, next)
-                }
+                Some(Outcome::Unknown) if draw.chance(0.6) => (Outcome::Unknown, next),
                 Some(mishap) => (mishap, current),
             },
         };
@@ -161,14 +164,19 @@ fn is_linearizable<O: Object>(state: &O, operations: &[&Operation]) -> bool {
     }
     operations.iter().enumerate().any(|(position, next)| {
         let is_unknown = next.outcome == Outcome::Unknown;
-        if operations.iter().any(|other| other.precedes(next))
-            || is_unknown && O::LOST_IF_UNKNOWN.contains(&next.call.f)
-        {
+        if operations.iter().any(|other| other.precedes(next)) {
             return false;
         }
         let mut rest = operations.to_vec();
         rest.remove(position);
-        let answers = state.answers(next.process, &next.call);
+        let mut answers = state.answers(next.process, &next.call);
+        if is_unknown && O::RETURNING_IDS.contains(&next.call.f) {
+            // Any other ID is as good as leaving the call out, and there are too many to try.
+            let id = |data: &Data| data.items().first().unwrap_or(data).clone();
+            answers.retain(|(outcome, _)| {
+                rest.iter().any(|it| outcome.result().map(id) == Some(id(&it.call.argument)))
+            });
+        }
         answers
             .iter()
             .any(|(outcome, after)| (is_unknown || *outcome == next.outcome) && is_linearizable(after, &rest))
@@ -189,7 +197,7 @@ pub fn generate<O: Object>(empty: O, draw: &mut Draw) -> Option<History> {
         system.serve((has_bug && position == buggy).then_some(bug), draw);
     }
     let all = &system.timeline.operations;
-    let actual = |replica: &Replica<O>, _: &[&Operation]| vec![replica.states[0].clone()];
+    let actual = |replica: &Replica<O>, _: &[&Operation]| replica.states[0].alike();
     let from_actual = system.is_valid_from(all, actual);
     assert!(
         from_actual || has_bug,

@@ -253,6 +253,20 @@ fn the_lease_model_checks_the_duration_of_leases_as_well() {
     assert_eq!(validities, [("linearizable", Valid), ("lease-ttl", Invalid)]);
 }
 
+#[test]
+fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
+    let config = CheckConfig::linearizable("lease", None).unwrap();
+    let put_after = |grant| history(&[op("grant", 0, 10, grant), op("put", 20, 30, OK)], &[]);
+    assert_eq!(config.check(&put_after(End::Fail)).unwrap().validity, Invalid);
+    let verdict = config.check(&put_after(End::Info)).unwrap();
+    assert_eq!((verdict.validity, verdict.checks[1].not_checked.len()), (Valid, 1));
+
+    let mut events = put_after(OK).events().to_vec();
+    events[2..].iter_mut().for_each(|event| event.key = Some(1.into()));
+    let error = config.check(&History::from_validated(events)).unwrap_err();
+    assert!(error.to_string().contains("granted on the same key"), "{error}");
+}
+
 /// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille` thousandths of its TTL, plus a random time
 /// of up to `longer_ms`.
 fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec<Op> {

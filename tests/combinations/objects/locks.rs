@@ -148,6 +148,9 @@ pub struct Leases {
     key: Option<(i64, Data)>,
 }
 
+/// The ID of a lease from before the history. The generator never grants it, so that it does not look like that of another key.
+const EARLIER: i64 = 10;
+
 impl Leases {
     fn ended(mut self, lease: i64) -> Leases {
         self.is_live.insert(lease, false);
@@ -170,8 +173,7 @@ impl Leases {
 }
 
 impl Object for Leases {
-    /// No client knows the lease.
-    const LOST_IF_UNKNOWN: &[&str] = &["grant"];
+    const RETURNING_IDS: &[&str] = &["grant"];
 
     fn call(&self, _: usize, draw: &mut Draw) -> Call {
         let f = draw.pick(&["grant", "put", "put", "read", "read", "keep-alive", "revoke"]);
@@ -193,7 +195,11 @@ impl Object for Leases {
                 next.is_live.insert(lease, true);
                 (Outcome::of(Data::list([Data::Int(lease), call.argument.clone()])), next)
             };
-            return (11..30).filter(|lease| !self.is_live.contains_key(lease)).map(grant).collect();
+            return (11..30)
+                .chain([EARLIER])
+                .filter(|lease| !self.is_live.contains_key(lease))
+                .map(grant)
+                .collect();
         }
         let live = self.is_live.iter().filter(|(_, is_live)| **is_live).map(|(lease, _)| *lease);
         let after = |expired: Vec<i64>| expired.into_iter().fold(self.clone(), Leases::ended).execute(call);
@@ -202,7 +208,7 @@ impl Object for Leases {
 
     /// `--initial` cannot describe this state.
     fn preloaded(&self, draw: &mut Draw) -> (Leases, Data) {
-        (Leases { is_live: BTreeMap::from([(11, true)]), key: Some((11, draw.value())) }, Data::Nil)
+        (Leases { is_live: BTreeMap::from([(EARLIER, true)]), key: Some((EARLIER, draw.value())) }, Data::Nil)
     }
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Leases> {

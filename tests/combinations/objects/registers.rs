@@ -196,7 +196,12 @@ impl Object for VersionedRegister {
         }]
     }
 
-    /// `--initial VALUE` means version 0. A state that the user does not describe can have any version.
+    /// A value from `--initial` may have any version.
+    fn alike(&self) -> Vec<VersionedRegister> {
+        let versions = if self.value.is_nil() { 0..1 } else { 0..16 };
+        versions.map(|changes| self.holding(self.value.clone(), changes)).collect()
+    }
+
     fn preloaded(&self, draw: &mut Draw) -> (VersionedRegister, Data) {
         let is_first = draw.start == Start::Given && self.scheme == Scheme::Versions;
         let (value, changes) = (draw.old_value(), if is_first { 0 } else { 1 + draw.below(3) });

@@ -34,15 +34,6 @@ fn has_read_the_future(operations: &[Operation], now: usize) -> bool {
     })
 }
 
-/// Returns whether a client had by `now` used a lease whose grant had not returned. The generator knows its ID, but no real client does.
-fn has_guessed_a_lease(operations: &[Operation], now: usize) -> bool {
-    let pending =
-        operations.iter().filter(|operation| operation.call.f == "grant" && operation.end > Some(now));
-    let leases = Vec::from_iter(pending.filter_map(|grant| grant.outcome.result()?.items().first()));
-    let mut arguments = operations.iter().filter(|it| it.start <= now).map(|it| &it.call.argument);
-    arguments.any(|argument| leases.contains(&argument.items().first().unwrap_or(argument)))
-}
-
 /// Returns the file as it was after each event, if its style can express that.
 fn prefixes_in_time(generated: &Generated) -> Vec<Edit> {
     let (all, mut edits) = (&generated.history.operations, Vec::new());
@@ -53,10 +44,7 @@ fn prefixes_in_time(generated: &Generated) -> Vec<Edit> {
             oracle: None,
             ..*generated.history
         };
-        if generated.style.can_hold(&prefix)
-            && !has_read_the_future(all, now)
-            && !has_guessed_a_lease(all, now)
-        {
+        if generated.style.can_hold(&prefix) && !has_read_the_future(all, now) {
             edits.push(Edit {
                 description: format!("until tick {now}"),
                 text: generated.text_of(&prefix.operations),

@@ -3,7 +3,7 @@
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `grant ttl` | `ok [lease ttl]` | creates a lease with a new ID |
-//! | `grant ttl` | `fail`, `info` | ignored: no client knows the ID |
+//! | `grant ttl` | `info` | may create a lease at any later time, with any new ID: some systems let the client choose it |
 //! | `put [lease value]` | `ok` | the lease was live; the key holds the value until the lease ends |
 //! | `put [lease value]` | `info` | may take effect at any later time while the lease is live |
 //! | `keep-alive lease` | `ok` | the lease was live |
@@ -29,7 +29,7 @@
 //! move to just before the observation. Conversely, every order that the model allows is legal, because a lease may expire at any
 //! moment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use labrys_history::{Completion, Operation, Value};
@@ -82,6 +82,8 @@ const EARLIER_LEASE: i64 = i64::MIN;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LeaseCall {
     Grant(i64),
+    /// A grant that has not returned its ID.
+    GrantUnnamed,
     /// The lease and the value.
     Put(i64, Value),
     KeepAlive(i64),
@@ -98,6 +100,10 @@ pub struct Leased {
     pub leases: Vec<(i64, bool)>,
     /// The key's value and lease; `None` if the key does not exist.
     pub key: Option<(Value, i64)>,
+    /// The leases that may date from before the history, and that no call has named yet.
+    pub earlier: BTreeSet<i64>,
+    /// The number of leases from [`LeaseCall::GrantUnnamed`] that no call has named yet.
+    pub unnamed: usize,
 }
 
 impl Leased {
@@ -106,8 +112,23 @@ impl Leased {
         self.leases.binary_search_by_key(&lease, |&(lease, _)| lease)
     }
 
+    /// Returns the state once `lease` is known to be live, or `None` if it cannot be.
+    fn with_live(&self, lease: i64) -> Option<Leased> {
+        let position = match self.position(lease) {
+            Ok(position) => return self.leases[position].1.then(|| self.clone()),
+            Err(position) => position,
+        };
+        let mut after = self.clone();
+        if !after.earlier.remove(&lease) {
+            after.unnamed = after.unnamed.checked_sub(1)?;
+        }
+        after.leases.insert(position, (lease, true));
+        Some(after)
+    }
+
     fn without(&self, lease: i64) -> Leased {
         let mut after = self.clone();
+        after.earlier.remove(&lease);
         if let Ok(position) = self.position(lease) {
             after.leases[position].1 = false;
         }
@@ -117,17 +138,30 @@ impl Leased {
 }
 
 /// The model `lease`.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Lease;
+#[derive(Clone, Debug, Default)]
+pub struct Lease {
+    /// The leases that are used on a key although no earlier grant on it returns them. Without any, crashed grants need no search.
+    unreturned: BTreeSet<i64>,
+}
 
 impl Lease {
+    fn of(operations: &[Operation]) -> Lease {
+        let (mut returned, mut unreturned) = (BTreeSet::new(), BTreeSet::new());
+        for operation in operations {
+            returned.extend(new_lease(operation).map(|lease| (operation.key(), lease)));
+            unreturned
+                .extend(lease_of(operation).filter(|lease| !returned.contains(&(operation.key(), *lease))));
+        }
+        Lease { unreturned }
+    }
+
     /// Parses `--initial`.
     ///
     /// # Errors
     /// Fails unless it is nil: this model has no initial value.
     pub fn with_initial(initial: &Value) -> Result<Lease, ModelChoiceError> {
         match initial {
-            Value::Nil => Ok(Lease),
+            Value::Nil => Ok(Lease::default()),
             _ => Err(shape::wrong_initial(LEASE.name, "none: no key exists before it is put", initial)),
         }
     }
@@ -139,6 +173,35 @@ pub(crate) fn granted(value: &Value) -> Option<(i64, i64)> {
         [lease, ttl_ms] => Some((lease.as_int()?, ttl_ms.as_int()?)),
         _ => None,
     }
+}
+
+/// Returns the lease that a successful `grant` has returned.
+fn new_lease(operation: &Operation) -> Option<i64> {
+    match operation.completion() {
+        Completion::Ok { value, .. } if operation.f() == "grant" => Some(granted(value)?.0),
+        _ => None,
+    }
+}
+
+/// Refuses a history in which a key has the lease of another key, because keys are checked one by one.
+pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), ModelError> {
+    let (mut owners, mut with_unnamed) = (BTreeMap::new(), BTreeSet::new());
+    for grant in operations.iter().filter(|operation| operation.f() == "grant") {
+        let Some(lease) = new_lease(grant) else {
+            with_unnamed.insert(grant.key());
+            continue;
+        };
+        if owners.insert(lease, grant.key()).is_some() {
+            // Each key has IDs of its own.
+            return Ok(());
+        }
+    }
+    let shared = operations.iter().find(|operation| {
+        let owner = lease_of(operation).and_then(|lease| owners.get(&lease));
+        owner.is_some_and(|owner| *owner != operation.key()) && !with_unnamed.contains(&operation.key())
+    });
+    let expected = "a lease that was granted on the same key (give each key leases of its own)";
+    shared.map_or(Ok(()), |operation| Err(shape::wrong_argument(LEASE.name, operation, expected)))
 }
 
 /// Returns the lease in the argument of a `put`, `keep-alive` or `revoke`.
@@ -158,12 +221,15 @@ pub(crate) fn is_unknown(completion: &Completion) -> bool {
     matches!(completion, Completion::Fail { error, .. } if shape::is_text(*error, LEASE_UNKNOWN))
 }
 
-fn grant_meaning(operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
+fn grant_meaning(model: &Lease, operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
     match operation.completion() {
         Completion::Ok { value, .. } => match granted(value) {
             Some((lease, _)) => Ok(Meaning::Completed(LeaseCall::Grant(lease))),
             None => Err(shape::wrong_result(LEASE.name, operation, "[lease ttl], two numbers", value)),
         },
+        Completion::Info { .. } if !model.unreturned.is_empty() => {
+            Ok(Meaning::Crashed(LeaseCall::GrantUnnamed))
+        }
         Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
     }
 }
@@ -189,10 +255,14 @@ impl Model for Lease {
         Leased::default()
     }
 
+    fn prepared(&self, operations: &[Operation]) -> Option<Lease> {
+        Some(Lease::of(operations))
+    }
+
     fn meaning(&self, operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
         let wrong = |expected| shape::wrong_argument(LEASE.name, operation, expected);
         match operation.f() {
-            "grant" => grant_meaning(operation),
+            "grant" => grant_meaning(self, operation),
             "put" => match operation.value().as_sequence() {
                 Some([Value::Int(lease), value]) if !value.is_nil() => {
                     let call = LeaseCall::Put(*lease, value.clone());
@@ -216,7 +286,6 @@ impl Model for Lease {
     }
 
     fn step(&self, state: &Leased, call: &LeaseCall) -> Option<Leased> {
-        let is_live = |lease: &i64| state.position(*lease).is_ok_and(|position| state.leases[position].1);
         match call {
             LeaseCall::Grant(lease) => {
                 let position = state.position(*lease).err()?;
@@ -224,11 +293,14 @@ impl Model for Lease {
                 after.leases.insert(position, (*lease, true));
                 Some(after)
             }
-            LeaseCall::Put(lease, value) => is_live(lease)
-                .then(|| Leased { leases: state.leases.clone(), key: Some((value.clone(), *lease)) }),
-            LeaseCall::KeepAlive(lease) => is_live(lease).then(|| state.clone()),
-            LeaseCall::Revoke(lease) => is_live(lease).then(|| state.without(*lease)),
-            LeaseCall::Unknown(lease) => Some(state.without(*lease)),
+            LeaseCall::GrantUnnamed => Some(Leased { unnamed: state.unnamed + 1, ..state.clone() }),
+            LeaseCall::Put(lease, value) => {
+                Some(Leased { key: Some((value.clone(), *lease)), ..state.with_live(*lease)? })
+            }
+            LeaseCall::KeepAlive(lease) => state.with_live(*lease),
+            LeaseCall::Revoke(lease) => Some(state.with_live(*lease)?.without(*lease)),
+            // No unnamed lease can be this one. Forgetting them all loses nothing, since a crashed grant may as well take effect later.
+            LeaseCall::Unknown(lease) => Some(Leased { unnamed: 0, ..state.without(*lease) }),
             LeaseCall::Read(read) => match (read, &state.key) {
                 (Some(read), Some((current, _))) if read == current => Some(state.clone()),
                 (Some(_), _) => None,
@@ -242,6 +314,7 @@ impl Model for Lease {
     fn refusal(&self, state: &Leased, call: &LeaseCall) -> String {
         match (call, &state.key) {
             (LeaseCall::Grant(lease), _) => format!("granted lease {lease}, which was granted before"),
+            (LeaseCall::GrantUnnamed, _) => "granted a lease".to_owned(),
             (LeaseCall::Read(Some(read)), Some((current, _))) => {
                 format!("read {read}, but the key holds {current}")
             }
@@ -259,16 +332,18 @@ impl Model for Lease {
     }
 
     fn is_pure(&self, call: &LeaseCall) -> bool {
-        matches!(call, LeaseCall::KeepAlive(_) | LeaseCall::Read(Some(_)))
+        matches!(call, LeaseCall::Read(Some(_)))
+            || matches!(call, LeaseCall::KeepAlive(_)) && self.unreturned.is_empty()
     }
 
     fn heap_bytes(&self, state: &Leased) -> usize {
-        state.leases.len() * size_of::<(i64, bool)>()
+        (state.leases.len() + state.earlier.len()) * size_of::<(i64, bool)>()
     }
 
     fn describe_call(&self, call: &LeaseCall) -> String {
         match call {
             LeaseCall::Grant(lease) => format!("grant → lease {lease}"),
+            LeaseCall::GrantUnnamed => "grant".to_owned(),
             LeaseCall::Put(lease, value) => format!("put {value} with lease {lease}"),
             LeaseCall::KeepAlive(lease) => format!("keep lease {lease} alive"),
             LeaseCall::Revoke(lease) => format!("revoke lease {lease}"),
@@ -295,20 +370,17 @@ impl Model for Lease {
 }
 
 /// Returns the checker for a key that may hold any value at first, with leases that were granted before the history began. A lease may
-/// expire at any moment, so nothing is lost if all of those start live, and the key has a lease of its own.
+/// expire at any moment, so nothing is lost if the key has a lease of its own.
 fn open_lease(operations: &[Operation<'_>]) -> Linearizable {
-    let results = |f: &'static str| {
-        operations.iter().filter_map(move |operation| match operation.completion() {
-            Completion::Ok { value, .. } if operation.f() == f && !value.is_nil() => Some(value),
+    let model = Lease::of(operations);
+    let values =
+        BTreeSet::from_iter(operations.iter().filter_map(|operation| match operation.completion() {
+            Completion::Ok { value, .. } if operation.f() == "read" && !value.is_nil() => Some(value),
             _ => None,
-        })
-    };
-    let new: BTreeSet<i64> = results("grant").filter_map(granted).map(|(lease, _)| lease).collect();
-    let used: BTreeSet<i64> = operations.iter().filter_map(lease_of).collect();
-    let leases: Vec<(i64, bool)> = used.difference(&new).map(|&lease| (lease, true)).collect();
-    let values: BTreeSet<&Value> = results("read").collect();
+        }));
     let keys = values.into_iter().map(|value| Some((value.clone(), EARLIER_LEASE))).chain([None]);
-    inference::open(Lease, keys.map(|key| Belief::Exact(Leased { leases: leases.clone(), key })).collect())
+    let start = |key| Belief::Exact(Leased { key, earlier: model.unreturned.clone(), ..Leased::default() });
+    inference::open(model.clone(), keys.map(start).collect())
 }
 
 impl Open for Lease {
@@ -416,12 +488,10 @@ mod tests {
             at_once.chain(after_expiries(state)).flat_map(|state| answer(&state, call)).collect()
         }
 
-        /// A grant with an unknown ID has no effect.
+        /// A grant may also take an ID that no call uses.
         fn effects(state: &State, call: &Called) -> Vec<State> {
-            match call.f {
-                "grant" => vec![state.clone()],
-                _ => Self::answers(state, call).into_iter().map(|(_, after)| after).collect(),
-            }
+            let unused = (call.f == "grant").then(|| state.clone());
+            Self::answers(state, call).into_iter().map(|(_, after)| after).chain(unused).collect()
         }
     }
 

@@ -43,7 +43,7 @@ use std::time::Duration;
 use labrys_history::{Completion, History, Operation, Process, Value};
 use rustc_hash::FxHashSet;
 
-use crate::builtin::models::lease::{granted, is_unknown, lease_of};
+use crate::builtin::models::lease::{granted, is_unknown, lease_of, refuse_shared_leases};
 use crate::run::invariants::disturbances::Disturbances;
 use crate::run::invariants::verdict;
 use crate::support::sort::sort_by_numbers;
@@ -320,17 +320,20 @@ impl Checker for LeaseTtl {
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        refuse_shared_leases(&history.operations())?;
         let faults = Disturbances::of(history);
         let leaders = history.named(Process::OBSERVER).filter(|event| &*event.f == "leader");
         let leaders_ns: Vec<u64> = leaders.map(|event| event.time_ns).collect();
         let updates = Updates::of(history);
         let (mut leases, mut promises, mut checked) = (0_u64, 0_u64, 0_u64);
         let mut violations: Vec<Violation> = Vec::new();
+        let mut lacks_ttl = false;
         for (_, operations) in history.by_key() {
             let mut key = KeyState::default();
             operations.iter().for_each(|operation| key.record(operation));
             for (lease, state) in &key.leases {
                 leases += 1;
+                lacks_ttl |= state.ttl_ns.is_none();
                 promises += state.promises.len() as u64;
                 violations.extend(early_expiry(&key, *lease, state, &faults, &mut checked));
                 violations.extend(missing_expiry(&key, *lease, state, &faults, &leaders_ns, &updates));
@@ -342,6 +345,10 @@ impl Checker for LeaseTtl {
             .into_iter()
             .map(|Violation { anomaly, what, events }| Evidence::broken(anomaly, what, events));
         let counts = vec![("leases", leases.into()), ("promises", promises.into()), ("ends", checked.into())];
-        Ok(verdict(self.name(), counts, violations.collect()))
+        let gap = lacks_ttl.then(|| "the expiry of leases whose TTL no grant has returned".to_owned());
+        Ok(CheckVerdict {
+            not_checked: Vec::from_iter(gap),
+            ..verdict(self.name(), counts, violations.collect())
+        })
     }
 }
