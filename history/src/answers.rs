@@ -23,6 +23,18 @@ pub fn is_answer(kind: EventKind, error: Option<&Value>) -> bool {
     kind == EventKind::Ok || (kind == EventKind::Fail && is_rejection)
 }
 
+/// Returns whether a built-in model takes this error of the function `f` for an observation, although it is no standard outcome.
+pub(crate) fn is_read_by_a_model(f: &str, error: &str) -> bool {
+    matches!(
+        (f, error),
+        ("dequeue" | "pop" | "remove" | "remove-min", "empty")
+            | ("add", "present")
+            | ("remove", "absent")
+            | ("acquire", "unavailable")
+            | (_, "lease-unknown")
+    )
+}
+
 /// Returns whether the completion of a built-in workload's final operation shows what its key holds: it is `ok`, or it is an
 /// insertion that found a row.
 #[must_use]

@@ -333,8 +333,11 @@ impl<'s> Case<'s> {
 
     fn state_keys(&mut self, style: Style, arguments: &mut Words, excuses: &mut Excuses) {
         let is_pair = |operation: &Operation| {
-            let result = if style == Style::EdnCompletions { operation.outcome.result() } else { None };
-            matches!(result.unwrap_or(&operation.call.argument).items(), [key, _] if !key.is_nil())
+            // A client may choose the key of a read after invoking it.
+            let is_read = ["read", "get"].contains(&operation.call.f);
+            let result = operation.outcome.result().filter(|_| is_read || style == Style::EdnCompletions);
+            is_read && result.is_none()
+                || matches!(result.unwrap_or(&operation.call.argument).items(), [key, _] if !key.is_nil())
         };
         if self.has_keys() && style.has_keys_in_values() {
             if self.draw.chance(0.3) {

@@ -72,6 +72,7 @@ pub(super) fn refuse_flags_as_tokens(history: &History, spec: &CheckSpec) -> Res
     // A number in an invocation counts permits.
     if numbers.clone().count() > 1
         && numbers.all(|event| event.kind != EventKind::Invoke && matches!(event.value, Value::Int(0 | 1)))
+        && !history.events().iter().any(|event| &*event.f == "write-if-held")
         && !is_run(history, spec)
     {
         return usage(

@@ -4,6 +4,7 @@
 
 use super::field::Role;
 use super::{Binding, Content, Interpreter, Note, Others};
+use crate::answers::{is_answer, is_read_by_a_model};
 use crate::diagnostic::visible;
 use crate::functions::only_returns;
 use crate::order::ORIGINAL_TIME;
@@ -31,6 +32,11 @@ const JEPSEN: [&str; 9] = [
 /// Returns whether a field is metadata in Jepsen's formats. What a client adds to an unsuccessful completion describes the error.
 pub(super) fn is_metadata(name: &str, kind: Option<EventKind>) -> bool {
     JEPSEN.contains(&name) || matches!(kind, Some(EventKind::Fail | EventKind::Info))
+}
+
+/// Returns whether `value` would be an observation if it were the error of a failed `f`. Where the error is missing, that is no metadata.
+pub(super) fn may_be_the_error(f: &str, value: &Value) -> bool {
+    is_answer(EventKind::Fail, Some(value)) || value.as_text().is_some_and(|text| is_read_by_a_model(f, text))
 }
 
 /// What the events of a file have in common.
@@ -120,7 +126,10 @@ impl Interpreter {
             Binding::Nested => return Ok(true),
             Binding::Ignored => return Ok(false),
             Binding::Kept => return Ok(options.fields.contains_key(&**name)),
-            Binding::Unknown => return Ok(!is_metadata),
+            Binding::Unknown => {
+                let lacks_error = event.kind == EventKind::Fail && event.error().is_none();
+                return Ok(!is_metadata || lacks_error && may_be_the_error(&event.f, value));
+            }
         };
         let has_no_result =
             matches!(event.value.as_sequence(), Some([_, Value::Nil])) || event.value.is_nil();

@@ -2,6 +2,7 @@
 
 use super::field::UNITS;
 use super::{Content, Field, Interpreter, Interval, Others, Record, Role, meanings};
+use crate::answers::is_read_by_a_model;
 use crate::diagnostic::visible;
 use crate::event::unsigned;
 use crate::foreign::ForeignEvent;
@@ -166,22 +167,13 @@ impl Interpreter {
         }
         let Some(reason) = &event.error else { return };
         let text = code(reason);
-        // The built-in models read these errors.
-        let is_known = matches!(
-            (f, text.as_str()),
-            ("dequeue" | "pop" | "remove" | "remove-min", "empty")
-                | ("add", "present")
-                | ("remove", "absent")
-                | ("acquire", "unavailable")
-                | (_, "lease-unknown")
-        );
         let may_observe = only_returns(f)
             || matches!(f, "" | "add" | "cas" | "contains" | "delete" | "remove")
             || matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
         // A code may stand in a sentence, as in `i/o timeout`.
         let mut codes = text.split(|c: char| !c.is_alphabetic()).filter_map(Outcome::of_code);
         match options.outcome(reason).or_else(|| codes.find(|code| *code == Outcome::Info && !is_read(f))) {
-            _ if is_known || options.outcomes.contains_key(&text) => {}
+            _ if is_read_by_a_model(f, &text) || options.outcomes.contains_key(&text) => {}
             Some(Outcome::Info) if !is_read(f) => {
                 let problem = format!(
                     "this operation is marked as failed, but {} says that it may have taken effect",
@@ -353,18 +345,30 @@ impl Interpreter {
         let is_failure = |outcome: &Outcome| !matches!(outcome, Outcome::Ok | Outcome::Return);
         let failed_status =
             if status_outcome.is_none_or(|outcome| is_failure(&outcome)) { status.as_ref() } else { None };
+        // A semaphore that is `unavailable` has answered, unlike a server. Only the status tells which is meant.
+        let is_ambiguous = |error: &Value| {
+            failed_status.is_some()
+                && error_outcome == Some(Outcome::Info)
+                && is_read_by_a_model(f, &code(error))
+        };
         let outcome = match kind_outcome.filter(is_failure).or(status_outcome.filter(is_failure)) {
             _ if is_unknown => Outcome::Info,
             Some(Outcome::Fail) => {
                 status_outcome.filter(|status| status.is_observation()).unwrap_or(Outcome::Fail)
             }
             Some(outcome) => outcome,
-            None => match error.as_ref().or(failed_status).or(not_ok.as_ref()) {
+            None => match error
+                .as_ref()
+                .filter(|error| !is_ambiguous(error))
+                .or(failed_status)
+                .or(not_ok.as_ref())
+            {
                 None => Outcome::Ok,
                 Some(reason) => {
                     let flag_outcome = || not_ok.as_ref().and_then(|flag| options.outcome(flag));
                     let any_outcome = || options.outcomes.get("*").copied();
-                    let Some(outcome) = error_outcome.or_else(flag_outcome).or_else(any_outcome) else {
+                    let Some(outcome) = options.outcome(reason).or_else(flag_outcome).or_else(any_outcome)
+                    else {
                         self.need(meanings::outcome(reason, f, false));
                         return Ok(None);
                     };

@@ -149,9 +149,14 @@ impl Interpreter {
         if others == Others::Metadata {
             let is_fault = record.get(Role::Process).and_then(Value::as_name) == Some(Process::NEMESIS);
             let kind = record.get(Role::Type).and_then(Value::as_name).and_then(EventKind::named);
-            record.extra.extend(
-                record.unknown.extract_if(.., |(name, _)| is_fault || extras::is_metadata(name, kind)),
-            );
+            let lacks_error =
+                kind == Some(EventKind::Fail) && record.get(Role::Error).is_none_or(Value::is_nil);
+            let f = record.get(Role::F).filter(|_| lacks_error).cloned();
+            record.extra.extend(record.unknown.extract_if(.., |(name, value)| {
+                let is_error =
+                    f.as_ref().and_then(Value::as_name).is_some_and(|f| extras::may_be_the_error(f, value));
+                is_fault || extras::is_metadata(name, kind) && !is_error
+            }));
         }
         let unknown = std::mem::take(&mut record.unknown);
         let sighting = (!unknown.is_empty()).then(|| record.sighting(options));
