@@ -125,7 +125,12 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
         format!("{REDIS}jobs.seed.start = ['redis-cli', '-h', '{{db-address}}', 'set', 'seed', '1']");
     let table = [
         ("sleep 0.2; echo scratch > file", "", 0, "passed"),
-        ("echo FAILED test_a; exit 3", "", INVALID, "exited with code 3 without any fault: FAILED test_a"),
+        (
+            "echo FAILED test_a; seq 500; exit 3",
+            "",
+            INVALID,
+            "exited with code 3 without any fault: FAILED test_a",
+        ),
         ("[ $(redis-cli -h $DB incr runs) = 1 ]", "", INVALID, "a second time"),
         ("[ $(redis-cli -h $DB get seed) = 1 ]", "", INVALID, "Failed command"),
         ("echo 2 skipped in 0.01s", "", UNKNOWN, "skipped them all; see nodes/clients/commands.log"),
@@ -138,6 +143,35 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
             run(project.path(), &line).expect_code(code).expect_words(&[words]);
             expect_same_verdict_from_check(&project.path().join("labrys-runs/latest"));
         }
+    }
+}
+
+#[requires("go", "node", "python3")]
+#[test]
+fn a_real_suite_is_valid_only_if_one_of_its_tests_has_run() {
+    let go = "package shop\nimport (\"os\"; \"testing\")\nfunc TestShip(t *testing.T) {
+        t.Run(\"one\", func(t *testing.T) { if os.Getenv(\"SKIP\") != \"\" { t.Skip() } })\n}";
+    let node = "require('node:test')('ship', t => { if (process.env.SKIP) t.skip() })";
+    let python = "import os, unittest\nclass Shop(unittest.TestCase):\n def test_ship(self):\n  if os.getenv('SKIP'): self.skipTest('')
+class Away(Shop):\n @classmethod\n def setUpClass(_): raise unittest.SkipTest()";
+    let project = project(&[
+        ("system.toml", "roles.app.start = ['sleep', '999']"),
+        ("go.mod", "module shop"),
+        ("shop_test.go", go),
+        ("shop.js", node),
+        ("test_shop.py", python),
+    ]);
+    // This compiles the tests, and leaves a success in Go's cache.
+    finish(Command::new("go").args(["test", "-v", "."]).current_dir(project.path())).expect_code(0);
+    let test = |command: &str| {
+        run(project.path(), &format!("test {BRIEFLY} --rate 1 --nemesis none -- env {command}"))
+    };
+    for runner in ["go test .", "go test -json .", "node shop.js", "python3 -m unittest"] {
+        test(runner).expect_code(0);
+        test(&format!("SKIP=1 {runner}")).expect_code(UNKNOWN).expect_words(&["skipped them all"]);
+    }
+    for flags in ["-v", "-count=1"] {
+        test(&format!("GOFLAGS={flags} go test .")).expect_code(UNKNOWN).expect_words(&["`-count=1 -v`"]);
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::skipped::has_passed_no_test;
+use super::skipped::doubt;
 use super::template::{Command, Kind, templates};
 use crate::config::{NO_SYSTEM, TestConfig, invalid};
 use crate::system::{Cluster, Executed, Execution, Place};
@@ -204,10 +204,10 @@ impl Commands {
         // A test may skip itself while a fault keeps it from its service.
         let may_skip = phase == CommandPhase::Main && command.kind != Kind::Singleton;
         let mut outcome = match (executed.exit_code, &executed.log[..]) {
-            (Some(0), _) if !may_skip && has_passed_no_test(&executed.output) => {
-                CommandOutcome::Undecided("found no tests, or skipped them all".to_owned())
-            }
-            (Some(0), _) => CommandOutcome::Passed,
+            (Some(0), _) => match doubt(&executed.output) {
+                Some(reason) if !may_skip => CommandOutcome::Undecided(reason.to_owned()),
+                _ => CommandOutcome::Passed,
+            },
             (Some(126 | 127), [error]) if error.contains(&command.words[0]) => {
                 return Err(invalid("command", format!("cannot run `{}`: {error}", command.name)).into());
             }

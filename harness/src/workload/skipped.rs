@@ -1,34 +1,58 @@
 //! Recognizes a test suite that has succeeded without testing anything, as many do when they cannot reach their service.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The summaries of pytest, Jest, Cargo, Node.js and Go. The group `passed` matches only if a test has passed.
+/// The summaries of pytest, Jest, Cargo, Node.js and Go. The group `passed` matches only if a test has passed. Go calls a package
+/// `ok` even if it has skipped every test, so only [`GO_RESULT`] counts.
 const SUMMARIES: [&str; 5] = [
     r"^=* ?[0-9]+ ((?<passed>passed)|skipped)(, [0-9]+ [a-z]+)* in [0-9.]+s",
     r"^Tests: +([0-9]+ (skipped|todo), )*(?<passed>[0-9]+ passed, )?[0-9]+ total",
     r"^test result: ok\. (0|(?<passed>[0-9]+)) passed",
     r"^[#ℹ] pass (0|(?<passed>[0-9]+))$",
-    r"^ok  \t\S+\t\S+(.* \[no tests to run\]|(?<passed>.*))$",
+    r#"(^|"Output":")(ok|\? )  (\t|\\t)"#,
 ];
 
-/// unittest counts the skipped tests among those that it ran.
+/// The result of a test or subtest under `go test -v` or `-json`.
+const GO_RESULT: &str = r"--- (SKIP|(?<passed>PASS)): (?<name>\S+)";
+
+/// How unittest marks a test that has passed, without `-v` and with it.
+const UNITTEST_MARK: &str = r"^[sx]*\.[.sx]*\n-{70}$|\) \.\.\. ok$";
+
+/// unittest counts skipped tests among those that it ran, but not skipped classes.
 const UNITTEST: &str = r"^Ran (?<ran>[0-9]+) tests? in .*\n\nOK( \(skipped=(?<skipped>[0-9]+))?";
 
+/// Returns why the success of a command with this `output` proves nothing, if that is so.
+pub(super) fn doubt(output: &str) -> Option<&'static str> {
+    let is_terse_go = output.contains("ok  \t") && !output.contains("PASS\n");
+    if is_terse_go || output.contains("\t(cached)") || output.contains("\\t(cached)") {
+        return Some("does not show that its tests ran. Give `go test` the options `-count=1 -v`");
+    }
+    has_passed_no_test(output).then_some("found no tests, or skipped them all")
+}
+
 /// Returns whether `output` has summaries of test runners, and none of them counts a test that passed.
-pub(super) fn has_passed_no_test(output: &str) -> bool {
+fn has_passed_no_test(output: &str) -> bool {
     fn compile(pattern: &str) -> Regex {
         Regex::new(&format!("(?m){pattern}")).expect("the patterns are tested")
     }
-    static PATTERNS: LazyLock<([Regex; 5], Regex)> =
-        LazyLock::new(|| (SUMMARIES.map(compile), compile(UNITTEST)));
-    let (summaries, unittest) = &*PATTERNS;
+    static PATTERNS: LazyLock<([Regex; 5], [Regex; 3])> =
+        LazyLock::new(|| (SUMMARIES.map(compile), [GO_RESULT, UNITTEST_MARK, UNITTEST].map(compile)));
+    let (summaries, [go_result, unittest_mark, unittest]) = &*PATTERNS;
     let found = summaries.iter().flat_map(|summary| summary.captures_iter(output));
     let mut has_passed = Vec::from_iter(found.map(|summary| summary.name("passed").is_some()));
     for summary in unittest.captures_iter(output) {
-        has_passed.push(&summary["ran"] != summary.name("skipped").map_or("0", |count| count.as_str()));
+        let count = |name| summary.name(name).and_then(|count| count.as_str().parse().ok()).unwrap_or(0_u64);
+        has_passed.push(count("ran") > count("skipped") || unittest_mark.is_match(output));
     }
+    // Go passes a test whose subtests have all been skipped.
+    let results = Vec::from_iter(go_result.captures_iter(output));
+    let names = results.iter().map(|result| &result["name"]);
+    let parents =
+        BTreeSet::from_iter(names.flat_map(|name| name.match_indices('/').map(|(end, _)| &name[..end])));
+    has_passed.extend(results.iter().map(|it| it.name("passed").is_some() && !parents.contains(&it["name"])));
     !has_passed.is_empty() && !has_passed.contains(&true)
 }
 
@@ -44,8 +68,10 @@ mod tests {
             ("Tests:       3 skipped, 3 total", "Tests:       2 skipped, 1 passed, 3 total"),
             ("test result: ok. 0 passed; 0 failed", "test result: ok. 10 passed; 0 failed"),
             ("# pass 0", "ℹ pass 10"),
-            ("ok  \tshop\t0.002s [no tests to run]", "ok  \tshop\t0.002s"),
+            ("ok  \tshop\t0.002s", "--- PASS: TestShip (0.00s)\nPASS\nok  \tshop\t0.002s"),
+            ("?   \tshop\t[no test files]", "--- PASS: TestShip (0.00s)\nPASS"),
             ("Ran 2 tests in 0.0s\n\nOK (skipped=2)", "Ran 2 tests in 0.0s\n\nOK (skipped=1)"),
+            ("Ran 0 tests in 0.0s\n\nOK (skipped=1)", "a (A) ... ok\nRan 1 test in 0.0s\n\nOK (skipped=1)"),
             ("Ran 0 tests in 0.0s\n\nOK", "Ran 1 test in 0.0s\n\nOK"),
         ];
         for (none, _) in table {

@@ -17,6 +17,12 @@ pub const COMMANDS_PASS: Observed = Observed { name: "commands-pass", check: com
 const FAILED_TESTS: [&str; 8] =
     ["FAILED ", "FAIL: ", "ERROR: test", "--- FAIL: ", "not ok ", "● ", "✖ ", "---- "];
 
+/// Returns whether a test runner says in this line of its output that a test has failed.
+#[must_use]
+pub fn names_failed_test(line: &str) -> bool {
+    FAILED_TESTS.iter().any(|start| line.trim().starts_with(start))
+}
+
 pub(crate) fn has_commands(history: &History) -> bool {
     observations(history).any(|(_, seen)| matches!(seen, Observation::Command { .. }))
 }
@@ -63,8 +69,6 @@ fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, Check
 /// Returns what the output of a command says about its failure. That names all tests that have failed, so that a known failure cannot
 /// hide a new one.
 fn complaint(log: &[String]) -> Option<String> {
-    let lines = log.iter().map(|line| line.trim());
-    let failed =
-        Vec::from_iter(lines.filter(|line| FAILED_TESTS.iter().any(|start| line.starts_with(start))));
+    let failed = Vec::from_iter(log.iter().filter(|line| names_failed_test(line)).map(|line| line.trim()));
     if failed.is_empty() { crash::last_words(log) } else { Some(failed.join("; ")) }
 }

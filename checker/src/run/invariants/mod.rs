@@ -13,8 +13,8 @@ mod nodes;
 mod run;
 
 pub use available::{Available, COUNTED_OUTAGE};
-pub use commands::COMMANDS_PASS;
 pub(crate) use commands::has_commands;
+pub use commands::{COMMANDS_PASS, names_failed_test};
 pub use crash::report_position;
 pub use nodes::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY, REPLICAS_AGREE, environment_exit,

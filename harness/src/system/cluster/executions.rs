@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use labrys_checker::invariants::names_failed_test;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
@@ -21,8 +22,9 @@ use crate::system::node::{environment, shared_directory};
 use crate::system::processes::last_lines;
 use crate::system::{NodeProcess, Observation, RestartPolicy, Role, oracles};
 
-/// A shell script that runs its further arguments with their output in the file `$1`, and prints their exit code.
-const LOGGED: &str = "log=$1; shift; env \"$@\" > \"$log\" 2>&1; echo $?";
+/// A shell script that runs its further arguments with their output in the file `$1`, and prints their exit code. Without those
+/// flags, `go test` would report a cached success in place of testing, and hide which tests it has skipped.
+const LOGGED: &str = r#"log=$1; shift; GOFLAGS="-count=1 -v $GOFLAGS" env "$@" > "$log" 2>&1; echo $?"#;
 
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
@@ -53,7 +55,7 @@ pub(crate) struct Executed {
     /// `None` if it was cut off.
     pub exit_code: Option<i32>,
     pub output: String,
-    /// The end of its output.
+    /// The end of its output, after the earlier lines that name a failed test.
     pub log: Vec<String>,
     /// The file with all of that, in the run directory.
     pub log_file: String,
@@ -165,14 +167,10 @@ impl Cluster {
         let (assertions, histories) = results_in(&output).with_context(|| output.display().to_string())?;
         let name = if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
         let log_file = format!("nodes/{}/{name}.log", host.name());
-        Ok(Executed {
-            exit_code,
-            output: String::from_utf8_lossy(&text).into_owned(),
-            log: last_lines(&text),
-            log_file,
-            assertions: self.deduplicate(assertions),
-            histories,
-        })
+        let (output, end) = (String::from_utf8_lossy(&text).into_owned(), last_lines(&text));
+        let failed = output.lines().filter(|line| names_failed_test(line)).map(str::to_owned);
+        let log = [failed.filter(|line| !end.contains(line)).collect(), end].concat();
+        Ok(Executed { exit_code, output, log, log_file, assertions: self.deduplicate(assertions), histories })
     }
 
     fn logged(
