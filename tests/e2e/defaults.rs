@@ -43,6 +43,7 @@ fn twenty_default_runs_find_each_planted_bug_and_nothing_else() {
         "orders-by-clock",
     ] {
         let found = problems(&store, &format!("--test-count 20 --option bug={bug}"));
+        assert!(!found.is_empty(), "{bug} was missed");
         assert_eq!(found[0]["problem"]["name"], "linearizable", "{bug}");
         assert_eq!(found[0]["problem"]["needs_clock_step"], bug == "orders-by-clock", "{bug}");
     }

@@ -240,9 +240,8 @@ const DISK: &[KindSpec] = &[
         disk(chooser.or_minority(), DiskFault::Full)
     }),
     KindSpec::new("disk-errors", "writes or syncs fail on a minority", |rng, chooser| {
-        let faults =
-            [DiskFault::WritesFail, DiskFault::SyncsFail, DiskFault::SyncsFail, DiskFault::NextSyncFails];
-        disk(chooser.or_minority(), *faults.choose(rng)?)
+        // One failed sync, which `disk` has, seldom loses data: the next append dirties the same page again.
+        disk(chooser.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
     KindSpec::new(
         "disk-corruption",
