@@ -445,7 +445,8 @@ const ASK: (&str, &str) = (
 evicted = []
 def ask(peer, *request):
     try:
-        connection = http.client.HTTPConnection(peer, port)
+        # Without the timeout, the backoff of TCP would stretch several short partitions into one long outage.
+        connection = http.client.HTTPConnection(peer, port, timeout=0.3)
         connection.request(*request)
         return json.load(connection.getresponse())
     except (OSError, http.client.HTTPException):

@@ -121,7 +121,7 @@ impl Cluster {
 }
 
 fn abridged(output: &str) -> String {
-    if output.len() <= QUOTED_BYTES {
+    if output.len() <= QUOTED_BYTES && !output.contains(char::is_control) {
         return output.to_owned();
     }
     format!("{} bytes with the checksum {:08x}", output.len(), crc32c::crc32c(output.as_bytes()))
