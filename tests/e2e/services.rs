@@ -157,6 +157,7 @@ class Away(Shop):\n @classmethod\n def setUpClass(_): raise unittest.SkipTest()"
     let project = project(&[
         ("system.toml", "roles.app.start = ['sleep', '999']"),
         ("go.mod", "module shop"),
+        ("go.sh", "go test $1 ."),
         ("shop_test.go", go),
         ("shop.js", node),
         ("test_shop.py", python),
@@ -171,7 +172,7 @@ class Away(Shop):\n @classmethod\n def setUpClass(_): raise unittest.SkipTest()"
         test(&format!("SKIP=1 {runner}")).expect_code(UNKNOWN).expect_words(&["skipped them all"]);
     }
     for flags in ["-v", "-count=1"] {
-        test(&format!("GOFLAGS={flags} go test .")).expect_code(UNKNOWN).expect_words(&["`-count=1 -v`"]);
+        test(&format!("sh go.sh {flags}")).expect_code(UNKNOWN).expect_words(&["`-count=1 -v`"]);
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::skipped::doubt;
+use super::skipped::{doubt, with_go_options};
 use super::template::{Command, Kind, templates};
 use crate::config::{NO_SYSTEM, TestConfig, invalid};
 use crate::system::{Cluster, Executed, Execution, Place};
@@ -199,7 +199,7 @@ impl Commands {
     /// Runs a command and records its outcome. It is cut off once `time` and the recovery timeout have passed.
     async fn run(self: Arc<Self>, command: Command, phase: CommandPhase, time: Duration) -> Result<()> {
         let (began, within) = (Instant::now(), time + self.config.recovery_timeout);
-        let mut executed = self.execute(command.words.clone(), command.node, within).await?;
+        let mut executed = self.execute(with_go_options(command.words.clone()), command.node, within).await?;
         let took_ms = began.elapsed().as_millis() as u64;
         // A test may skip itself while a fault keeps it from its service.
         let may_skip = phase == CommandPhase::Main && command.kind != Kind::Singleton;

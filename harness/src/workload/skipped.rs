@@ -24,6 +24,18 @@ const UNITTEST_MARK: &str = r"^[sx]*\.[.sx]*\n-{70}$|\) \.\.\. ok$";
 /// unittest counts skipped tests among those that it ran, but not skipped classes.
 const UNITTEST: &str = r"^Ran (?<ran>[0-9]+) tests? in .*\n\nOK( \(skipped=(?<skipped>[0-9]+))?";
 
+/// Returns a command in which `go test` neither reports a cached success nor hides which tests it has skipped. `GOFLAGS` cannot do that,
+/// because it would replace the flags of `go env -w`, such as the tags that select the tests.
+pub(super) fn with_go_options(mut words: Vec<String>) -> Vec<String> {
+    if let Some(go) = words.windows(2).position(|pair| pair == ["go", "test"])
+        // Go accepts `-C` only as the first option.
+        && !words.get(go + 2).is_some_and(|option| option.starts_with("-C"))
+    {
+        words.splice(go + 2..go + 2, ["-count=1", "-v"].map(str::to_owned));
+    }
+    words
+}
+
 /// Returns why the success of a command with this `output` proves nothing, if that is so.
 pub(super) fn doubt(output: &str) -> Option<&'static str> {
     let is_terse_go = output.contains("ok  \t") && !output.contains("PASS\n");

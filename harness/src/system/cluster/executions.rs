@@ -22,9 +22,8 @@ use crate::system::node::{environment, shared_directory};
 use crate::system::processes::last_lines;
 use crate::system::{NodeProcess, Observation, RestartPolicy, Role, oracles};
 
-/// A shell script that runs its further arguments with their output in the file `$1`, and prints their exit code. Without those
-/// flags, `go test` would report a cached success in place of testing, and hide which tests it has skipped.
-const LOGGED: &str = r#"log=$1; shift; GOFLAGS="-count=1 -v $GOFLAGS" env "$@" > "$log" 2>&1; echo $?"#;
+/// A shell script that runs its further arguments with their output in the file `$1`, and prints their exit code.
+const LOGGED: &str = "log=$1; shift; env \"$@\" > \"$log\" 2>&1; echo $?";
 
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
