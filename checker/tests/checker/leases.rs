@@ -260,6 +260,10 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
     assert_eq!(config.check(&put_after(End::Fail)).unwrap().validity, Invalid);
     let verdict = config.check(&put_after(End::Info)).unwrap();
     assert_eq!((verdict.validity, verdict.checks[1].not_checked.len()), (Valid, 1));
+    for (at_ms, validity) in [(400, Validity::Unknown), (TTL_MS, Valid)] {
+        let lost = [op("grant", 0, 10, End::Info), op("put", 20, 30, OK), op("read", at_ms, at_ms + 10, NIL)];
+        assert_eq!(config.check(&history(&lost, &[])).unwrap().validity, validity);
+    }
 
     let mut events = put_after(OK).events().to_vec();
     events[2..].iter_mut().for_each(|event| event.key = Some(1.into()));

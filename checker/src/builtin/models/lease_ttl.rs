@@ -48,7 +48,7 @@ use crate::run::invariants::disturbances::Disturbances;
 use crate::run::invariants::verdict;
 use crate::support::sort::sort_by_numbers;
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
 /// Maximum drift between the clocks of the harness and the nodes.
 pub const DRIFT_PERCENT: u64 = 1;
@@ -108,6 +108,9 @@ struct KeyState {
     /// Reads that returned one of `put_values`. Any other value is older than the history, or a violation of linearizability.
     value_reads: Vec<Span>,
     put_values: FxHashSet<Value>,
+    /// The longest TTL that a grant with an unknown outcome has asked for.
+    requested_ttl_ns: Option<u64>,
+    unknown_grants: Vec<Span>,
 }
 
 fn lower_to(minimum: &mut Option<u64>, ns: u64) {
@@ -127,6 +130,12 @@ impl KeyState {
                 let state = self.state(lease);
                 state.ttl_ns = Some(u64::try_from(ttl_ms).unwrap_or(0).saturating_mul(1_000_000));
                 state.promises.push(span);
+            }
+            ("grant", Completion::Info { .. }) => {
+                let ttl_ms = operation.value().as_int().and_then(|ttl_ms| u64::try_from(ttl_ms).ok());
+                self.requested_ttl_ns =
+                    self.requested_ttl_ns.max(ttl_ms.map(|ms| ms.saturating_mul(1_000_000)));
+                self.unknown_grants.extend(Span::of(operation));
             }
             ("put", _) => {
                 self.put_values.extend(operation.value().as_sequence().and_then(<[Value]>::last).cloned())
@@ -239,8 +248,11 @@ fn early_expiry(
     faults: &Disturbances,
     checked: &mut u64,
 ) -> Option<Violation> {
-    let ttl_ns = state.ttl_ns?;
+    let ttl_ns = state.ttl_ns.or(key.requested_ttl_ns)?;
     let mut promises = state.promises.clone();
+    if state.ttl_ns.is_none() && key.put_ns.is_some() && key.sole_lease() == Some(lease) {
+        promises.extend(&key.unknown_grants);
+    }
     promises.sort_unstable();
     let is_checked = |span: &Span| state.revoked_ns.is_none_or(|revoked_ns| revoked_ns > span.to_ns);
     for (end, how) in key.ends(lease, state).into_iter().filter(|(span, _)| is_checked(span)) {
@@ -327,7 +339,7 @@ impl Checker for LeaseTtl {
         let updates = Updates::of(history);
         let (mut leases, mut promises, mut checked) = (0_u64, 0_u64, 0_u64);
         let mut violations: Vec<Violation> = Vec::new();
-        let mut lacks_ttl = false;
+        let (mut lacks_ttl, mut suspicions) = (false, Vec::new());
         for (_, operations) in history.by_key() {
             let mut key = KeyState::default();
             operations.iter().for_each(|operation| key.record(operation));
@@ -335,7 +347,9 @@ impl Checker for LeaseTtl {
                 leases += 1;
                 lacks_ttl |= state.ttl_ns.is_none();
                 promises += state.promises.len() as u64;
-                violations.extend(early_expiry(&key, *lease, state, &faults, &mut checked));
+                // A system may grant a shorter TTL than the one that was asked for.
+                let findings = if state.ttl_ns.is_some() { &mut violations } else { &mut suspicions };
+                findings.extend(early_expiry(&key, *lease, state, &faults, &mut checked));
                 violations.extend(missing_expiry(&key, *lease, state, &faults, &leaders_ns, &updates));
             }
         }
@@ -346,9 +360,12 @@ impl Checker for LeaseTtl {
             .map(|Violation { anomaly, what, events }| Evidence::broken(anomaly, what, events));
         let counts = vec![("leases", leases.into()), ("promises", promises.into()), ("ends", checked.into())];
         let gap = lacks_ttl.then(|| "the expiry of leases whose TTL no grant has returned".to_owned());
-        Ok(CheckVerdict {
-            not_checked: Vec::from_iter(gap),
-            ..verdict(self.name(), counts, violations.collect())
-        })
+        let mut verdict = verdict(self.name(), counts, violations.collect());
+        verdict.not_checked.extend(gap);
+        if let (Validity::Valid, Some(Violation { what, .. })) = (verdict.validity, suspicions.first()) {
+            verdict.validity = Validity::Unknown;
+            verdict.reason = format!("{what}, if a grant without a result got the TTL that it asked for");
+        }
+        Ok(verdict)
     }
 }
