@@ -69,9 +69,17 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
         "fail-fast stopped at event {named}, but the full check found violations at {ends:?}"
     );
 
+    // The same bug shows as different anomalies. Pretend that this run had one that never comes back.
+    let anomaly = format!(r#""anomaly":{}"#, partitions[0]["evidence"][0]["anomaly"]);
+    let renamed = verdict.to_string().replace(&anomaly, r#""anomaly":"early-expiry""#);
+    fs::write(run.join("verdict.json"), renamed).unwrap();
+
     // Shrinking starts from the run's actual duration, not from its 600 s time limit.
     let shrink = "shrink labrys-runs/latest --testbed netns --runs 1 --repeat 2 --json";
-    let shrunk = crate::common::run(directory.path(), shrink).expect_code(0).json();
+    let shrunk = crate::common::run(directory.path(), shrink).expect_code(0);
+    let shrunk = shrunk
+        .expect_words(&["early-expiry did not come back, so any anomaly of linearizable counts"])
+        .json();
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;
     assert!(shrunk["after"]["duration_s"].as_f64().unwrap() < 2.0 * stopped_s + 10.0, "{shrunk:#}");
 }

@@ -91,6 +91,8 @@ pub struct Shrinker<'a> {
     violates: Option<String>,
     /// The failure to preserve, once a run has shown it.
     preserved: Option<FailureId>,
+    /// Whether a later run has had that failure, or one that differs only in its anomaly.
+    has_seen_alike: bool,
     started: Instant,
     budget: Duration,
     /// The time after `started` from which the present step begins no more runs.
@@ -128,6 +130,7 @@ impl<'a> Shrinker<'a> {
             out,
             violates,
             preserved: None,
+            has_seen_alike: false,
             started: Instant::now(),
             budget,
             step_ends: budget,
@@ -178,28 +181,26 @@ impl<'a> Shrinker<'a> {
         } else if config.faults.0.is_empty() {
             best = with_faults(config, planned(config)?);
         }
-        let (mut runs, mut seen) = (0, Vec::new());
+        let mut seen = Vec::new();
         if prefers_simulator && !config.is_simulated() {
             seen.extend(self.reproduce_in_simulator(&best));
         }
         let repeats = if seen.is_empty() { repeats } else { 0 };
-        let is_exact = config.is_simulated();
         let mut attempts: Vec<_> = (0..repeats).map(|attempt| (best.clone(), attempt)).collect();
-        if is_exact {
+        if config.is_simulated() {
             // The cause should be that of the story.
             attempts.insert(if told.is_some() { 0 } else { attempts.len() }, (config.clone(), 0));
         }
-        for (candidate, attempt) in attempts {
-            match self.run(&candidate, attempt) {
-                Ok(Trial::Failed(config, failed)) => seen.push((*config, failed)),
-                Ok(Trial::Passed) => {}
-                Ok(Trial::Rejected) => return Err(anyhow!(self.last_error.take().unwrap_or_default())),
-                Err(OutOfRuns) => break,
-            }
-            runs += 1;
-            if seen.len() >= if is_exact { 1 } else { REQUIRED_FAILURES } {
-                break;
-            }
+        let mut runs = self.repeat(&attempts, &mut seen)?;
+        // Which anomaly a bug causes depends on what the clients happen to do, and the original may have been a rare one.
+        if let (Some(preserved), None) = (&self.preserved, &self.violates)
+            && seen.is_empty()
+            && self.has_seen_alike
+        {
+            let checker = &preserved.checker;
+            (self.runner.log)(&format!("{preserved} did not come back, so any anomaly of {checker} counts"));
+            self.violates = Some(checker.clone());
+            runs = self.repeat(&attempts, &mut seen)?;
         }
         let rate = Rate { failed: seen.len() as u64, runs };
         let Some((best, failed)) = seen.into_iter().max_by_key(|(_, failed)| failed.last_ms) else {
@@ -209,6 +210,28 @@ impl<'a> Shrinker<'a> {
         let is_original = best == *config && told.as_ref() == Some(&failed.failure);
         let config = TestConfig { out: TestConfig::defaults().out, ..best };
         Ok(Some(Reproduced { config, failed, before, is_original, rate }))
+    }
+
+    /// Performs `attempts` until enough of them have failed, and adds those to `seen`. Returns the number of runs.
+    fn repeat(
+        &mut self,
+        attempts: &[(TestConfig, u64)],
+        seen: &mut Vec<(TestConfig, Failed)>,
+    ) -> anyhow::Result<u64> {
+        let mut runs = 0;
+        for (candidate, attempt) in attempts {
+            match self.run(candidate, *attempt) {
+                Ok(Trial::Failed(config, failed)) => seen.push((*config, failed)),
+                Ok(Trial::Passed) => {}
+                Ok(Trial::Rejected) => return Err(anyhow!(self.last_error.take().unwrap_or_default())),
+                Err(OutOfRuns) => break,
+            }
+            runs += 1;
+            if seen.len() >= if candidate.is_simulated() { 1 } else { REQUIRED_FAILURES } {
+                break;
+            }
+        }
+        Ok(runs)
     }
 
     /// Searches for a smaller run. `report` is called on each improvement.
@@ -413,6 +436,9 @@ impl<'a> Shrinker<'a> {
     /// Returns the failure that is being preserved, if it is among these. The first failure that has the user's name is preserved from then
     /// on. If the user has named only its checker, the anomaly may change, but one crash never stands for another.
     fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
+        if let Some(preserved) = &self.preserved {
+            self.has_seen_alike |= failures.iter().any(|failed| failed.failure.id.is_alike(preserved));
+        }
         let is_wanted = |id: &FailureId| match (&self.preserved, &self.violates) {
             (None, None) => true,
             (None, Some(name)) => id.is_called(name),
