@@ -265,10 +265,20 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
         assert_eq!(config.check(&history(&lost, &[])).unwrap().validity, validity);
     }
 
-    let mut events = put_after(OK).events().to_vec();
-    events[2..].iter_mut().for_each(|event| event.key = Some(1.into()));
-    let error = config.check(&History::from_validated(events)).unwrap_err();
-    assert!(error.to_string().contains("granted on the same key"), "{error}");
+    // The second key has the ID of the first, which is its own only if its grant has returned it too.
+    for (grant, is_own) in [(OK, true), (End::Info, false), (End::Fail, false)] {
+        let operations = [op("grant", 0, 10, OK), op("grant", 20, 30, grant), op("put", 40, 50, OK)];
+        let mut events = history(&operations, &[]).events().to_vec();
+        for (position, event) in events.iter_mut().enumerate() {
+            event.key = Some(i64::from(position >= 2).into());
+        }
+        match config.check(&History::from_validated(events)) {
+            Ok(verdict) => assert!(is_own && verdict.validity == Valid, "{verdict:?}"),
+            Err(error) => {
+                assert!(!is_own && error.to_string().contains("granted on the same key"), "{error}")
+            }
+        }
+    }
 }
 
 /// Simulates a linearizable store with one lease and one key. A lease lasts `lifetime_per_mille` thousandths of its TTL, plus a random time

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{register_values, results, subsets};
-use crate::data::Data;
+use crate::data::{Data, Shape};
 use crate::history::{Call, Draw, Operation, Outcome};
 use crate::linearizable::Object;
 
@@ -195,7 +195,10 @@ impl Object for Leases {
                 next.is_live.insert(lease, true);
                 (Outcome::of(Data::list([Data::Int(lease), call.argument.clone()])), next)
             };
-            return (11..30)
+            // Any ID is legal. The generator takes one of the first, so that no two keys get the same, as in etcd.
+            let is_second = Shape::ALL.iter().any(|shape| call.key == Some(shape.key(1)));
+            return (11..50)
+                .map(|lease| if is_second { 60 - lease } else { lease })
                 .chain([EARLIER])
                 .filter(|lease| !self.is_live.contains_key(lease))
                 .map(grant)

@@ -29,7 +29,7 @@
 //! move to just before the observation. Conversely, every order that the model allows is legal, because a lease may expire at any
 //! moment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 
 use labrys_history::{Completion, Operation, Value};
@@ -185,22 +185,13 @@ fn new_lease(operation: &Operation) -> Option<i64> {
 
 /// Refuses a history in which a key has the lease of another key, because keys are checked one by one.
 pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), ModelError> {
-    let (mut owners, mut with_unnamed) = (BTreeMap::new(), BTreeSet::new());
-    for grant in operations.iter().filter(|operation| operation.f() == "grant") {
-        let Some(lease) = new_lease(grant) else {
-            with_unnamed.insert(grant.key());
-            continue;
-        };
-        if owners.insert(lease, grant.key()).is_some() {
-            // Each key has IDs of its own.
-            return Ok(());
-        }
-    }
+    let grants: BTreeSet<_> = operations.iter().filter_map(|it| Some((new_lease(it)?, it.key()))).collect();
+    let granted: BTreeSet<i64> = grants.iter().map(|(lease, _)| *lease).collect();
     let shared = operations.iter().find(|operation| {
-        let owner = lease_of(operation).and_then(|lease| owners.get(&lease));
-        owner.is_some_and(|owner| *owner != operation.key()) && !with_unnamed.contains(&operation.key())
+        lease_of(operation)
+            .is_some_and(|lease| granted.contains(&lease) && !grants.contains(&(lease, operation.key())))
     });
-    let expected = "a lease that was granted on the same key (give each key leases of its own)";
+    let expected = "a lease that was granted on the same key (give each key leases and IDs of its own)";
     shared.map_or(Ok(()), |operation| Err(shape::wrong_argument(LEASE.name, operation, expected)))
 }
 
