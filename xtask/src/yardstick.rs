@@ -11,7 +11,10 @@ use nix::sys::time::TimeValLike;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
-const USAGE: &str = "Usage: cargo xtask yardstick [--labrys PATH] [--bug NAME]... [--budget SECONDS]";
+const USAGE: &str = "Usage: cargo xtask yardstick [--labrys PATH] [--bug NAME]... [--budget SECONDS] [--vary OPTIONS]... [--runs N]";
+
+/// The first seed of `--vary`. The yardstick itself counts from 1, so the defaults are not tuned to its seeds.
+const FIRST_TUNING_SEED: u64 = 101;
 
 /// An entry of `bugs.toml`, which explains the fields.
 #[derive(Deserialize)]
@@ -30,16 +33,23 @@ struct Bug {
 pub fn run(args: &[String]) -> Result<()> {
     let bugs: BTreeMap<String, Bug> = toml::from_str(&fs::read_to_string("tests/yardstick/bugs.toml")?)?;
     let (mut labrys, mut names, mut budget_s) = (crate::built("release/labrys"), Vec::new(), 300.0);
+    let (mut variants, mut runs) = (Vec::new(), 5);
     for pair in args.chunks(2) {
         match (pair[0].as_str(), pair.get(1)) {
             ("--labrys", Some(path)) => labrys = PathBuf::from(path),
             ("--bug", Some(name)) if bugs.contains_key(name) => names.push(name),
             ("--bug", Some(name)) => bail!("unknown bug `{name}`; choose from {:?}", bugs.keys()),
             ("--budget", Some(seconds)) => budget_s = seconds.parse().context(USAGE)?,
+            ("--vary", Some(options)) => variants.push(options),
+            ("--runs", Some(count)) => runs = count.parse().context(USAGE)?,
             _ => bail!(USAGE),
         }
     }
     ensure!(labrys.exists(), "{} is missing: run `cargo build --release`", labrys.display());
+    if !variants.is_empty() {
+        let [name] = names[..] else { bail!("--vary needs exactly one --bug") };
+        return compare(&labrys, name, &bugs[name], &variants, runs);
+    }
     if names.is_empty() {
         names.extend(bugs.keys());
     }
@@ -58,11 +68,30 @@ pub fn run(args: &[String]) -> Result<()> {
     Ok(())
 }
 
+fn install(labrys: &Path, bug: &Bug) -> Result<()> {
+    bug.install.iter().try_for_each(|system| {
+        crate::succeed(Command::new(labrys).args(["system", "install", system]).stdout(std::io::stderr()))
+    })
+}
+
+/// Prints the yield of each of `variants`, which are further options for the test of a bug.
+fn compare(labrys: &Path, name: &str, bug: &Bug, variants: &[&String], runs: usize) -> Result<()> {
+    ensure!(!bug.set_aside, "`{name}` is set aside: tune the defaults on another bug");
+    install(labrys, bug)?;
+    println!("| options | runs that show it | CPU time |\n| --- | --- | --- |");
+    for variant in variants {
+        let (start_s, mut found) = (cpu_seconds()?, 0);
+        for seed in (FIRST_TUNING_SEED..).take(runs) {
+            found += usize::from(shows(labrys, name, bug, &format!("{} {variant}", bug.test), seed)?);
+        }
+        println!("| `{variant}` | {found} of {runs} | {:.0} s |", cpu_seconds()? - start_s);
+    }
+    Ok(())
+}
+
 /// Prints the row of a bug, and returns whether it showed within the budget while its control did not.
 fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> {
-    for system in &bug.install {
-        crate::succeed(Command::new(labrys).args(["system", "install", system]).stdout(std::io::stderr()))?;
-    }
+    install(labrys, bug)?;
     let start_s = cpu_seconds()?;
     let (mut seed, mut spent_s, mut outcome) = (0, 0.0, Ok(false));
     while matches!(outcome, Ok(false)) && spent_s < budget_s {

@@ -78,17 +78,6 @@ pub fn randomize(
     given.or(drawn)
 }
 
-/// Returns the rate of a simulated run, given its randomized `options` with a default rate.
-///
-/// A system that is slow to fail over needs a longer run for the same number of faults. Waiting costs little in the simulator, but each
-/// operation costs CPU time. So such a run has only as many operations as a usual one. `docs/results.md` has the measurements.
-pub fn simulated_rate(options: &TestOptions) -> Option<f64> {
-    let rate = options.rate?;
-    let time_per_failover = options.failover_time?.min(options.time_limit? / tables::TIME_LIMIT);
-    let stretch = time_per_failover.div_duration_f64(tables::FAILOVER_TIME);
-    Some((rate / stretch).ceil().max(tables::LOWEST_RATE).min(rate))
-}
-
 /// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
 pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
@@ -104,7 +93,7 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
         ("key-count", given.key_count.is_none(), config.key_count.to_string()),
         ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
         ("unique-values", given.unique_values.is_none() && config.unique_values, "true".to_owned()),
-        ("rate", given.rate != Some(config.rate), config.rate.to_string()),
+        ("rate", given.rate.is_none(), config.rate.to_string()),
         ("operation-timeout", given.operation_timeout.is_none(), duration(config.operation_timeout)),
         ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
         ("inbound-cut", given.inbound_cut.is_none() && has_inbound_cut, config.inbound_cut.name().to_owned()),
@@ -403,8 +392,10 @@ impl<'a> Swarm<'a> {
             tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect()
         } else {
             let mut kinds = self.random_kinds(nodes, is_possible);
-            kinds.extend(self.conditional_kinds().filter(|name| !excluded.contains(name)).map(str::to_owned));
             kinds.extend(self.final_kinds(is_possible));
+            let conditional =
+                self.conditional_kinds(workload).filter(|name| !excluded.contains(kind_name(name)));
+            kinds.extend(conditional.map(str::to_owned));
             kinds
         };
         let mut further: Vec<(Family, String)> = Vec::new();
@@ -428,16 +419,16 @@ impl<'a> Swarm<'a> {
     }
 
     /// Picks the kinds that do not depend on the families which the description lists.
-    fn conditional_kinds(&self) -> impl Iterator<Item = &'static str> {
+    fn conditional_kinds(&self, workload: Option<&str>) -> impl Iterator<Item = &'static str> {
         let is_simulated = self.testbed() == TestbedKind::Sim;
         let steps_clocks = is_simulated && !self.description.relies_on_clocks && !self.has_own_clock();
         let upgrades =
             self.description.upgrade_to.is_some() && (is_simulated || self.testbed() == TestbedKind::Netns);
-        let steps =
-            if self.description.is_service() { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
+        let may_have_jobs = self.description.is_service() && workload != Some(register::NAME);
+        let steps = if may_have_jobs { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
         let upgrade = (upgrades && self.pick("upgrade", tables::UPGRADES)).then_some("upgrade");
-        let step = if steps_clocks { self.pick("clock-step", steps) } else { None };
-        step.into_iter().chain(upgrade)
+        let step = if steps_clocks { self.pick("clock-step", steps) } else { &[] };
+        step.iter().copied().chain(upgrade)
     }
 
     /// Picks how the run closes: with damage to the disks, as far as the system tolerates that, and then a restart.

@@ -1,6 +1,6 @@
 //! The probabilities behind randomized options. To tune the defaults, change only these tables.
 //!
-//! In a table of pairs, the first number is the row's relative weight.
+//! In a table of pairs, the first number is the row's relative weight. `docs/results.md` has the measured yields.
 
 use std::time::Duration;
 
@@ -42,9 +42,6 @@ pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 
 /// Total operations per second in the simulator, where each operation costs CPU time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
-
-/// The lowest rate to which a long simulated run is [slowed down](super::simulated_rate).
-pub const LOWEST_RATE: f64 = 10.0;
 
 /// Operation timeouts, in multiples of the failover time.
 pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(3, 1), (2, 3), (1, 10)];
@@ -88,11 +85,12 @@ pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 pub const CLOCK_KINDS_FOR_TTLS: [&str; 2] = ["clock-jump", "clock-jump-back"];
 
 /// How a simulated run steps wall clocks. Half do not, so that a system which fails at every step still shows its other bugs.
-pub const CLOCK_STEPS: &[(u32, Option<&str>)] =
-    &[(3, Some("clock-step")), (2, Some("clock-jump-far-back")), (5, None)];
+/// The final step follows the final restart, as when NTP corrects a machine that has just booted.
+pub const CLOCK_STEPS: &[(u32, &[&str])] =
+    &[(2, &["clock-step"]), (3, &["clock-jump-far-back", "final-clock-jump-far-back:all"]), (5, &[])];
 
-/// The same for a service. Its job queue rightly waits for the time of day at which a job is due, so its clocks are set right again.
-pub const SERVICE_CLOCK_STEPS: &[(u32, Option<&str>)] = &[(1, Some("clock-step")), (1, None)];
+/// The same for a service, unless it only stores registers. A job queue rightly waits for the time of day at which a job is due, so its clocks are set right again.
+pub const SERVICE_CLOCK_STEPS: &[(u32, &[&str])] = &[(1, &["clock-step"]), (1, &[])];
 
 /// Whether a run of a single node has only [`POINT_KINDS`]. Every fault stops such a system, so other runs reach one point at most.
 pub const ONLY_IO_POINTS: &[(u32, bool)] = &[(3, true), (7, false)];
@@ -109,7 +107,7 @@ pub const CLOSES_WITH_RESTART: &[(u32, bool)] = &[(9, true), (1, false)];
 
 /// Writes that fail or are torn. They hit all nodes, because a node that was spared would repair the others.
 pub const FINAL_DAMAGE: &[(u32, &str)] =
-    &[(3, "final-disk-full:all"), (4, "final-disk-errors:all"), (3, "final-power-cut-syncing")];
+    &[(4, "final-disk-full:all"), (4, "final-disk-errors:all"), (2, "final-power-cut-syncing")];
 
 /// After these, only what the nodes have stored is left.
 pub const FINAL_RESTARTS: &[(u32, &str)] = &[(9, "final-power-cut-plain:all"), (1, "final-kill:all")];
@@ -143,8 +141,8 @@ pub const FURTHER_KINDS: &[Kinds] = &[
     // A system that tolerates kills tolerates them at any moment.
     (Family::Kill, 60, &[(1, "disk-point-kill:all")]),
     (Family::Kill, 50, &[(1, "brief-kill:leader")]),
-    (Family::PowerCut, 30, &[(1, "exposed-power-cut")]),
-    (Family::Disk, 60, &[(2, "exposed-disk-full"), (1, "exposed-disk-errors")]),
+    (Family::PowerCut, 10, &[(1, "exposed-power-cut")]),
+    (Family::Disk, 60, &[(4, "exposed-disk-full"), (1, "exposed-disk-errors")]),
     (Family::Restart, 60, &[(1, "restart-empty"), (1, "exposed-restart-empty")]),
 ];
 
@@ -186,9 +184,9 @@ pub const KINDS: &[Kinds] = &[
         ],
     ),
     (Family::PowerCut, 75, &[(1, "power-cut-staggered")]),
-    (Family::PowerCut, 60, &[(1, "power-cut-syncing")]),
+    (Family::PowerCut, 40, &[(1, "power-cut-syncing")]),
     (Family::PowerCut, 90, &[(1, "power-cut-loop")]),
-    (Family::PowerCut, 40, &[(3, "power-cut:all"), (1, "power-cut:one"), (1, "power-cut-plain:all")]),
+    (Family::PowerCut, 20, &[(3, "power-cut:all"), (1, "power-cut:one"), (1, "power-cut-plain:all")]),
     (Family::Network, 60, &[(3, "network"), (2, "network-delay:leader"), (4, "network-delay:all")]),
     (Family::Clock, 80, &[(1, "clock-partitioned")]),
     (Family::Clock, 50, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-jump-back")]),

@@ -406,6 +406,23 @@ fn half_of_the_simulated_runs_step_clocks_unless_the_system_relies_on_them() {
 }
 
 #[test]
+fn a_lasting_clock_step_follows_the_final_restart_unless_a_service_may_have_jobs() {
+    let service = "port = 1\nclient = 'x'\nroles.a.start = ['x', '{data}']\nroles.b.start = ['x']\n";
+    for (workload, expected) in [("register", true), ("queue", false)] {
+        let runs = runs_of(service, &format!("nodes = 2\ntestbed = 'sim'\nworkload = '{workload}'"));
+        let closes_so = |run: &TestConfig| {
+            let kinds = planned(run).expect("a plan").kinds;
+            kinds
+                .iter()
+                .filter(|kind| kind.is_final())
+                .map(FaultKind::name)
+                .eq(["kill", "clock-jump-far-back"])
+        };
+        assert_eq!(runs.iter().any(closes_so), expected, "{workload}");
+    }
+}
+
+#[test]
 fn nine_runs_in_ten_close_with_the_damage_that_a_system_tolerates_and_a_restart() {
     let with_data = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\n";
     for (faults, ending) in [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])] {

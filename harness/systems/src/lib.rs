@@ -355,7 +355,6 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.settle_date();
     }
     let has_own_kinds = options.nemesis.is_some();
-    let has_own_rate = options.rate.is_some();
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;
     // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
@@ -371,9 +370,6 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         };
         options =
             swarm::randomize(options, seed, &system.description, swarm::Machine { missing: &missing, cores });
-        if options.testbed == Some(TestbedKind::Sim) && !has_own_rate {
-            options.rate = swarm::simulated_rate(&options).or(options.rate);
-        }
     }
     if has_own_kinds && options.faults.as_ref().is_none_or(|faults| faults.0.is_empty()) {
         options
@@ -423,23 +419,6 @@ mod tests {
     fn of(text: &str) -> Result<System, ConfigError> {
         let options = TestOptions::parse(text, Path::new("campaign.toml")).expect(text);
         resolve(options, Seed(1)).map(|(_, system)| system)
-    }
-
-    #[test]
-    fn only_a_simulated_run_that_is_long_because_of_its_failovers_has_a_lower_rate() {
-        // NATS has a rate of 200 and a failover time of 5 s.
-        for (given, rate) in [
-            ("testbed = 'sim'", 40.0),
-            ("testbed = 'sim'\ntime-limit = '1h'", 40.0),
-            ("testbed = 'sim'\ntime-limit = '60s'", 100.0),
-            ("testbed = 'sim'\ntime-limit = '20s'", 200.0),
-            ("testbed = 'sim'\nfailover-time = '200ms'", 200.0),
-            ("testbed = 'sim'\nrate = 300.0", 300.0),
-            ("testbed = 'netns'", 200.0),
-        ] {
-            let options = toml::from_str(&format!("system = 'nats'\nswarm = true\n{given}")).unwrap();
-            assert_eq!(Some(resolve(options, Seed(1)).unwrap().0.rate), Some(rate), "{given}");
-        }
     }
 
     #[test]

@@ -43,6 +43,9 @@ pub(super) enum ChangeMode {
 /// Each poll starts a process on every node. Faster polling would starve the cluster of CPU time.
 const POLL_INTERVAL_MS: u64 = 10;
 
+/// In the simulator those processes take no virtual time, so only the interval limits their number.
+const SIMULATED_POLL_INTERVAL_MS: u64 = 100;
+
 const NO_LEADER: &str = "no node claims to be leader";
 
 impl<'a> Cluster<'a> {
@@ -56,7 +59,12 @@ impl<'a> Cluster<'a> {
         let mut others = node.run.active_except(node.fault_id());
         let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
         let settle_ms = node.run.timeouts.settle_ms / if has_other_faults { 10 } else { 2 };
-        let timeouts = Timeouts { settle_ms, poll_ms: POLL_INTERVAL_MS, ..node.run.timeouts };
+        let poll_ms = if labrys_simulator::control::is_inside() {
+            SIMULATED_POLL_INTERVAL_MS
+        } else {
+            POLL_INTERVAL_MS
+        };
+        let timeouts = Timeouts { settle_ms, poll_ms, ..node.run.timeouts };
         Cluster {
             node,
             nodes: nodes.collect(),
