@@ -85,10 +85,8 @@ async def register(op):
             if reads != "confirmed" or await publish(subject, value, revision):
                 return value
         elif value != op.value[0]:
-            # `precondition-failed` claims that the key had another value, and an unconfirmed read may be stale.
-            if reads != "confirmed":
-                raise labrys.Fail("another value")
-            if await publish(subject, value, revision):
+            # `precondition-failed` claims that the key had another value, so it is confirmed as a read is.
+            if reads != "confirmed" or await publish(subject, value, revision):
                 raise labrys.Fail("precondition-failed")
         elif await publish(subject, op.value[1], revision):
             return op.value

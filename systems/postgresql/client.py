@@ -78,7 +78,10 @@ def statements(db, op):
     if op.f == "cas":
         db.execute(f"UPDATE registers SET value = '{op.value[1]}' WHERE key = {op.key} AND value = '{op.value[0]}'")
         if not db.rowcount:
-            raise labrys.Fail("another value" if reads == "confirmed" else "precondition-failed")
+            if reads == "confirmed":
+                # A rejection is a read too: see `execute`.
+                db.execute("SELECT pg_logical_emit_message(true, '', ''); COMMIT")
+            raise labrys.Fail("precondition-failed")
         return op.value
     return step(db, {"read": "r", "write": "w", "add": "append"}[op.f], op.key, op.value)
 

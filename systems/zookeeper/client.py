@@ -170,8 +170,10 @@ def execute(op):
     if op.f == "cas":
         value, version = harmless(get, path)
         if value != op.value[0]:
-            # Do not report `precondition-failed`, which claims that the current value differs: this read may be stale.
-            raise labrys.Fail("another value")
+            # That value may be stale, and a rejection must be as current as a read.
+            value, version = harmless(read, path)
+        if value != op.value[0]:
+            raise labrys.Fail("precondition-failed")
         write_if(path, op.value[1], version, "conflict")
         return op.value
     try:
