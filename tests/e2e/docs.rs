@@ -32,7 +32,7 @@ fn all_pages() -> Vec<PathBuf> {
         "CHANGELOG.md",
         "SECURITY.md",
         "store/raft/PAPER.md",
-        "tests/store-simulator/README.md",
+        "store/simulator/README.md",
         "store/server/README.md",
         "store/server/OPERATING.md",
     ];

@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "only the simulation must not observe the real world")]
 
 mod command_line;
-#[path = "../../../common/mod.rs"]
+#[path = "../../../../tests/common/mod.rs"]
 mod common;
 mod defects;
 mod exploration;

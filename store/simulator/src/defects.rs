@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use crate::{Config, Options, failure, simulate};
 
-static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../store/defects");
+static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../defects");
 
 /// Default options of simulated campaigns.
 const DEFAULT_OPTIONS: &str = "rate = 100.0\ntime-limit = \"10s\"\nnemesis-interval = \"1s\"";

@@ -3,7 +3,7 @@
 //!
 //! A run depends on the code as well as on its schedule file. A change to the simulator or the store can shift events so that a
 //! schedule no longer exposes its defect. In that case, regenerate the file:
-//! `cargo xtask defects --in-process --only NAME --no-correct-store --schedules tests/store-simulator/tests/schedules`.
+//! `cargo xtask defects --in-process --only NAME --no-correct-store --schedules store/simulator/tests/schedules`.
 
 use std::path::{Path, PathBuf};
 

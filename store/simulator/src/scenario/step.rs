@@ -118,7 +118,7 @@ impl Step {
             ["settle"] => Step::Settle,
             _ => {
                 return Err(format!(
-                    "`{line}` is not a step; tests/store-simulator/src/scenario/step.rs lists them"
+                    "`{line}` is not a step; store/simulator/src/scenario/step.rs lists them"
                 ));
             }
         })

@@ -1,7 +1,7 @@
 //! Scenarios: scripted simulations of examples from the literature, with the expected verdicts for the correct store and a
 //! defective one.
 //!
-//! A scenario is a file, `tests/store-simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`) and the
+//! A scenario is a file, `store/simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`) and the
 //! expected results. A scenario uses no randomness. Every latency is fixed (1 ms per message), and the election timeout defaults to 10 s,
 //! so that elections normally happen only when the script triggers them: `elect n2` advances n2's clock past its timeout. Pre-vote and
 //! check-quorum are off by default, as in section 5 of the Raft paper. The ordinary checkers and oracles give the verdict. The run
