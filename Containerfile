@@ -2,7 +2,7 @@
 FROM docker.io/library/rust:1-trixie AS build
 WORKDIR /labrys
 COPY . .
-RUN cargo build --release --locked
+RUN cargo build --release --locked -p labrys
 
 FROM docker.io/library/debian:trixie-slim
 RUN apt-get update \

@@ -64,7 +64,7 @@ runs:
         fi
         rustup toolchain install stable --profile minimal
         cd "$GITHUB_ACTION_PATH"
-        cargo +stable build --release --locked
+        cargo +stable build --release --locked -p labrys
         cp "$CARGO_TARGET_DIR/release/labrys" "$CARGO_TARGET_DIR/release/labrys-store" "$RUNNER_TEMP/labrys"
 
     # Save the cache before the run, because a violation fails the job, and failed jobs save no cache.

@@ -15,8 +15,14 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install stable --profile minimal
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
       - uses: taiki-e/install-action@nextest
       - name: Allow unprivileged user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run all tests, some of which need root
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --all
+      - name: Let the cache read what root has built
+        if: always()
+        run: sudo chown -R "$USER" target ~/.cargo

@@ -10,8 +10,9 @@
 //! | `user`, `hints` | run the commands that Labrys proposes |
 //! | `properties` | four more tests, which edit these histories and those of the corpus |
 //!
-//! `LABRYS_COMBINATIONS=N` multiplies the number of histories by N. A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the
-//! subject and the seed of its history. With that variable, only this history is checked.
+//! `LABRYS_COMBINATIONS=N` checks N times the full number of histories; by default, about a third is checked.
+//! A failure prints a line such as `LABRYS_COMBINATION=queue/7`: the subject and the seed of its history.
+//! With that variable, only this history is checked.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -164,7 +165,14 @@ fn every_combination_gets_the_verdict_of_the_oracle() {
     let mut histories = Vec::new();
     for subject in &subjects {
         let count = if subject.level.is_none() { HISTORIES_PER_MODEL } else { HISTORIES_PER_LEVEL };
-        histories.extend(seeds(subject, count).map(|seed| (subject, seed)));
+        // All that the program gets are needed to provoke every piece of advice. Of the others, most wait for the night.
+        let is_wanted = |seed: &usize| {
+            env::var_os("LABRYS_COMBINATIONS").is_some()
+                || only.is_some()
+                || *seed < count / 4
+                || seed.is_multiple_of(SPACING)
+        };
+        histories.extend(seeds(subject, count).filter(is_wanted).map(|seed| (subject, seed)));
     }
     assert!(!histories.is_empty(), "there is no subject {only:?}");
     let findings = check_all(&histories);

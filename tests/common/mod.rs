@@ -21,6 +21,9 @@ pub const UNKNOWN: i32 = 2;
 pub const USAGE: i32 = 254;
 pub const ENVIRONMENT: i32 = 255;
 
+/// Whether this is the nightly run, in which tests make more runs.
+pub const IS_FULL_SIZE: bool = option_env!("TEST_FULL_SIZE").is_some();
+
 /// Returns the root of the workspace.
 pub fn root() -> &'static Path {
     let mut directories = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, finish, lock_machine, root, run};
+use crate::common::{INVALID, IS_FULL_SIZE, UNKNOWN, finish, lock_machine, root, run};
 
 pub const DESCRIPTION: &str = r#"
 summary = "see small_systems.c"
@@ -30,7 +30,7 @@ struct Row {
     code: i32,
     correct: &'static str,
     faults: &'static str,
-    /// The bug must be found with one of these seeds, and the control must pass with all.
+    /// The bug must be found with one of these seeds. The control must pass with the first, and at night with all.
     seeds: u32,
 }
 
@@ -60,7 +60,8 @@ fn expect_the_verdicts_of_the_table(subcommand: &str) {
             )
         };
         assert!((1..=seeds).any(|seed| with(buggy, seed).code == Some(code)), "{buggy} passes with {faults}");
-        for seed in 1..=seeds {
+        let controls = if IS_FULL_SIZE { seeds } else { 1 };
+        for seed in 1..=controls {
             with(correct, seed).expect_code(0);
         }
     }

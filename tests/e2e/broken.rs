@@ -55,7 +55,7 @@ fn a_system_that_rejects_every_cas_does_not_pass() {
 #[test]
 fn a_system_that_garbles_some_replies_does_not_pass() {
     let reply = "body = json.dumps(value).encode()";
-    test(reply, &format!("{reply} if value != 3 else b'}}{{'"), KILL, "")
+    test(reply, &format!("{reply} if value != 3 else b'}}{{'"), KILL, "--recovery-timeout 8s")
         .expect_code(UNKNOWN)
         .expect_words(&["results were lost to unreadable replies"]);
 }

@@ -38,7 +38,7 @@ fn a_known_crash_does_not_hide_another_from_the_gate() {
     let name = |word: &str| format!("db/no-crashes/node-crash/valueerror-order-is-{word}");
     let finding = format!("['{}']\nsince = 2000-01-01\nticket = '1'\nexpires = 9999-12-31", name("lost"));
     fs::write(home.join("findings.toml"), finding).unwrap();
-    let gate = run(home, "gate db.toml --seed 1 --test-count 4 --json").expect_code(INVALID);
+    let gate = run(home, "gate db.toml --seed 32 --test-count 4 --json").expect_code(INVALID);
     let summary = &gate.expect_words(&["Node crash: ValueError: order "]).json()["summary"];
     let failures = summary["failures"].as_object().unwrap();
     let statuses: Vec<(String, Value)> =

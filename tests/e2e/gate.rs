@@ -13,29 +13,37 @@ use serde_json::Value;
 use tokio_stream::StreamExt as _;
 
 use crate::common::{
-    ENVIRONMENT, INVALID, Process, binary, command, eventually, finish, free_port, labrys, root, run,
+    ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, binary, command, eventually, finish, free_port, labrys,
+    root, run,
 };
 
 /// Two campaigns that differ only in a limit, which every run exceeds.
 const GATE: &str = r#"
 budget = "10m"
-test-count = 3
+test-count = 2
 
 [campaigns.correct]
 testbed = "sim"
+swarm = false
 nodes = 1
+concurrency = 2
 time-limit = "500ms"
-rate = 100.0
+rate = 50.0
 nemesis = ["none"]
 
 [campaigns.defective]
 testbed = "sim"
+swarm = false
 nodes = 1
+concurrency = 2
 time-limit = "500ms"
-rate = 100.0
+rate = 50.0
 nemesis = ["none"]
 max-outage = "1ms"
 "#;
+
+/// Any seed works. The first runs of this one are cheap, because the simulator does not single-step them in search of races.
+const SEED: u64 = 32;
 
 /// Runs a gate command, asserts its exit code, and returns its summary.
 fn summary(directory: &Path, code: i32, arguments: &str) -> Value {
@@ -43,7 +51,7 @@ fn summary(directory: &Path, code: i32, arguments: &str) -> Value {
 }
 
 fn gate(directory: &Path, code: i32, options: &str) -> Value {
-    summary(directory, code, &format!("gate gate.toml --seed 1 {options}"))
+    summary(directory, code, &format!("gate gate.toml --seed {SEED} {options}"))
 }
 
 /// Records the failures of `summary` as known findings.
@@ -66,7 +74,7 @@ fn new_and_expired_failures_fail_the_gate_and_known_ones_are_only_counted() {
     assert!(junit.contains("<failure type=\"invalid\""), "{junit}");
     let report = junit.split("  report  ").nth(1).and_then(|rest| rest.lines().next()).expect("a report");
     assert!(directory.join(report).is_file(), "{report}");
-    assert_eq!(new["campaigns"]["correct"]["valid"], 3, "{new}");
+    assert_eq!(new["campaigns"]["correct"]["valid"], 2, "{new}");
     let count = &new["campaigns"]["defective"]["new_failures"];
     assert!(count.as_u64() > Some(0), "{new}");
     for (signature, kind) in new["failures"].as_object().unwrap() {
@@ -91,8 +99,8 @@ fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     fs::write(directory.join("gate.toml"), GATE).unwrap();
-    let whole = gate(directory, INVALID, "");
-    write_findings(directory, &whole, "9999-12-31");
+    let first = gate(directory, INVALID, "--test-count 1");
+    write_findings(directory, &first, "9999-12-31");
     let whole = gate(directory, 0, "");
     for shard in [1, 2] {
         gate(directory, 0, &format!("--shard {shard}/2 --out shard-{shard}"));
@@ -146,10 +154,13 @@ fn results_in(directory: &Path) -> Value {
 
 const WORKERS: usize = 4;
 
+/// The number of queued runs of each of the two campaigns.
+const QUEUED_RUNS: usize = if IS_FULL_SIZE { 8 } else { 4 };
+
 /// Plans three kills in random order, as (number of results to wait for, victim). The victims are two workers and the server (`None`).
 fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
     let draw = |index: u64, below: usize| (seed.fork_index(index).0 % below as u64) as usize;
-    let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 12));
+    let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 2 * QUEUED_RUNS - WORKERS));
     moments.sort_unstable();
     let first = draw(3, WORKERS);
     let second = (first + 1 + draw(4, WORKERS - 1)) % WORKERS;
@@ -163,7 +174,7 @@ fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
 fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let gate_file = GATE.replace("test-count = 3", "test-count = 8");
+    let gate_file = GATE.replace("test-count = 2", &format!("test-count = {QUEUED_RUNS}"));
     fs::write(directory.join("gate.toml"), gate_file).unwrap();
     let port = free_port();
     let mut server = start_nats(directory, port);
@@ -171,7 +182,7 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let logs: [_; WORKERS] = std::array::from_fn(|number| directory.join(format!("worker-{number}.log")));
     let mut workers = logs.each_ref().map(|log| Some(start(directory, &format!("gate worker {queue}"), log)));
     let submit_log = directory.join("submit.log");
-    let submit = format!("gate submit gate.toml --seed 1 --out queued {queue}");
+    let submit = format!("gate submit gate.toml --seed {SEED} --out queued {queue}");
     let mut submit = start(directory, &submit, &submit_log);
 
     let seed = std::env::var("LABRYS_TEST_SEED").ok().and_then(|text| text.parse().ok());
@@ -195,7 +206,7 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     assert_eq!(status.code(), Some(INVALID), "{seed:?}: {}", fs::read_to_string(&submit_log).unwrap());
 
     let whole = gate(directory, INVALID, "--out whole");
-    assert_eq!(whole["campaigns"]["correct"]["valid"], 8, "{whole}");
+    assert_eq!(whole["campaigns"]["correct"]["valid"], QUEUED_RUNS, "{whole}");
     assert_eq!(results_in(&directory.join("queued")), results_in(&directory.join("whole")), "{seed:?}");
 }
 

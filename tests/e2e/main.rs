@@ -8,8 +8,6 @@ mod common;
 mod both_testbeds;
 mod broken;
 mod campaigns;
-mod check;
-mod convert;
 mod crashes;
 mod defaults;
 mod directories;

@@ -15,9 +15,10 @@ use crate::common::{INVALID, Process, USAGE, finish, labrys, run};
 const SMALL: &str =
     "sim --swarm false --nodes 3 --time-limit 3s --rate 100 --nemesis partition=1s --checks black-box";
 
-/// Simulates one run into `directory/labrys-runs`, and returns its directory.
-fn simulate(directory: &Path, options: &str, code: i32) -> PathBuf {
-    run(directory, &format!("{SMALL} --json {options}")).expect_code(code).run_directory()
+/// Simulates a short valid run into `directory/labrys-runs`, and returns its directory.
+fn simulate_valid(directory: &Path) -> PathBuf {
+    let sim = "sim --swarm false --nodes 1 --time-limit 500ms --rate 100 --nemesis none --seed 9 --json";
+    run(directory, sim).expect_code(0).run_directory()
 }
 
 /// Starts the server and returns its address.
@@ -41,13 +42,13 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     run(here, "report .").expect_one_clear_error(USAGE, &["has no runs"]);
-    run(here, &format!("{SMALL} --test-count 3 --keep-going --defect follower-read"))
+    run(here, &format!("{SMALL} --test-count 2 --keep-going --defect follower-read"))
         .expect_code(INVALID)
         .expect_words(&["index   labrys-runs/index.html"]);
-    simulate(here, "--seed 9", 0);
+    simulate_valid(here);
     let report = run(here, "report labrys-runs").expect_code(INVALID);
     let start =
-        "4 runs: 3 invalid, 1 valid\n    3 of 3  labrys-store with follower-read: linearizable/stale-read";
+        "3 runs: 2 invalid, 1 valid\n    2 of 2  labrys-store with follower-read: linearizable/stale-read";
     assert!(report.stdout.starts_with(start) && report.stdout.lines().count() == 4, "{}", report.stdout);
     fs::write(here.join("labrys-runs/index.html"), "mine").unwrap();
     run(here, "report labrys-runs").expect_one_clear_error(255, &["was not written by Labrys"]);
@@ -59,7 +60,7 @@ fn the_server_is_read_only_and_stays_in_its_directory() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     run(here, "serve").expect_one_clear_error(USAGE, &["not a directory of runs"]);
-    let recorded = simulate(here, "--seed 1", 0);
+    let recorded = simulate_valid(here);
     fs::write(here.join("secret"), "hunter2").unwrap();
     symlink(here.join("secret"), recorded.join("link")).unwrap();
     symlink(here, recorded.join("up")).unwrap();
@@ -98,7 +99,7 @@ fn the_server_is_read_only_and_stays_in_its_directory() {
 #[test]
 fn the_live_page_of_a_run_whose_model_is_a_program_does_not_execute_it() {
     let directory = tempfile::tempdir().unwrap();
-    let (here, live) = (directory.path(), simulate(directory.path(), "--seed 9", 0));
+    let (here, live) = (directory.path(), simulate_valid(directory.path()));
     fs::remove_dir_all(live.join("report")).unwrap();
     fs::remove_file(live.join("verdict.json")).unwrap();
     let (model, trace) = (here.join("model.py"), here.join("executed"));
@@ -118,10 +119,12 @@ fn the_live_page_of_a_run_whose_model_is_a_program_does_not_execute_it() {
 fn a_browser_follows_a_run_to_its_report() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
-    simulate(here, "--seed 9", 0);
+    simulate_valid(here);
     // Imitate a run in progress by truncating the history of a finished run and appending the rest later. This does not depend on
     // timing.
-    let live = simulate(here, "--seed 1 --defect follower-read", INVALID);
+    let live = run(here, &format!("{SMALL} --json --seed 1 --defect follower-read"))
+        .expect_code(INVALID)
+        .run_directory();
     let history = fs::read_to_string(live.join("history.jsonl")).unwrap();
     let lines: Vec<&str> = history.split_inclusive('\n').collect();
     fs::remove_dir_all(live.join("report")).unwrap();

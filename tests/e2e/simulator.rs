@@ -46,7 +46,7 @@ fn the_campaign_file_of_a_series_repeats_any_seed() {
 #[test]
 fn a_series_has_the_same_options_in_test_and_sim() {
     let directory = tempfile::tempdir().unwrap();
-    let options = "--swarm false --nodes 1 --nemesis none --time-limit 1s --rate 100 --json";
+    let options = "--swarm false --nodes 1 --nemesis none --time-limit 500ms --rate 100 --json";
     let series = |arguments: &str| run(directory.path(), &format!("{arguments} {options}"));
     for command in ["sim", "test --testbed sim"] {
         let shard = series(&format!("{command} --test-count 5 --shard 2/2 --jobs 2")).expect_code(0);

@@ -24,6 +24,8 @@ for i in $(seq "$count"); do
     ssh-keygen -q -t ed25519 -N '' -f "$directory/host$i"
     echo "10.9.0.$i $(cut -d ' ' -f 1,2 < "$directory/host$i.pub")" >> "$directory/known_hosts"
     cat > "$directory/sshd$i.conf" <<CONF
+# The default key exchange takes so much CPU time that a busy machine may not reconnect before the agents give up.
+KexAlgorithms curve25519-sha256
 ListenAddress 10.9.0.$i
 HostKey $directory/host$i
 AuthorizedKeysFile $directory/user.pub

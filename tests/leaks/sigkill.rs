@@ -9,11 +9,12 @@ use std::time::Duration;
 use labrys_seed::Seed;
 
 use crate::common::{
-    ENVIRONMENT, UNKNOWN, eventually, labrys, leaked_since, lock_machine, names_in, nothing, run, traces,
+    ENVIRONMENT, IS_FULL_SIZE, UNKNOWN, eventually, labrys, leaked_since, lock_machine, names_in, nothing,
+    run, traces,
 };
 
 /// The number of runs, each killed at a random moment. A failing assertion prints the seed from which the moments were drawn.
-const MOMENTS: u64 = 10;
+const MOMENTS: u64 = if IS_FULL_SIZE { 10 } else { VICTIMS.len() as u64 };
 const LONGEST_MS: u64 = 6_000;
 
 /// The process that is killed.

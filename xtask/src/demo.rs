@@ -23,7 +23,14 @@ const ENVIRONMENT: i32 = 255;
 pub fn run() -> Result<()> {
     packages::install_for_labrys()?;
     println!("Building Labrys. This takes a few minutes the first time.");
-    succeed(&mut cargo(&["build", "--profile", "quick", "--no-default-features"]))?;
+    // With the features of tokio that the tests have, `cargo test` reuses it and the crates that depend on it.
+    succeed(&mut cargo(&[
+        "build",
+        "-p",
+        "labrys",
+        "--no-default-features",
+        "--features=tokio/fs,tokio/test-util",
+    ]))?;
     println!("\n1/4: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
     expect(VALID, labrys(&format!("{REAL} --name demo-correct"))?)?;
     println!("\n2/4: The same test, but followers serve reads from their own state. Expected: invalid.");
@@ -42,7 +49,7 @@ pub fn run() -> Result<()> {
     }
     println!("timeline  {}", report.join("timeline.svg").display());
     println!("report    {}", report.join("index.html").display());
-    println!("program   {}", std::path::absolute(built("quick/labrys"))?.display());
+    println!("program   {}", std::path::absolute(built("debug/labrys"))?.display());
     Ok(())
 }
 
@@ -59,7 +66,7 @@ fn replay() -> Result<()> {
 fn labrys(args: &str) -> Result<i32> {
     println!("$ labrys {args}\n");
     let status =
-        Command::new(built("quick/labrys")).args(args.split(' ')).status().context("starting labrys")?;
+        Command::new(built("debug/labrys")).args(args.split(' ')).status().context("starting labrys")?;
     status.code().with_context(|| format!("labrys ended with {status}"))
 }
 

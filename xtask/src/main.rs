@@ -8,7 +8,6 @@ mod dist;
 mod packages;
 mod tests;
 mod tools;
-mod yardstick;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,8 @@ const HELP: &str = "\
 Usage: cargo xtask TASK [ARGS]
 
   demo       Test a correct Raft store and a buggy one under faults, and replay the violation
-  test       Run the tests, or those whose names contain one of ARGS
+  test       Run `cargo test`, then install servers and a browser (uses sudo apt-get) and run the tests that need them
+  test NAME  Run those of these tests whose names contain NAME
   test --all Also run the variations, the benchmarks and the slow tests, and fail if a prerequisite is missing
   lint       Check the Rust, the JavaScript, the workflows and the book; warnings are errors
   book       Build the documentation in target/book, and check its links
@@ -50,8 +50,10 @@ fn run() -> Result<ExitCode> {
     match task.as_str() {
         "defects" | "bench" | "docs" => return run_tool(&task, &args),
         "store" => return run_store_simulator(&args),
-        "test" => test(&args)?,
-        "yardstick" => yardstick::run(&args)?,
+        "test" => tests::run(&args)?,
+        "yardstick" => {
+            return exit_code_of(cargo(&["run", "--quiet", "-p", "labrys-yardstick", "--"]).args(args));
+        }
         "demo" if args.is_empty() => demo::run()?,
         "setup" if args.is_empty() => packages::install_for_tests(false)?,
         "book" if args.is_empty() => book::build()?,
@@ -66,27 +68,6 @@ fn run() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn test(args: &[String]) -> Result<()> {
-    let is_all = args.iter().any(|arg| arg == "--all");
-    let others: Vec<&String> = args.iter().filter(|arg| *arg != "--all").collect();
-    packages::install_for_tests(is_all)?;
-    let is_everything = is_all && others.is_empty();
-    if is_everything {
-        // The tests of the release install these files.
-        dist::build()?;
-    }
-    tests::run(is_all, &others)?;
-    if is_everything {
-        // It is the only build without the default features.
-        demo::run()?;
-        // The example is outside the workspace, so it also tests the Rust library without its features.
-        let mut example =
-            cargo(&["test", "--locked", "--manifest-path", "sdk/rust/turmoil-example/Cargo.toml"]);
-        succeed(example.arg("--target-dir").arg(built("turmoil-example")))?;
-    }
-    Ok(())
-}
-
 fn lint() -> Result<()> {
     succeed(&mut cargo(&["fmt", "--all", "--check"]))?;
     book::build()?;
@@ -98,7 +79,10 @@ fn lint() -> Result<()> {
     for npm in [&["ci", "--silent"][..], &["run", "--silent", "check"]] {
         succeed(Command::new("npm").args(npm).current_dir("reports"))?;
     }
-    succeed(&mut cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
+    // `--all-targets` leaves out those with `test = false`.
+    for targets in ["--all-targets", "--test=*"] {
+        succeed(&mut cargo(&["clippy", "--workspace", targets, "--", "-D", "warnings"]))?;
+    }
     succeed(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"))
 }
 
@@ -109,9 +93,8 @@ fn run_tool(task: &str, args: &[String]) -> Result<ExitCode> {
 }
 
 fn run_store_simulator(args: &[String]) -> Result<ExitCode> {
-    // Asking for its tests selects the features with which `cargo xtask test` builds, so the two share their work.
-    succeed(cargo(&["build", "--test", "simulation"]).args(tests::PACKAGES))?;
-    exit_code_of(Command::new(built("debug/store-simulator")).args(args))
+    succeed(&mut cargo(&["build", "--profile=long", "-p", "labrys-store-simulator"]))?;
+    exit_code_of(Command::new(built("long/store-simulator")).args(args))
 }
 
 fn exit_code_of(command: &mut Command) -> Result<ExitCode> {

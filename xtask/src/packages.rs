@@ -1,12 +1,11 @@
 //! Installs missing system packages with apt-get.
 
 use std::env;
-use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 
@@ -25,6 +24,7 @@ const FOR_TESTS: &[Package] = &[
     ("jq", "jq"),
     ("openssh-client", "ssh"),
     ("python3", "python3"),
+    ("python3-pytest", "pytest-3"),
     ("skopeo", "skopeo"),
     ("umoci", "umoci"),
 ];
@@ -105,26 +105,40 @@ fn install(packages: &[Package]) -> Result<()> {
     eprintln!("xtask: installing {}", names.join(", "));
     apt_get(&["update", "-qq"])
         .and_then(|()| apt_get(&[&["install", "-y", "-qq", "--no-install-recommends"], &names[..]].concat()))
-        .with_context(|| format!("packages are missing (sudo apt-get install {})", names.join(" ")))?;
-    // `#[requires]` probes the machine at compile time, so the tests must be recompiled.
-    let probes = File::options().write(true).open("tests/prerequisites/src/lib.rs")?;
-    Ok(probes.set_modified(SystemTime::now())?)
+        .with_context(|| format!("packages are missing (sudo apt-get install {})", names.join(" ")))
 }
 
 fn apt_get(args: &[&str]) -> Result<()> {
     ensure!(is_installed("apt-get"), "this machine has no apt-get");
-    let is_root = std::fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0);
-    let mut command = Command::new(if is_root { "env" } else { "sudo" });
-    if !is_root && !std::io::stdin().is_terminal() {
+    let mut command = Command::new(if is_root() { "env" } else { "sudo" });
+    if !is_root() && !std::io::stdin().is_terminal() {
         // A password prompt would hang a script.
         command.arg("-n");
     }
     succeed(command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get"]).args(args).stdout(Stdio::null()))
 }
 
-/// Looks in `PATH` and in the sbin directories, which an ordinary user's `PATH` may lack.
+fn is_root() -> bool {
+    std::fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0)
+}
+
 pub fn is_installed(program: &str) -> bool {
+    program_directories().iter().any(|directory| directory.join(program).is_file())
+}
+
+/// Returns a hash that changes with the user, and when a program is installed.
+pub fn machine_fingerprint() -> u64 {
+    let mut hasher = DefaultHasher::new();
+    is_root().hash(&mut hasher);
+    for directory in program_directories() {
+        directory.metadata().and_then(|metadata| metadata.modified()).ok().hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// Returns `PATH` and the sbin directories, which an ordinary user's `PATH` may lack.
+fn program_directories() -> Vec<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let sbin = ["/usr/sbin", "/sbin", "/usr/local/sbin"].map(PathBuf::from);
-    env::split_paths(&path).chain(sbin).any(|directory| directory.join(program).is_file())
+    env::split_paths(&path).chain(sbin).collect()
 }

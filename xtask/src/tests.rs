@@ -1,46 +1,116 @@
-//! Runs the tests with cargo-nextest. `.config/nextest.toml` says which of them run, and how.
+//! `cargo xtask test`: the tiers of tests that CONTRIBUTING.md describes. `.config/nextest.toml` says how cargo-nextest runs them.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::UNIX_EPOCH;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use serde_json::Value;
 
-use crate::{cargo, forget_this_package, succeed, tools};
+use crate::{built, cargo, demo, dist, forget_this_package, packages, succeed, tools};
 
-/// All packages but the benchmarks and the tasks that run them.
-pub const PACKAGES: [&str; 4] =
-    ["--workspace", "--exclude=xtask", "--exclude=labrys-bench", "--exclude=labrys-tools"];
+/// All packages but the benchmarks and the tasks that run them. They must enable the same features as the default members, or the second
+/// tier would build everything again.
+const PACKAGES: [&str; 5] = [
+    "--workspace",
+    "--exclude=xtask",
+    "--exclude=labrys-bench",
+    "--exclude=labrys-tools",
+    "--exclude=labrys-yardstick",
+];
 
 /// Environment variables that make tests with a configurable size run at full size under `--all`.
-const FULL_SIZE: [(&str, &str); 4] = [
+const FULL_SIZE: [(&str, &str); 6] = [
+    ("TEST_FULL_SIZE", "1"),
     ("LABRYS_CHECKER_HISTORIES", "full"),
     ("LABRYS_COMBINATIONS", "3"),
     ("LABRYS_CONSECUTIVE_RUNS", "24"),
+    ("LABRYS_RAFT_SCHEDULES", "10000"),
     ("LABRYS_READER_CASES", "10000"),
 ];
 
-const PROPTEST_SEED: &str = "PROPTEST_RNG_SEED";
+/// Other people's histories, which are not in the repository and cannot be installed.
+const EXTERNAL_CORPUS: &str = "../shared";
 
-/// Runs the tests, with `is_all` also the variations and the ignored ones. `args` go to nextest; without any, the doctests run too.
-pub fn run(is_all: bool, args: &[&String]) -> Result<()> {
-    let packages = if is_all { &PACKAGES[..1] } else { &PACKAGES };
+/// Runs the first two tiers, or with `--all` all three. Other arguments go to nextest, and select tests.
+pub fn run(args: &[String]) -> Result<()> {
+    let filters: Vec<&String> = args.iter().filter(|arg| *arg != "--all").collect();
+    let is_all = filters.len() < args.len();
+    if !filters.is_empty() {
+        packages::install_for_tests(is_all)?;
+        succeed(nextest(is_all)?.args(["--ignore-default-filter", "--final-status-level=fail"]).args(filters))
+    } else if is_all {
+        run_all_tiers()
+    } else {
+        succeed(&mut cargo(&["test", "--no-fail-fast"]))?;
+        run_second_tier()
+    }
+}
+
+fn run_second_tier() -> Result<()> {
+    packages::install_for_tests(false)?;
+    succeed(&mut doctests())?;
+    if Path::new(EXTERNAL_CORPUS).join("histories").exists() {
+        let mut corpus = cargo(&["test", "--test=checker", "--test=history"]);
+        succeed(corpus.args(["--", "--ignored", "external_corpus_"]))?;
+    }
+    succeed(nextest(false)?.arg("--filterset").arg(second_tier_filter()?))
+}
+
+fn run_all_tiers() -> Result<()> {
+    packages::install_for_tests(true)?;
+    // The tests of the release install these files.
+    dist::build()?;
+    succeed(&mut nextest(true)?).and(succeed(doctests().arg("--profile=long")))?;
+    // It is the only build without the default features.
+    demo::run()?;
+    // The example is outside the workspace, so it also tests the Rust library without its features.
+    let mut example = cargo(&["test", "--locked", "--manifest-path", "sdk/rust/turmoil-example/Cargo.toml"]);
+    succeed(example.arg("--target-dir").arg(built("turmoil-example")))
+}
+
+/// Returns the command for the doctests. `--doc` overrides `doctest = false`, which keeps them out of the first tier.
+fn doctests() -> Command {
+    cargo(&["test", "--doc", "--no-fail-fast", "--quiet"])
+}
+
+/// Returns the command that runs the first two tiers, or with `is_all` all three.
+fn nextest(is_all: bool) -> Result<Command> {
     let mut nextest = tools::nextest()?;
     forget_this_package(&mut nextest);
-    nextest.args(["nextest", "run"]).args(packages).envs(path_with_real_python().map(|path| ("PATH", path)));
+    nextest.envs(path_with_real_python().map(|path| ("PATH", path)));
+    // See `tests/prerequisites/`.
+    nextest.env("TEST_MACHINE", packages::machine_fingerprint().to_string());
+    // Unlike `--tests`, a pattern also selects the targets with `test = false`.
+    nextest.args(["nextest", "run", "--lib", "--test=*"]);
     if is_all {
-        // Other people's histories are not in the repository, and cannot be installed.
-        let profile = if Path::new("../shared").exists() { "all" } else { "all-without-corpus" };
+        let profile = if Path::new(EXTERNAL_CORPUS).exists() { "all" } else { "all-without-corpus" };
+        nextest.args(["--workspace", "--bins", "--cargo-profile=long"]);
         nextest.args(["--profile", profile, "--run-ignored", "all"]).envs(FULL_SIZE);
-    } else if std::env::var_os(PROPTEST_SEED).is_none() {
-        // A commit gets the same verdict each time. `--all` draws new cases.
-        nextest.env(PROPTEST_SEED, "1");
+        nextest.env("PROPTEST_RNG_SEED", UNIX_EPOCH.elapsed()?.as_secs().to_string());
+    } else {
+        nextest.args(PACKAGES).arg("--bin=labrys");
     }
-    if !args.is_empty() {
-        return succeed(nextest.args(["--ignore-default-filter", "--final-status-level=fail"]).args(args));
+    Ok(nextest)
+}
+
+/// Returns the filterset of everything that `cargo test` leaves out, so that no test can fall between the tiers.
+fn second_tier_filter() -> Result<String> {
+    let output = cargo(&["metadata", "--no-deps", "--format-version=1"]).stderr(Stdio::inherit()).output()?;
+    let metadata: Value = serde_json::from_slice(&output.stdout).context("reading `cargo metadata`")?;
+    let mut first_tier = Vec::new();
+    let default_members = metadata["workspace_default_members"].as_array().context("no default members")?;
+    let packages = metadata["packages"].as_array().context("no packages")?;
+    for package in packages.iter().filter(|package| default_members.contains(&package["id"])) {
+        let targets = package["targets"].as_array().context("no targets")?;
+        let package = package["name"].as_str().context("a package has no name")?;
+        for target in targets.iter().filter(|target| target["test"] == true) {
+            let target = target["name"].as_str().context("a target has no name")?;
+            first_tier.push(format!("package(={package}) & binary(={target})"));
+        }
     }
-    let tests = succeed(&mut nextest);
-    tests.and(succeed(cargo(&["test", "--doc", "--no-fail-fast", "--quiet"]).args(packages)))
+    Ok(format!("not ({})", first_tier.join(" | ")))
 }
 
 /// Returns `PATH`, with the directory of the real Python before that of `python3`. The two differ under a version manager, whose shim is a

@@ -14,7 +14,7 @@ use crate::support::generate::{self, Shape};
 use crate::support::{Call, Op, histories, history_of, proofs};
 
 /// Default number of random histories.
-const HISTORIES: u64 = 100_000;
+const HISTORIES: u64 = if option_env!("TEST_FULL_SIZE").is_some() { 100_000 } else { 30_000 };
 
 /// Returns a small history of a random shape.
 fn small_history(seed: Seed) -> Vec<Op> {
@@ -306,7 +306,7 @@ fn any_op() -> impl Strategy<Value = Op> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: histories(2_000) as u32, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Arbitrary histories, with shrinking.
     #[test]

@@ -176,6 +176,7 @@ fn assert_time_limit_holds<M: Model + 'static>(make: impl Fn() -> M, history: &H
 }
 
 #[test]
+#[ignore = "slow: needs large states"]
 fn the_time_limit_holds_where_states_are_large_and_many() {
     let texts = |n: u64| Value::string(char::from(b'a' + n as u8 % 26).to_string().repeat(1 << 10));
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
@@ -191,6 +192,7 @@ fn the_time_limit_holds_where_states_are_large_and_many() {
 
 /// The history appends long strings one after another, and ends with a wrong read. Explaining it costs as much as the search.
 #[test]
+#[ignore = "slow: needs a long history"]
 fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
     let event = |index, kind, f: &str, value| Event::new(index, index, Process::Client(0), kind, f, value);

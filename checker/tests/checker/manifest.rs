@@ -70,8 +70,8 @@ fn verdict(row: &Row) -> Verdict {
         .unwrap_or_else(|error| panic!("{}: {error}", row.file.display()))
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_has_its_linearizability_verdicts() {
     let rows = rows(&directory());
     assert!(rows.len() > 90, "the manifest has {} rows about linearizability", rows.len());
@@ -140,8 +140,8 @@ fn is_linearizable(minimal: &MinimalHistory, initial: &Value) -> bool {
     is_linearizable_by(step, &timed, initial)
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_counterexamples_are_confirmed_by_brute_force() {
     let mut sizes = Vec::new();
     let mut models = BTreeSet::new();

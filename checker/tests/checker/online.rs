@@ -51,7 +51,8 @@ fn history_from(seed: Seed, operations: usize, keys: i64) -> Vec<Op> {
 #[test]
 fn the_online_check_finds_the_first_violation_of_random_histories() {
     let (mut fine, mut violated) = (0, 0);
-    for number in 0..3_000 {
+    let histories = labrys_synthetic::histories(3_000);
+    for number in 0..histories {
         let seed = Seed(0x0911).fork_index(number);
         let ops = history_from(seed, 4 + number as usize % 30, 1 + number as i64 % 2);
         let history = history_of(&ops).0.ordered_by(OrderBy::Record);
@@ -62,7 +63,7 @@ fn the_online_check_finds_the_first_violation_of_random_histories() {
             (status, expected) => panic!("seed {seed}: {status:?}, but {expected:?}: {ops:#?}"),
         }
     }
-    assert!(fine > 500 && violated > 500, "{fine} fine, {violated} violated");
+    assert!(fine > histories / 6 && violated > histories / 6, "{fine} fine, {violated} violated");
 }
 
 #[test]

@@ -36,7 +36,8 @@ fn checkers_of(model: &str) -> CheckConfig<'static> {
 
 fn assert_expected_verdicts(model: &str, recipes: &[Recipe]) {
     for recipe in recipes {
-        for seed in 0..3 {
+        let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 3 } else { 1 };
+        for seed in 0..seeds {
             let history = recipe.history(Seed(seed)).unwrap_or_else(|error| panic!("{recipe:?}: {error}"));
             let verdict = checkers_of(model).check(&history).unwrap();
             let expected =

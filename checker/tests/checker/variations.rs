@@ -142,7 +142,7 @@ fn expected(is_valid: bool) -> Validity {
 #[test]
 fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
     let mut invalid = 0;
-    for number in 0..histories(8_000) {
+    for number in 0..histories(24_000) {
         let seed = Seed(0xf1e1d).fork_index(number);
         let mut rng = seed.rng();
         let (mut events, is_valid) = recorded(&mut rng);
@@ -174,7 +174,7 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
         }
         invalid += u64::from(!is_valid);
     }
-    assert!(invalid > histories(8_000) / 10, "{invalid}");
+    assert!(invalid > histories(24_000) / 10, "{invalid}");
 }
 
 #[test]

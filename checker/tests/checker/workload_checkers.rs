@@ -528,8 +528,8 @@ fn long_fork_matches_its_definition() {
     });
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_of_elle_cli_has_its_verdicts() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/elle-cli/jepsen");
     let expected = [

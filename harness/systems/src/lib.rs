@@ -570,12 +570,13 @@ mod tests {
                 let is_known = others.contains(&ruled_out.as_str()) || ruled_out.parse::<FaultKind>().is_ok();
                 assert!(is_known, "{name}: {ruled_out}");
             }
-            for seed in 0..100 {
+            let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 100 } else { 10 };
+            for seed in 0..seeds {
                 let unplanned =
                     planned(&run(name, TestbedKind::Netns, seed).0).expect("known kinds").left_out;
                 assert_eq!(unplanned, [], "{name}, seed {seed}");
             }
-            (0..20).for_each(|seed| drop(run(name, TestbedKind::Sim, seed)));
+            (0..seeds / 5).for_each(|seed| drop(run(name, TestbedKind::Sim, seed)));
         }
     }
 

@@ -36,13 +36,13 @@ pub fn in_order(mut events: Vec<Event>) -> History {
     History::from_validated(events)
 }
 
-/// Returns the number of random histories that a checker test should try: `full` under `cargo xtask test --all`, and otherwise a third
+/// Returns the number of random histories that a checker test should try: `full` under `cargo xtask test --all`, and otherwise a tenth
 /// of that. Override it with `LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker …`.
 #[expect(clippy::disallowed_methods, reason = "affects only how long a test runs")]
 pub fn histories(full: u64) -> u64 {
     match std::env::var("LABRYS_CHECKER_HISTORIES").as_deref() {
         Ok("full") => full,
         Ok(text) => text.parse().expect("LABRYS_CHECKER_HISTORIES is a number, or `full`"),
-        Err(_) => full / 3,
+        Err(_) => full / 10,
     }
 }

@@ -32,7 +32,8 @@ fn child_that_records_until_it_is_killed() {
 fn events_are_flushed_in_the_background_and_the_file_loads_after_sigkill() {
     let directory = tempfile::tempdir().unwrap();
     // The child is killed after this many progress reports. The counts are irregular, to vary the moment of the kill.
-    for reports in [0, 2, 16, 58, 149, 410, 699, 1_299, 2_899] {
+    let kills = if option_env!("TEST_FULL_SIZE").is_some() { 9 } else { 5 };
+    for reports in [0, 2, 16, 58, 149, 410, 699, 1_299, 2_899].into_iter().take(kills) {
         let path = directory.path().join(format!("{reports}.jsonl"));
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "crash::child_that_records_until_it_is_killed", "--ignored", "--nocapture"])

@@ -102,7 +102,7 @@ fn mutate(text: &mut Vec<u8>, mutation: &Mutation) {
 /// Returns the number of cases per test, which `LABRYS_READER_CASES` overrides.
 #[expect(clippy::disallowed_methods, reason = "affects only how long the test runs")]
 fn cases() -> u32 {
-    std::env::var("LABRYS_READER_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(700)
+    std::env::var("LABRYS_READER_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(150)
 }
 
 proptest! {

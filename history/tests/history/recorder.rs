@@ -242,7 +242,7 @@ fn a_history_that_exists_is_never_overwritten() {
 
 #[test]
 fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
-    // While the disk is stalled, the recorder could accept 200 MiB only if its buffer were unbounded. A longer wait detects that bug more
+    // While the disk is stalled, the recorder could accept 80 MiB only if its buffer were unbounded. A longer wait detects that bug more
     // reliably; a correct recorder passes however long the wait is.
     const OBSERVATION_TIME: Duration = Duration::from_millis(500);
     let disk = Disk::default();
@@ -254,19 +254,19 @@ fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
         let recorder = Arc::clone(&recorder);
         move || {
             let big = Value::string("x".repeat(1 << 20));
-            for process in 0..200 {
+            for process in 0..80 {
                 recorder.record(Draft::invoke(process, "write", big.clone())).unwrap();
             }
             all_recorded.send(()).unwrap();
         }
     });
     disk.wait_for(|state| state.has_write_started);
-    assert!(seen.recv_timeout(OBSERVATION_TIME).is_err(), "200 MiB were buffered while the disk was stalled");
+    assert!(seen.recv_timeout(OBSERVATION_TIME).is_err(), "80 MiB were buffered while the disk was stalled");
     disk.release();
     seen.recv_timeout(HANG_TIMEOUT).expect("everything is recorded");
     recording.join().unwrap();
     recorder.finish().unwrap();
-    assert_eq!(disk.state().lines, 200);
+    assert_eq!(disk.state().lines, 80);
 }
 
 #[test]

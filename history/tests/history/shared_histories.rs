@@ -47,8 +47,8 @@ fn counted_by_reader(history: &History) -> [usize; 4] {
         .map(|kind| history.events().iter().filter(|event| event.kind == kind).count())
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_is_read_completely_and_round_trips() {
     let mut files_per_format = [0; 3];
     for (path, format) in files() {
@@ -77,8 +77,8 @@ fn external_corpus_is_read_completely_and_round_trips() {
     assert!(files_per_format == [52, 116, 5], "{files_per_format:?}");
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_has_equal_histories_in_json_and_edn() {
     for name in ["elle-cli/elle/rw-register", "elle-cli/jepsen/set_full"] {
         let of =
@@ -95,8 +95,8 @@ fn external_corpus_has_equal_histories_in_json_and_edn() {
     }
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_has_equal_histories_in_jepsen_logs_and_edn() {
     for (edn, _) in files().into_iter().filter(|(path, _)| path.parent().unwrap().ends_with("jepsen-edn")) {
         let log =

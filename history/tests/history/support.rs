@@ -40,9 +40,9 @@ pub fn formatted_events(report: &ReadReport) -> Vec<String> {
     events.map(|event| format!("{} {} {} {}", event.process, event.kind, event.f, event.value)).collect()
 }
 
-/// Returns the configuration of a property test: `full` cases if `LABRYS_READER_CASES` asks for a long run, and otherwise a third of that.
+/// Returns the configuration of a property test: `full` cases if `LABRYS_READER_CASES` asks for a long run, and otherwise a tenth of that.
 #[allow(clippy::disallowed_methods, reason = "affects only how long the test runs")]
 pub fn up_to_cases(full: u32) -> proptest::test_runner::Config {
     let is_long_run = std::env::var_os("LABRYS_READER_CASES").is_some();
-    proptest::test_runner::Config::with_cases(if is_long_run { full } else { full / 3 })
+    proptest::test_runner::Config::with_cases(if is_long_run { full } else { full / 10 })
 }

@@ -104,7 +104,7 @@ fn hostile_strings_in_a_verdict_and_a_description() {
     let run = run_with_anomaly();
     let (verdict, description) = (poisoned(&run.verdict, string), poisoned(&run.description, string));
     assert_safe(&Inputs { history: &run.history, verdict: &verdict, run: &description });
-    let (history, verdict, description) = crate::page::hostile_run();
+    let (history, verdict, description) = crate::support::hostile_run();
     assert_safe(&Inputs {
         history: &history,
         verdict: &poisoned(&verdict, string),
@@ -115,7 +115,7 @@ fn hostile_strings_in_a_verdict_and_a_description() {
 #[test]
 fn huge_numbers_in_a_verdict() {
     let run = run_with_anomaly();
-    for verdict in [&run.verdict, &crate::page::hostile_run().1] {
+    for verdict in [&run.verdict, &crate::support::hostile_run().1] {
         let verdict: Verdict = poisoned(verdict, |value| value.is_u64().then(|| u64::MAX.into()));
         assert_safe(&Inputs { verdict: &verdict, ..run.inputs() });
     }

@@ -1,6 +1,5 @@
 //! Integration tests of the rendered outputs.
 
-mod browser;
 mod ci;
 mod cycle;
 mod hostile;

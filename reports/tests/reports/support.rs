@@ -1,11 +1,16 @@
 //! A synthetic run of ten clients and five registers under faults and leader changes, with one stale read. Its verdict is that of
 //! `labrys check --all --initial 0 --json history.jsonl`.
 
+#![allow(dead_code, reason = "each of the two test programs uses a part of this")]
+
 use std::collections::BTreeMap;
 
 use labrys_checker::CheckConfig;
-use labrys_checker::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity, Verdict};
-use labrys_history::{Draft, Event, History, Process, ReadOptions, read_bytes};
+use labrys_checker::verdict::{
+    Anomaly, Candidate, CheckVerdict, Configuration, CutShort, Evidence, ExplanationPart, NonLinearizable,
+    PartitionVerdict, Step, Surviving, Validity, Verdict,
+};
+use labrys_history::{Draft, Event, EventKind, History, Process, ReadOptions, Value, read_bytes};
 use labrys_reports::report::{Rendered, render};
 use labrys_reports::{Inputs, NodeLog, RunDescription};
 use serde_json::json;
@@ -152,4 +157,92 @@ pub fn split_brain() -> Run {
         ..RunDescription::default()
     };
     Run { history, verdict, description }
+}
+
+pub const HOSTILE: &str = "</script><script>alert(\"1\")</script><!-- ' & \u{2028} ü \u{1f480} \u{0} ]]>";
+
+/// A run in which every string is hostile.
+pub fn hostile_run() -> (History, Verdict, RunDescription) {
+    let text = || Value::from(HOSTILE);
+    let mut invoke = Event::new(0, 1_000, Process::Client(0), EventKind::Invoke, HOSTILE, text());
+    invoke.key = Some(text());
+    let end = Draft::new(Process::Client(0), EventKind::Fail, HOSTILE, text()).with_key(Some(text()));
+    let end = end.with_node(Some(HOSTILE.into())).at(1, 9_000).with_error(Some(text()));
+    let fault =
+        Value::map(vec![("what".into(), text()), ("evidence".into(), text()), ("error".into(), text())]);
+    let leader = Value::map(vec![("node".into(), text()), ("term".into(), 1.into())]);
+    let nemesis = Event::new(2, 10_000, Process::nemesis(), EventKind::Info, HOSTILE, fault);
+    let observer = Event::new(3, 11_000, Process::observer(), EventKind::Info, "leader", leader);
+    let exit = Event::new(4, 12_000, Process::observer(), EventKind::Info, HOSTILE, text());
+    let hostile_text = HOSTILE.to_owned();
+    let proof = NonLinearizable {
+        anomaly: Anomaly::StaleRead,
+        headline: String::new(),
+        what: hostile_text.clone(),
+        named: vec![0, 77],
+        prefix_end: 1,
+        operation: 0,
+        omitted_steps: 0,
+        longest_linearization: vec![Step {
+            operation: 0,
+            description: hostile_text.clone(),
+            state: hostile_text.clone(),
+        }],
+        state: hostile_text.clone(),
+        candidates: vec![Candidate {
+            operation: 0,
+            description: hostile_text.clone(),
+            reason: hostile_text.clone(),
+        }],
+        surviving: Surviving {
+            configurations: vec![Configuration {
+                state: hostile_text.clone(),
+                linearized: vec![0, 77],
+                crashed: vec![0],
+                omitted_crashed: 1,
+                candidates: vec![Candidate {
+                    operation: 0,
+                    description: hostile_text.clone(),
+                    reason: hostile_text.clone(),
+                }],
+            }],
+            omitted: 1,
+            is_all: false,
+        },
+        minimal: None,
+        cut_short: vec![CutShort { part: ExplanationPart::MinimalHistory, reason: hostile_text.clone() }],
+    };
+    let broken = Evidence::broken(Anomaly::StaleRead, hostile_text.clone(), vec![0, 2, 77]);
+    let partition = key(HOSTILE, HOSTILE, vec![Evidence::NonLinearizable(proof), broken]);
+    let mut check = check(HOSTILE, Validity::Invalid, HOSTILE, vec![partition]);
+    check.statistics = [(hostile_text.clone(), HOSTILE.into())].into();
+    let description = RunDescription {
+        name: hostile_text.clone(),
+        system: hostile_text.clone(),
+        workload: hostile_text.clone(),
+        defects: vec![hostile_text.clone()],
+        nodes: vec![hostile_text.clone()],
+        logs: vec![NodeLog {
+            node: hostile_text.clone(),
+            path: hostile_text.clone(),
+            text: format!("1970-01-01T00:00:00Z {hostile_text}"),
+        }],
+        started: hostile_text.clone(),
+        command: hostile_text.clone(),
+        configuration: vec![(hostile_text.clone(), hostile_text.clone())],
+        files: vec![(hostile_text.clone(), hostile_text.clone())],
+        versions: vec![(hostile_text.clone(), hostile_text)],
+        ..RunDescription::default()
+    };
+    (
+        History::from_validated(vec![invoke, end, nemesis, observer, exit]),
+        Verdict::of(vec![check]),
+        description,
+    )
+}
+
+/// The report of [`hostile_run`].
+pub fn hostile() -> Rendered {
+    let (history, verdict, run) = hostile_run();
+    render(&Inputs { history: &history, verdict: &verdict, run: &run }).unwrap()
 }

@@ -1,9 +1,11 @@
 //! `#[requires(...)]` reports a test as ignored on a machine that cannot run it.
 //!
 //! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. So, like Cargo's own test suite,
-//! we probe the machine at compile time. Cargo does not notice newly installed programs: after installing one, run `touch` on this
-//! file, as `cargo xtask setup` does. `cargo xtask test --all` runs ignored tests too, which turns a missing prerequisite into a
-//! failure.
+//! we probe the machine at compile time. `cargo xtask test` sets `TEST_MACHINE` to a value that changes with the user and the
+//! installed programs, and Cargo then recompiles the tests that were ignored. With `--all`, it runs ignored tests too, which turns a missing
+//! prerequisite into a failure.
+//!
+//! This is for the second tier. The tests of plain `cargo test` have no prerequisites, apart from those in `tests/smoke/`.
 
 use std::process::{Command, Stdio};
 
@@ -30,8 +32,10 @@ pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
     let list = prerequisites.to_string();
     let mut names = list.split(',').map(|name| name.trim().trim_matches('"'));
     let Some(missing) = names.find(|name| !is_met(name)) else { return test };
-    let mut ignored: TokenStream =
-        format!("#[ignore = \"requires {missing}\"]").parse().expect("prerequisites are string literals");
+    // Cargo tracks the variables that a crate reads.
+    let prefix =
+        format!(r#"const _: Option<&str> = option_env!("TEST_MACHINE"); #[ignore = "requires {missing}"]"#);
+    let mut ignored: TokenStream = prefix.parse().expect("prerequisites are string literals");
     ignored.extend(test);
     ignored
 }

@@ -534,8 +534,7 @@ mod tests {
     fn every_workload_is_a_function_of_its_seed() {
         for entry in WORKLOADS {
             let run = |seed| {
-                let options =
-                    WorkloadOptions { seed: Seed(seed), time_limit_ms: 1_000, ..Default::default() };
+                let options = WorkloadOptions { seed: Seed(seed), time_limit_ms: 200, ..Default::default() };
                 let workload = build(entry.name, &options).expect(entry.name);
                 Simulation::new(options.concurrency).run(workload.generator)
             };

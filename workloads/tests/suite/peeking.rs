@@ -88,8 +88,10 @@ fn simulate(generator: impl Generator, seed: Seed) -> Simulated {
         .run(generator)
 }
 
+const CASES: u32 = if option_env!("TEST_FULL_SIZE").is_some() { 400 } else { 100 };
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: CASES, ..ProptestConfig::default() })]
 
     #[test]
     fn extra_peeks_change_nothing(seed: u64, times in 1_usize..4) {

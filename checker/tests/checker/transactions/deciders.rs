@@ -187,8 +187,8 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_of_awdit_satisfies_exactly_the_level_of_each_directory() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/awdit");
     let levels = ["read-committed", "read-atomic", "causal"];

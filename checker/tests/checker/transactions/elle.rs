@@ -72,8 +72,8 @@ fn isolation(data: DataModel, level: Level) -> Isolation {
     Isolation { level, initial: Initial::Unknown, ..Isolation::of(data) }
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_has_its_transactional_verdicts() {
     for row in rows().iter().filter(|row| !row.file.to_string_lossy().contains("/unit/")) {
         let required = if row.is_serializable { level("serializable") } else { Level::default() };
@@ -199,8 +199,8 @@ fn is_a(name: &str, wanted: &str) -> bool {
     }
 }
 
-#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
+#[ignore = "reads ../shared, which is not in the repository"]
 fn external_corpus_has_the_anomalies_and_levels_of_elles_unit_tests() {
     let mut tests = 0;
     for row in rows().iter().filter(|row| row.file.to_string_lossy().contains("/unit/")) {

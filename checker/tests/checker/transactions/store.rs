@@ -165,6 +165,8 @@ fn size(rng: &mut Rng) -> Size {
     }
 }
 
+const HISTORIES: u64 = if option_env!("TEST_FULL_SIZE").is_some() { 10_000 } else { 2_000 };
+
 /// No search of so few transactions should need more.
 const MEMORY_LIMIT_BYTES: usize = 16 << 20;
 
@@ -195,14 +197,14 @@ fn violations(store: Store, data: DataModel, required: &str, number: u64) -> u64
 fn a_store_shows_no_anomaly_that_its_level_forbids() {
     for store in [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted] {
         for data in DataModel::ALL {
-            violations(store, data, store.level(), histories(10_000));
+            violations(store, data, store.level(), histories(HISTORIES));
         }
     }
 }
 
 #[test]
 fn a_store_shows_the_anomalies_of_its_level_when_checked_at_a_stronger_one() {
-    let number = histories(10_000);
+    let number = histories(HISTORIES);
     for data in DataModel::ALL {
         for (store, required) in [
             (Store::Snapshot, "serializable"),
@@ -254,7 +256,8 @@ fn without_times(history: History) -> History {
 #[test]
 fn snapshot_isolation_is_decided_for_many_sessions_without_times() {
     let mut not_serializable = 0;
-    for (number, (clients, keys)) in (0..).zip([(20, 5_000), (20, 500), (50, 3_000), (30, 10_000)]) {
+    let sizes = if option_env!("TEST_FULL_SIZE").is_some() { 4 } else { 2 };
+    for (number, (clients, keys)) in (0..sizes).zip([(20, 5_000), (20, 500), (50, 3_000), (30, 10_000)]) {
         let size = Size { transactions: 2_000, clients, keys, steps: 20, unknown_per_mille: 0 };
         let mut rng = Seed(0x153).fork_index(number).rng();
         let history = without_times(run(Store::Snapshot, DataModel::RwRegister, size, &mut rng));

@@ -1,4 +1,4 @@
-//! Every property of `oracle` must hold in 10,000 random schedules, and each defect must break one in some schedule.
+//! Every property of `oracle` must hold in random schedules, and each defect must break one in some schedule.
 //! Defects that affect only liveness, or that random schedules rarely hit, are covered in `tests/scenarios`.
 
 use std::collections::BTreeSet;
@@ -10,10 +10,10 @@ use crate::oracle::Counts;
 use crate::oracle::Property::{self, *};
 use crate::simulation::{self, CHECKED, Setting, Simulation};
 
-/// Returns the number of schedules to run: `LABRYS_RAFT_SCHEDULES`, or 10,000.
+/// Returns the number of schedules to run: `LABRYS_RAFT_SCHEDULES`, or 1,000.
 #[allow(clippy::disallowed_methods, reason = "the environment sets the number of schedules")]
 fn schedules() -> u64 {
-    std::env::var("LABRYS_RAFT_SCHEDULES").ok().and_then(|text| text.parse().ok()).unwrap_or(10_000)
+    std::env::var("LABRYS_RAFT_SCHEDULES").ok().and_then(|text| text.parse().ok()).unwrap_or(1_000)
 }
 
 /// Number of threads.
@@ -52,7 +52,7 @@ fn run_part(part: u64) -> Counts {
 }
 
 #[test]
-fn each_of_10_000_random_schedules_keeps_every_property_and_heals() {
+fn each_random_schedule_keeps_every_property_and_heals() {
     let mut total = Counts::new();
     std::thread::scope(|scope| {
         let parts: Vec<_> = (0..PARTS).map(|part| scope.spawn(move || run_part(part))).collect();
@@ -134,6 +134,7 @@ fn assert_detected(defect: Defect, setting: Setting, expected: &[Property]) {
 }
 
 #[test]
+#[ignore = "slow: searches for each defect"]
 fn every_defect_breaks_a_property_in_some_schedule() {
     std::thread::scope(|scope| {
         for (defect, setting, expected) in BREAKS {

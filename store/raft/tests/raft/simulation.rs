@@ -2,7 +2,7 @@
 //! unsynced data, pauses, clock jumps, snapshots and compaction. Then all faults heal, and the cluster must elect a
 //! leader, commit and converge.
 //!
-//! A schedule is a function of its seed. By default 10,000 are run; `LABRYS_RAFT_SCHEDULES` overrides that number.
+//! A schedule is a function of its seed. By default 1,000 are run, and 10,000 at night; `LABRYS_RAFT_SCHEDULES` overrides that number.
 
 use labrys_raft::{Config, Defects, Input, LogIndex, Membership, NodeId};
 use rand::seq::IndexedRandom;

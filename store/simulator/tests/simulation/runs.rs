@@ -45,7 +45,7 @@ fn a_seed_gives_the_same_history_on_any_thread() {
 fn a_correct_store_is_valid_under_all_faults_and_every_kind_has_an_effect() {
     let mut families_with_effect = BTreeSet::new();
     let mut snapshots = 0;
-    for seed in 0..seeds(60) {
+    for seed in 0..seeds(if crate::common::IS_FULL_SIZE { 60 } else { 20 }) {
         let simulated = simulate(ALL_FAULTS, seed);
         assert_valid(&simulated, &format!("seed {seed}"));
         let effective = simulated.schedule.iter().filter(|fault| fault.took_effect);
@@ -182,7 +182,8 @@ fn a_cluster_that_makes_no_progress_is_unavailable() {
         nemesis = ["power-cut", "kill"]
         option = ["snapshot-entries=5"]
         defect = ["snapshot-not-atomic-file"]"#;
-    let simulated = (0..50).map(|seed| simulate(toml, seed));
+    // The first seed is known to find it. The others are there in case a change shifts the schedule.
+    let simulated = (25..125).map(|seed| simulate(toml, seed));
     let mut unavailable = simulated.filter(|simulated| matches!(simulated.ended, Ended::Unavailable { .. }));
     let found = unavailable.next().expect("a partial snapshot keeps a node from starting");
     let check = found

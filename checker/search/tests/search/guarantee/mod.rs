@@ -128,7 +128,9 @@ fn the_search_takes_at_most_five_times_the_steps_of_the_plain_algorithm() {
 #[test]
 fn every_search_gets_as_far_as_the_plain_algorithm_on_small_histories() {
     let mut invalid = 0;
-    for seed in 0..14_000 {
+    // The shapes repeat after 2,268 seeds.
+    let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 14_000 } else { 2_268 };
+    for seed in 0..seeds {
         let shape = Shape {
             kind: Kind::ALL[seed % Kind::ALL.len()],
             operations: 4 + seed / 7 % 9,
@@ -148,7 +150,7 @@ fn every_search_gets_as_far_as_the_plain_algorithm_on_small_histories() {
             );
         }
     }
-    assert!(invalid > 2_000, "{invalid} invalid");
+    assert!(invalid > seeds / 7, "{invalid} invalid");
 }
 
 /// The plain algorithm decides few of these.

@@ -191,19 +191,23 @@ impl Coverage {
 /// and an entry `f error` for `f` failing with that error.
 pub fn agrees_with_brute_force<O: Object>(outcomes: &str) {
     let mut coverage = Coverage::default();
-    let histories = histories(HISTORIES);
-    for number in 0..histories {
-        check_history::<O>(number, &mut coverage);
+    let both = |f: &str| vec![format!("{f} info"), format!("{f} ok")];
+    let named = |outcome: &str| if outcome.contains(' ') { vec![outcome.to_owned()] } else { both(outcome) };
+    let expected: BTreeSet<String> = outcomes.split(", ").flat_map(named).collect();
+    let wanted = histories(HISTORIES);
+    let mut histories = 0;
+    // A rare outcome may need more histories.
+    while histories < wanted || (histories < HISTORIES && !coverage.outcomes.is_superset(&expected)) {
+        check_history::<O>(histories, &mut coverage);
+        histories += 1;
     }
-    (0..300).for_each(assert_declared_properties::<O>);
+    let samples = if option_env!("TEST_FULL_SIZE").is_some() { 300 } else { 100 };
+    (0..samples).for_each(assert_declared_properties::<O>);
     let Coverage { valid, invalid, ties, reduced, .. } = coverage;
     let line = format!("{}: {valid} valid, {invalid} invalid, {ties} with ties, {reduced} reduced", O::NAME);
     println!("{line}");
     assert!(valid.min(invalid) * 20 > histories && ties * 10 > histories, "{line}");
     coverage.outcomes.retain(|outcome| !outcome.ends_with(object::TIMED_OUT));
-    let both = |f: &str| vec![format!("{f} info"), format!("{f} ok")];
-    let named = |outcome: &str| if outcome.contains(' ') { vec![outcome.to_owned()] } else { both(outcome) };
-    let expected: BTreeSet<String> = outcomes.split(", ").flat_map(named).collect();
     assert_eq!(coverage.outcomes, expected);
 }
 

@@ -1,9 +1,9 @@
 //! Measures how much CPU time default simulated runs need to show each published bug in `tests/yardstick/bugs.toml`.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitCode};
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
@@ -30,9 +30,24 @@ struct Bug {
     set_aside: bool,
 }
 
-pub fn run(args: &[String]) -> Result<()> {
+fn main() -> ExitCode {
+    match run(&Vec::from_iter(env::args().skip(1))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("yardstick: {error:#}");
+            ExitCode::from(255)
+        }
+    }
+}
+
+/// Returns the path of a file in Cargo's target directory.
+fn built(file: &str) -> PathBuf {
+    env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from).join(file)
+}
+
+fn run(args: &[String]) -> Result<()> {
     let bugs: BTreeMap<String, Bug> = toml::from_str(&fs::read_to_string("tests/yardstick/bugs.toml")?)?;
-    let (mut labrys, mut names, mut budget_s) = (crate::built("release/labrys"), Vec::new(), 300.0);
+    let (mut labrys, mut names, mut budget_s) = (built("release/labrys"), Vec::new(), 300.0);
     let (mut variants, mut runs) = (Vec::new(), 5);
     for pair in args.chunks(2) {
         match (pair[0].as_str(), pair.get(1)) {
@@ -69,9 +84,12 @@ pub fn run(args: &[String]) -> Result<()> {
 }
 
 fn install(labrys: &Path, bug: &Bug) -> Result<()> {
-    bug.install.iter().try_for_each(|system| {
-        crate::succeed(Command::new(labrys).args(["system", "install", system]).stdout(std::io::stderr()))
-    })
+    for system in &bug.install {
+        let status =
+            Command::new(labrys).args(["system", "install", system]).stdout(std::io::stderr()).status()?;
+        ensure!(status.success(), "`labrys system install {system}` failed with {status}");
+    }
+    Ok(())
 }
 
 /// Prints the yield of each of `variants`, which are further options for the test of a bug.
@@ -127,7 +145,7 @@ fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> 
 
 /// Simulates one run, and returns whether it failed with the bug's signature. If not, removes its directory.
 fn shows(labrys: &Path, name: &str, bug: &Bug, args: &str, seed: u64) -> Result<bool> {
-    let out = crate::built("yardstick").join(format!("{name}-{seed}-{}", std::process::id()));
+    let out = built("yardstick").join(format!("{name}-{seed}-{}", std::process::id()));
     let mut command = Command::new(labrys);
     command.arg("sim").args(args.split_whitespace()).arg(format!("--seed={seed}")).arg("--out").arg(&out);
     // An empty experiment is an ordinary run, except that it is not repeated if it fails.
@@ -174,7 +192,7 @@ mod tests {
     #[test]
     fn the_list_is_well_formed() {
         let bugs: BTreeMap<String, Bug> =
-            toml::from_str(include_str!("../../tests/yardstick/bugs.toml")).unwrap();
+            toml::from_str(include_str!("../../../tests/yardstick/bugs.toml")).unwrap();
         let programs: BTreeSet<_> = bugs.values().map(|bug| bug.program.split(' ').next()).collect();
         assert!(bugs.len() >= 15 && programs.len() >= 8);
         for (index, (name, bug)) in bugs.iter().enumerate() {

@@ -1,13 +1,15 @@
 //! Drives the report and the index in headless Chromium.
 
+#[path = "reports/support.rs"]
+mod support;
+
 use labrys_browser::Browser;
 use labrys_checker::verdict::Validity;
 use labrys_prerequisites::requires;
 use labrys_reports::runs::{Links, RunSummary, index};
 use serde_json::json;
 
-use crate::page::{HOSTILE, hostile};
-use crate::support::{large_run, run, split_brain, valid_run};
+use crate::support::{HOSTILE, hostile, large_run, run, split_brain, valid_run};
 
 const READY: &str = "document.body.dataset.timeline == 'ready'";
 

@@ -1,0 +1,7 @@
+//! End-to-end tests of the commands that only read and write histories. They run on any machine.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod check;
+mod convert;
