@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{CWD, FileType, Mode, SeekFrom, fstat, seek};
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, SeekFrom, fstat, openat2, seek};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, mount_bind, move_mount, open_tree};
 use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
@@ -112,6 +112,20 @@ fn in_sandbox(config: &Config, body: impl FnOnce() -> Result<Summary, Error>) ->
 
 fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}/.", file.as_raw_fd()).into()
+}
+
+/// Returns an `O_PATH` descriptor of `path`, as a process with this `root` sees it. Neither links nor `..` lead out of `root`.
+pub fn open_in_root(root: &Path, path: &Path) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    let root = rustix::fs::open(root, flags, Mode::empty())?;
+    loop {
+        match openat2(&root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS)
+        {
+            // Something on the machine was renamed or mounted during the lookup.
+            Err(Errno::AGAIN) => {}
+            opened => return opened,
+        }
+    }
 }
 
 fn is_replaced(path: &Path) -> bool {

@@ -1,16 +1,22 @@
 //! [`Stacks`]: where a stopped thread is, as functions and lines. It only reads the thread's memory and the files of its program.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs::File;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use addr2line::Loader;
+use addr2line::Context;
 use addr2line::gimli::{
-    BaseAddresses, CfaRule, DebugFrame, EhFrame, EndianSlice, LittleEndian, RegisterRule, UnwindContext,
-    UnwindSection, X86_64,
+    BaseAddresses, CfaRule, DebugFrame, Dwarf, EhFrame, EndianSlice, LittleEndian, RegisterRule,
+    UnwindContext, UnwindSection, X86_64,
 };
-use object::{Object, ObjectSection, ObjectSegment, ReadCache};
+use object::{Object, ObjectSection, ObjectSegment, ReadCache, SymbolMap, SymbolMapName};
+use rustix::fs::{FileType, fstat};
 
 use super::memory::Memory;
+use super::sandbox::open_in_root;
 use super::sys::{self, Tid};
 use crate::probe::Frame;
 
@@ -58,12 +64,22 @@ impl Stacks {
             }
             Some((file, address - hex(start)? + hex(offset)?))
         })?;
-        let path = &file[file.find('/')?..];
-        let read = || {
-            Module::read(format!("/proc/{tid}/root{path}").as_ref()).or_else(|| Module::read(path.as_ref()))
-        };
+        let path = Path::new(&file[file.find('/')?..]);
+        let read = || Module::read(open_program(format!("/proc/{tid}/root").as_ref(), path)?, path);
         self.0.entry(file.to_owned()).or_insert_with(read).as_mut()?.at(offset)
     }
+}
+
+/// Opens the regular file at `path` in the root directory that the link `root` leads to. A container may have replaced its program with a
+/// pipe, or with a link to a file of this machine.
+fn open_program(root: &Path, path: &Path) -> Option<File> {
+    // After chroot(2), the kernel still reports the whole path.
+    let inside = path.strip_prefix(root.read_link().ok()?).unwrap_or(path);
+    let handle = open_in_root(root, inside).ok()?;
+    if !FileType::from_raw_mode(fstat(&handle).ok()?.st_mode).is_file() {
+        return None;
+    }
+    File::open(format!("/proc/self/fd/{}", handle.as_raw_fd())).ok()
 }
 
 /// How to find the caller's registers (DWARF 5, section 6.4).
@@ -97,28 +113,40 @@ impl Layout {
 /// An executable or a library.
 struct Module {
     name: String,
-    symbols: Loader,
+    symbols: SymbolMap<SymbolMapName<'static>>,
+    lines: Context<EndianSlice<'static, LittleEndian>>,
     /// The offset in the file and the address of each segment.
     segments: BTreeMap<u64, u64>,
     bases: BaseAddresses,
-    eh_frame: Vec<u8>,
-    debug_frame: Vec<u8>,
+    eh_frame: &'static [u8],
+    debug_frame: &'static [u8],
     known: BTreeMap<u64, (Vec<Frame>, Layout)>,
 }
 
 impl Module {
-    fn read(path: &Path) -> Option<Module> {
-        let cache = ReadCache::new(std::fs::File::open(path).ok()?);
-        let file = object::File::parse(&cache).ok()?;
-        let content = |name| Some(file.section_by_name(name)?.uncompressed_data().ok()?.into_owned());
+    /// Reads nothing but `file`: split debugging information is at paths that the program chooses. What is read stays in memory until the
+    /// run, and so this process, ends.
+    fn read(file: File, path: &Path) -> Option<Module> {
+        let cache: &'static ReadCache<File> = Box::leak(Box::new(ReadCache::new(file)));
+        let file = object::File::parse(cache).ok()?;
+        let content = |name| -> &'static [u8] {
+            match file.section_by_name(name).and_then(|section| section.uncompressed_data().ok()) {
+                Some(Cow::Borrowed(bytes)) => bytes,
+                Some(Cow::Owned(bytes)) => bytes.leak(),
+                None => &[],
+            }
+        };
+        let Ok(dwarf) =
+            Dwarf::load(|id| Ok::<_, Infallible>(EndianSlice::new(content(id.name()), LittleEndian)));
         let eh_frame_address = file.section_by_name(".eh_frame").map_or(0, |section| section.address());
         Some(Module {
             name: path.file_name()?.to_string_lossy().into_owned(),
-            symbols: Loader::new(path).ok()?,
+            symbols: file.symbol_map(),
+            lines: Context::from_dwarf(dwarf).ok()?,
             segments: file.segments().map(|segment| (segment.file_range().0, segment.address())).collect(),
             bases: BaseAddresses::default().set_eh_frame(eh_frame_address),
-            eh_frame: content(".eh_frame").unwrap_or_default(),
-            debug_frame: content(".debug_frame").unwrap_or_default(),
+            eh_frame: content(".eh_frame"),
+            debug_frame: content(".debug_frame"),
             known: BTreeMap::new(),
         })
     }
@@ -128,9 +156,9 @@ impl Module {
         let (start, base) = self.segments.range(..=offset).next_back()?;
         let address = base.wrapping_add(offset - start);
         if !self.known.contains_key(&address) {
-            let layout = Layout::find(&EhFrame::new(&self.eh_frame, LittleEndian), &self.bases, address)
+            let layout = Layout::find(&EhFrame::new(self.eh_frame, LittleEndian), &self.bases, address)
                 .or_else(|| {
-                    Layout::find(&DebugFrame::new(&self.debug_frame, LittleEndian), &self.bases, address)
+                    Layout::find(&DebugFrame::new(self.debug_frame, LittleEndian), &self.bases, address)
                 });
             self.known.insert(address, (self.frames(address), layout.unwrap_or(FRAME_POINTER)));
         }
@@ -139,12 +167,12 @@ impl Module {
 
     /// Returns the function at an address, after those that are inlined there.
     fn frames(&self, address: u64) -> Vec<Frame> {
-        let symbol = match self.symbols.find_symbol(address) {
-            Some(symbol) => addr2line::demangle_auto(symbol.into(), None).into_owned(),
+        let symbol = match self.symbols.containing(address) {
+            Some(symbol) => addr2line::demangle_auto(symbol.name().into(), None).into_owned(),
             None => format!("{}+{address:#x}", self.name),
         };
         let mut frames = Vec::new();
-        if let Ok(mut inlined) = self.symbols.find_frames(address) {
+        if let Ok(mut inlined) = self.lines.find_frames(address).skip_all_loads() {
             while let Ok(Some(frame)) = inlined.next() {
                 let function = frame.function.and_then(|name| Some(name.demangle().ok()?.into_owned()));
                 let source = frame.location.and_then(|place| Some((place.file?.to_owned(), place.line?)));
@@ -155,5 +183,33 @@ impl Module {
             frames.push(Frame { function: symbol, source: None });
         }
         frames
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use rustix::fs::{CWD, Mode, mkfifoat};
+
+    use super::*;
+
+    #[test]
+    fn only_regular_files_below_the_root_are_opened() {
+        let top = tempfile::tempdir().unwrap();
+        let path = |name: &str| top.path().join(name);
+        std::fs::create_dir(path("container")).unwrap();
+        std::fs::write(path("container/server"), "").unwrap();
+        std::fs::write(path("secret"), "").unwrap();
+        symlink(path("container"), path("root")).unwrap();
+        symlink(path("secret"), path("container/absolute")).unwrap();
+        symlink("../secret", path("container/relative")).unwrap();
+        mkfifoat(CWD, path("container/pipe"), Mode::RUSR).unwrap();
+        for own in ["/server".into(), path("container/server")] {
+            assert!(open_program(&path("root"), &own).is_some(), "{own:?}");
+        }
+        for other in ["/absolute".into(), "/relative".into(), "/pipe".into(), path("secret")] {
+            assert!(open_program(&path("root"), &other).is_none(), "{other:?}");
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use rustix::event::PollFlags;
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fcntl_getfl, fcntl_setfl, openat2};
+use rustix::fs::{FileType, Mode, OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ioctl_fionread};
 
 use super::arguments::Fd;
@@ -12,6 +12,7 @@ use super::call::{Call, Descriptor, Outcome, Step, is_error};
 use super::files::{Named, path_from_outside};
 use super::stamps::is_read_only;
 use crate::tracer::memory::Address;
+use crate::tracer::sandbox::open_in_root;
 use crate::tracer::world::Trust;
 
 pub fn change_name(call: &mut Call<'_>, path: Address) -> Outcome {
@@ -104,15 +105,7 @@ fn handle(call: &Call<'_>, path: &Path) -> Result<Descriptor, Errno> {
     let length = if path.iter().nth(3).is_some_and(|name| name == "fd") { 5 } else { 4 };
     let mut inside = PathBuf::from_iter(path.iter().take(length)).read_link().map_err(|_| Errno::NOENT)?;
     inside.extend(path.iter().skip(length));
-    let root = rustix::fs::open(format!("/proc/{}/root", call.tid), flags, Mode::empty())?;
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    loop {
-        match openat2(&root, &inside, flags, Mode::empty(), resolve) {
-            // Something on the machine was renamed or mounted during the lookup.
-            Err(Errno::AGAIN) => {}
-            opened => return Descriptor::new(opened?),
-        }
-    }
+    Descriptor::new(open_in_root(format!("/proc/{}/root", call.tid).as_ref(), &inside)?)
 }
 
 pub fn open(call: &mut Call<'_>, path: Address, flags: i32, mode: u64) -> Outcome {
