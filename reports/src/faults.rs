@@ -11,6 +11,36 @@ use labrys_history::{Event, History, Process, Value};
 
 use crate::describe::display_name;
 
+/// The families of faults that reports treat differently from others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Family {
+    Clock,
+    Disk,
+    Kill,
+    Message,
+    Pause,
+    PowerCut,
+    Restart,
+    #[default]
+    Other,
+}
+
+impl Family {
+    /// Reads the `f` of a nemesis event.
+    fn named(f: &str) -> Family {
+        match f {
+            "clock" => Family::Clock,
+            "disk" => Family::Disk,
+            "kill" => Family::Kill,
+            "message" => Family::Message,
+            "pause" => Family::Pause,
+            "power-cut" => Family::PowerCut,
+            "restart" => Family::Restart,
+            _ => Family::Other,
+        }
+    }
+}
+
 /// A fault, from apply to undo.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fault {
@@ -18,6 +48,7 @@ pub(crate) struct Fault {
     pub id: String,
     /// `partition`, `pause`, `kill`, …
     pub kind: String,
+    pub family: Family,
     pub what: String,
     pub nodes: Vec<String>,
     /// The links that drop packets, as (sender, receiver).
@@ -115,7 +146,13 @@ pub(crate) fn faults(history: &History) -> Vec<Fault> {
             None if action == Action::Undo => continue,
             None => {
                 let id = id.unwrap_or_else(|| (faults.len() + 1).to_string());
-                faults.push(Fault { id, kind, apply_ns: event.time_ns, ..Fault::default() });
+                faults.push(Fault {
+                    id,
+                    family: Family::named(&kind),
+                    kind,
+                    apply_ns: event.time_ns,
+                    ..Fault::default()
+                });
                 open.push(faults.len() - 1);
                 faults.len() - 1
             }

@@ -6,7 +6,7 @@ use labrys_checker::observer::{Observation, groups, observations};
 use labrys_history::{Completion, Event, History, Operation, Value};
 
 use crate::describe::display_name;
-use crate::faults::{Fault, Leader, unquoted};
+use crate::faults::{Family, Fault, Leader, unquoted};
 
 /// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were unknown.
 const NODES_LIMIT: usize = 64;
@@ -154,10 +154,10 @@ impl Nodes {
     fn add_faults(&mut self, sources: &Sources<'_>) {
         for fault in sources.faults.iter().filter(|fault| fault.took_effect != Some(false)) {
             let interval = (fault.apply_ns, fault.end_ns(sources.end_ns));
-            let state = match fault.kind.as_str() {
-                "kill" | "power-cut" | "restart" => Some(State::Down),
-                "pause" => Some(State::Paused),
-                _ => None,
+            let state = match fault.family {
+                Family::Kill | Family::PowerCut | Family::Restart => Some(State::Down),
+                Family::Pause => Some(State::Paused),
+                Family::Clock | Family::Disk | Family::Message | Family::Other => None,
             };
             if let Some(state) = state {
                 fault.nodes.iter().for_each(|name| self.add(name, state, interval, state.class().to_owned()));
@@ -218,8 +218,10 @@ impl Nodes {
             let is_down = self.list[position]
                 .during(exit.time_ns, exit.time_ns.saturating_add(1))
                 .any(|span| span.state == State::Down);
-            let faults =
-                sources.faults.iter().filter(|fault| fault.kind == "disk" && fault.nodes.contains(&name));
+            let faults = sources
+                .faults
+                .iter()
+                .filter(|fault| fault.family == Family::Disk && fault.nodes.contains(&name));
             let mut active = faults.map(|fault| fault.apply_ns..fault.end_ns(sources.end_ns));
             if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
                 let to_ns = self

@@ -40,9 +40,11 @@ impl Problem {
 /// Returns a sentence for each label of a run's problems.
 pub(crate) fn notes(problems: &[Problem]) -> impl Iterator<Item = String> {
     problems.iter().flat_map(move |problem| {
-        let what = problem.message.split_once(": ").map_or(problem.message.as_str(), |(_, what)| what);
-        let subject =
-            if problems.len() == 1 { "This".to_owned() } else { format!("`{}`", shortened(what, 80)) };
+        let subject = if problems.len() == 1 {
+            "This".to_owned()
+        } else {
+            format!("`{}`", shortened(&problem.message, 110))
+        };
         problem.labels().map(move |label| format!("{subject} {label}"))
     })
 }

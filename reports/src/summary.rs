@@ -9,7 +9,7 @@ use std::path::Path;
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
-    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity,
+    Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity, Verdict,
 };
 use labrys_history::Operation;
 use labrys_sanitize::text;
@@ -130,14 +130,17 @@ fn title(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     if let Some(seed) = run.seed {
         let _ = write!(line, "  seed {seed}");
     }
-    let _ = writeln!(out, "{line}\n  {}", facts.reason());
+    // A table of the checks follows, which names them.
+    let has_table = verdict.validity == Validity::Valid && !listed_checks(verdict).is_empty();
+    let reason = if has_table { "Every check passed.".to_owned() } else { facts.reason() };
+    let _ = writeln!(out, "{line}\n  {reason}");
     for note in crate::problem::notes(&run.problems) {
         let _ = writeln!(out, "  {note}");
     }
 }
 
-fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
-    let verdict = facts.inputs.verdict;
+/// Returns the checks that the summary lists in a table.
+fn listed_checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
     let is_invalid = verdict.validity == Validity::Invalid;
     // The statistics check is only worth a line when it fails. Violations have their own lines, and then passed checks do not matter.
     let is_shown = |check: &&CheckVerdict| match check.validity {
@@ -146,10 +149,22 @@ fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
         Validity::Invalid => false,
     };
     let checks: Vec<&CheckVerdict> = verdict.checks.iter().filter(is_shown).collect();
-    if checks.len() < if is_invalid { 1 } else { 2 } {
+    if is_invalid || checks.len() > 1 { checks } else { Vec::new() }
+}
+
+fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
+    let listed = listed_checks(facts.inputs.verdict);
+    if listed.is_empty() {
         return;
     }
     out.push('\n');
+    // The checks that have passed without a remark share a line.
+    let (plain, checks): (Vec<&CheckVerdict>, Vec<&CheckVerdict>) =
+        listed.into_iter().partition(|check| check.validity == Validity::Valid && check.reason.is_empty());
+    if !plain.is_empty() {
+        let names = Vec::from_iter(plain.iter().map(|check| display_name(&check.checker))).join(", ");
+        let _ = writeln!(out, "  {}   {names}", colour.validity(Validity::Valid, word(Validity::Valid)));
+    }
     let width = checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
     for check in checks {
         let word = colour.validity(check.validity, &format!("{:<9}", word(check.validity)));

@@ -63,6 +63,8 @@ pub struct Effect {
     pub length: usize,
     /// The first [`KEPT_BYTES`] of them, with one `·` for each stretch that is not text.
     pub text: String,
+    /// Whether there is such a stretch.
+    pub is_binary: bool,
 }
 
 /// What a call acts on.

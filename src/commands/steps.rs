@@ -83,25 +83,27 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
             (StepKind::Fault(vec![node.to_owned()]), format!("{node} {what} just {moment} it sends"))
         }
         Object::Stall { length, stack } => {
-            let (length_ms, place) = (length.as_secs_f64() * 1e3, place(stack));
+            let length_ms = length.as_secs_f64() * 1e3;
+            let (place, library_frames) = place(stack);
             let call = if effect.call.is_empty() {
                 String::new()
             } else {
                 format!(" at the system call `{}`", effect.call)
             };
             let what = format!("thread {} stalls for {length_ms:.2} ms{call} in {place}", effect.thread);
-            (StepKind::Stall(u64::try_from(length.as_nanos()).ok()?), what)
+            (StepKind::Stall { length_ns: u64::try_from(length.as_nanos()).ok()?, library_frames }, what)
         }
     };
     // A client may send its credentials in an encoding that no mask recognizes.
     let data = if node == CLIENTS { format!("{} bytes", effect.length) } else { secrets::mask(&effect.text) };
+    let binary_bytes = (effect.is_binary && node != CLIENTS).then_some(effect.length);
     let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
-    Some(Step { time_ns, node: node.to_owned(), thread: Some(effect.thread), kind, what, data })
+    Some(Step { time_ns, node: node.to_owned(), thread: Some(effect.thread), kind, what, data, binary_bytes })
 }
 
 /// Makes a step of each line that is logged, without its timestamp, and puts other data on one line.
 fn lines_of(step: Step) -> Vec<Step> {
-    if step.kind != StepKind::Log {
+    if step.kind != StepKind::Log || step.binary_bytes.is_some() {
         return vec![Step { data: Vec::from_iter(step.data.split_whitespace()).join(" "), ..step }];
     }
     let of_line = |line: &str| {
@@ -115,8 +117,9 @@ fn lines_of(step: Step) -> Vec<Step> {
     step.data.lines().map(of_line).filter(|line| !line.data.is_empty()).collect()
 }
 
-/// Names the innermost functions of the program itself, after the function of a library that they have called.
-fn place(stack: &[Frame]) -> String {
+/// Names the innermost functions of the program itself, after the function of a library that they have called. Also returns how many
+/// of the named functions are in libraries.
+fn place(stack: &[Frame]) -> (String, usize) {
     let own_line = |frame: &Frame| {
         let (file, line) = frame.source.as_ref()?;
         let name = file.rsplit('/').next()?;
@@ -127,9 +130,13 @@ fn place(stack: &[Frame]) -> String {
     };
     let first =
         stack.iter().position(|frame| own_line(frame).is_some()).map_or(0, |own| own.saturating_sub(1));
-    let names =
-        stack[first..].iter().take(3).map(|frame| own_line(frame).unwrap_or_else(|| frame.function.clone()));
-    if stack.is_empty() { "generated code".to_owned() } else { Vec::from_iter(names).join(", called from ") }
+    if stack.is_empty() {
+        return ("generated code".to_owned(), 1);
+    }
+    let named = stack[first..].iter().take(3);
+    let library_frames = named.clone().take_while(|frame| own_line(frame).is_none()).count();
+    let names = named.map(|frame| own_line(frame).unwrap_or_else(|| frame.function.clone()));
+    (Vec::from_iter(names).join(", called from "), library_frames)
 }
 
 /// Describes a call on files. `home` is the node's directory, which has its logs at the top.
@@ -162,6 +169,10 @@ fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind
     let took_ms =
         effect.result.map_or(0.0, |(returned, _)| returned.saturating_sub(effect.at).as_secs_f64() * 1e3);
     let took = if took_ms >= 1.0 { format!(" (took {took_ms:.1} ms)") } else { String::new() };
-    let size = if effect.length > 0 { format!(", {} bytes", effect.length) } else { String::new() };
+    let size = if effect.length > 0 && !effect.is_binary {
+        format!(", {} bytes", effect.length)
+    } else {
+        String::new()
+    };
     Some((kind, format!("{call} {files}{outcome}{took}{size}")))
 }

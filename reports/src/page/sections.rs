@@ -244,7 +244,7 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                     } }
                 } }
                 @if logs.files.is_empty() { p.soft { "The nodes left no logs. These are the events of the nemesis and the observer." } }
-                @else if facts.fault_kinds.iter().any(|kind| kind == "clock") {
+                @else if facts.faults.iter().any(|fault| fault.family == crate::faults::Family::Clock) {
                     p.soft { "Lines are placed by their own timestamps, which clock faults can shift." }
                 }
             }

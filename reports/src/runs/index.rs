@@ -108,9 +108,18 @@ fn state(run: &RunSummary) -> &'static str {
 
 /// `3 invalid, 17 valid`.
 fn counts(runs: &[RunSummary]) -> String {
-    let counted = ["invalid", "unknown", "no verdict", "running", "valid"].into_iter().filter_map(|name| {
-        let number = runs.iter().filter(|run| state(run) == name).count();
-        let name = if name == "no verdict" { "without a verdict" } else { name };
+    let names = [
+        (Some(Validity::Invalid), false, "invalid"),
+        (Some(Validity::Unknown), false, "unknown"),
+        (None, false, "without a verdict"),
+        (None, true, "running"),
+        (Some(Validity::Valid), false, "valid"),
+    ];
+    let counted = names.into_iter().filter_map(|(validity, is_running, name)| {
+        let number = runs
+            .iter()
+            .filter(|run| run.validity == validity && (validity.is_some() || run.is_running == is_running))
+            .count();
         (number > 0).then(|| format!("{} {name}", count(number as u64)))
     });
     counted.collect::<Vec<_>>().join(", ")

@@ -15,7 +15,7 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
 pub use self::select::Subject;
-use crate::describe::display_name;
+use crate::describe::{display_name, plural};
 pub use crate::nodes::CLIENTS;
 use crate::plots::seconds;
 
@@ -51,8 +51,10 @@ pub struct Step {
     pub kind: StepKind,
     /// A phrase such as `fsync data/log`. May be empty.
     pub what: String,
-    /// What was logged, written or sent.
+    /// What was logged, written or sent. In binary data, `·` stands for bytes that are not text.
     pub data: String,
+    /// The size of the data, if it is binary.
+    pub binary_bytes: Option<usize>,
 }
 
 /// What a [`Step`] concerns.
@@ -77,8 +79,13 @@ pub enum StepKind {
     },
     /// A message to this receiver, on a link that a partition has cut.
     Blocked(String),
-    /// The simulator holds a thread up for so many nanoseconds.
-    Stall(u64),
+    /// The simulator holds a thread up.
+    Stall {
+        /// For how long.
+        length_ns: u64,
+        /// The number of functions that the step names before a line of the program itself.
+        library_frames: usize,
+    },
     /// A fault on these nodes begins or ends.
     Fault(Vec<String>),
     /// Another event of the history.
@@ -104,18 +111,36 @@ impl Step {
             StepKind::Log => format!("{node} log"),
             StepKind::Disk | StepKind::Sync | StepKind::Error => format!("{node} disk"),
             StepKind::Message { to, .. } | StepKind::Blocked(to) => format!("{node} → {}", display_name(to)),
-            StepKind::Stall(_) | StepKind::Event => node,
+            StepKind::Stall { .. } | StepKind::Event => node,
             StepKind::Fault(_) => "fault".to_owned(),
         }
     }
 
     fn text(&self, limit: usize) -> String {
-        let colon = if self.what.is_empty() || self.data.is_empty() { "" } else { ": " };
-        let text = labrys_sanitize::text::line(format_args!("{}{colon}{}", self.what, self.data));
+        let data = match self.binary_bytes {
+            Some(size) => format!("{} (binary){}", plural(size as u64, "byte"), readable_parts(&self.data)),
+            None => self.data.clone(),
+        };
+        let colon = if self.what.is_empty() || data.is_empty() { "" } else { ": " };
+        let text = labrys_sanitize::text::line(format_args!("{}{colon}{data}", self.what));
         // The place of a stall is of no use in part.
-        let limit = if matches!(self.kind, StepKind::Stall(_)) { LONG_TEXT } else { limit };
+        let limit = if matches!(self.kind, StepKind::Stall { .. }) { LONG_TEXT } else { limit };
         if text.chars().count() > limit { format!("{text:.limit$}…") } else { text }
     }
+}
+
+/// Returns the words and identifiers in binary data, such as the query in a message to PostgreSQL, each after a space.
+fn readable_parts(data: &str) -> String {
+    // Random bytes have five letters of one case, or seven hexadecimal digits, in a row about once in 50,000 positions.
+    let has_word = |part: &&str| {
+        let has_run =
+            |length, class: fn(&u8) -> bool| part.as_bytes().windows(length).any(|run| run.iter().all(class));
+        has_run(5, u8::is_ascii_lowercase)
+            || has_run(5, u8::is_ascii_uppercase)
+            || has_run(7, u8::is_ascii_hexdigit)
+    };
+    let parts = data.split(|it: char| !it.is_ascii() || it.is_control());
+    parts.filter(has_word).flat_map(|part| [" ", part.trim()]).collect()
 }
 
 /// Formats it as one line.
@@ -142,7 +167,7 @@ impl Story {
     pub(crate) fn section(&self) -> Markup {
         html! { section #story {
             h2 { "Story" }
-            p.soft { "The steps that concern the failure. A message is drawn when it is sent. The run's steps.txt lists the others too." }
+            p.soft { "The steps that concern the failure. A message is drawn when it is sent. The run's internal/steps.txt lists the others too." }
             (diagram(&self.brief))
             @if self.full.len() > self.brief.len() {
                 details { summary { "The same with more steps" } (diagram(&self.full)) }
@@ -165,7 +190,7 @@ fn diagram(steps: &[Step]) -> Markup {
             } }
         } }
         tbody { @for step in steps {
-            tr.marker[matches!(step.kind, StepKind::Fault(_) | StepKind::Error | StepKind::Stall(_))] {
+            tr.marker[matches!(step.kind, StepKind::Fault(_) | StepKind::Error | StepKind::Stall { .. })] {
                 td.times { (format!("{:.6} s", seconds(step.time_ns))) }
                 td.lifelines { svg width=(width) aria-hidden="true" {
                     @for name in &lines { line x1=(x(name)) x2=(x(name)) y2="100%" {} }
@@ -182,4 +207,31 @@ fn diagram(steps: &[Step]) -> Markup {
             }
         } }
     } } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binary_data_is_shown_by_its_size_and_its_words() {
+        let text = |data: &str, binary_bytes| {
+            let step = Step {
+                time_ns: 0,
+                node: "n1".to_owned(),
+                thread: None,
+                kind: StepKind::Disk,
+                what: "write log".to_owned(),
+                data: data.to_owned(),
+                binary_bytes,
+            };
+            step.text(SHORT_TEXT)
+        };
+        assert_eq!(text("LbrW)·DZ9·ҭ·0·3·", Some(57)), "write log: 57 bytes (binary)");
+        assert_eq!(
+            text("Q·DELETE FROM orders·", Some(24)),
+            "write log: 24 bytes (binary) DELETE FROM orders"
+        );
+        assert_eq!(text("a·b = ҭ", None), "write log: a·b = ҭ");
+    }
 }

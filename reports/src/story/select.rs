@@ -13,7 +13,7 @@ use super::trail::{Trail, find_word};
 use super::{CLIENTS, Step, StepKind, Story};
 use crate::Inputs;
 use crate::facts::Facts;
-use crate::faults::{Fault, unquoted};
+use crate::faults::{Family, Fault, unquoted};
 use crate::proof::{Proof, Shown, leading_check};
 
 /// The shares of a brief story: steps that carry the data, other work for the operations, stalls, unusual steps with and without [`ALARMS`],
@@ -189,12 +189,21 @@ impl Call<'_> {
             end.what += &format!(" in thread {thread}");
         }
         end.data.clone_from(description);
+        end.binary_bytes = None;
         [start, end]
     }
 }
 
 fn event(time_ns: u64, node: &str, what: String) -> Step {
-    Step { time_ns, node: node.to_owned(), thread: None, kind: StepKind::Event, what, data: String::new() }
+    Step {
+        time_ns,
+        node: node.to_owned(),
+        thread: None,
+        kind: StepKind::Event,
+        what,
+        data: String::new(),
+        binary_bytes: None,
+    }
 }
 
 /// Returns the reply to the operation with this period: the last message on the connection whose exchange fits the period best. A request
@@ -280,7 +289,7 @@ impl Teller<'_> {
                 StepKind::Message { .. } if with_messages => true,
                 StepKind::Message { .. }
                 | StepKind::Blocked(_)
-                | StepKind::Stall(_)
+                | StepKind::Stall { .. }
                 | StepKind::Fault(_)
                 | StepKind::Event => return None,
             };
@@ -290,7 +299,7 @@ impl Teller<'_> {
 
     /// Returns the operations that other threads of its node have answered during a stall.
     fn overtakers(&self, stall: &Step) -> Vec<(i32, u64)> {
-        let StepKind::Stall(length_ns) = stall.kind else { return Vec::new() };
+        let StepKind::Stall { length_ns, .. } = stall.kind else { return Vec::new() };
         let overtaker = |call: &Call<'_>| {
             let reply = call.reply?;
             let is_meanwhile =
@@ -307,7 +316,7 @@ impl Teller<'_> {
         // If one operation has overtaken another, the stalls of further threads only distract.
         let is_clear = self.steps.iter().any(|step| !self.overtakers(step).is_empty() && is_serving(step));
         self.ranked(|step| {
-            let StepKind::Stall(length_ns) = step.kind else { return None };
+            let StepKind::Stall { length_ns, library_frames } = step.kind else { return None };
             let period_ns = step.time_ns..=step.time_ns + length_ns;
             let is_concurrent = |call: &Call<'_>| {
                 !call.is_served_by(step)
@@ -322,11 +331,7 @@ impl Teller<'_> {
                 || (is_serving && is_raced)
                 || (self.calls.is_empty() && self.subject.trails.is_empty());
             // With nothing else to go by, a stall close to a line of the program itself is the best guess.
-            let depth = if self.calls.is_empty() {
-                step.what.split(", called from").take_while(|it| !it.ends_with(')')).count()
-            } else {
-                0
-            };
+            let depth = if self.calls.is_empty() { library_frames } else { 0 };
             matters.then_some((depth, Reverse((is_serving, is_overtaken, length_ns))))
         })
     }
@@ -379,7 +384,7 @@ impl Teller<'_> {
     fn tell(&self, chosen: &BTreeSet<usize>, most_faults: usize) -> Vec<Step> {
         let Subject { facts, proof, nodes, trails, .. } = self.subject;
         let mut told: Vec<Step> = chosen.iter().map(|at| self.explained(&self.steps[*at])).collect();
-        let has_stalls = told.iter().any(|step| matches!(step.kind, StepKind::Stall(_)));
+        let has_stalls = told.iter().any(|step| matches!(step.kind, StepKind::Stall { .. }));
         let carried: Vec<u64> = told
             .iter()
             .filter(|step| trails.iter().any(|it| it.find(&step.data).is_some()))
@@ -393,7 +398,7 @@ impl Teller<'_> {
             faults = facts.earlier_faults(proof, nodes);
         }
         // A fault at a message is a step of its own, at the moment when it fires.
-        faults.retain(|fault| fault.kind != "message");
+        faults.retain(|fault| fault.family != Family::Message);
         let fired = self.ranked(|step| {
             let distances_ns =
                 carried.iter().chain([&proof.from_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
@@ -442,7 +447,7 @@ impl Teller<'_> {
     fn is_unsynced(&self, step: &Step) -> bool {
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
         let is_cut = |it: &&Fault| {
-            it.kind == "power-cut" && it.nodes.contains(&step.node) && it.apply_ns >= step.time_ns
+            it.family == Family::PowerCut && it.nodes.contains(&step.node) && it.apply_ns >= step.time_ns
         };
         let Some(cut) = later.into_iter().find(is_cut) else { return false };
         let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
@@ -461,10 +466,6 @@ impl Teller<'_> {
                     [&before[..CONTEXT], &before[before.len() - CONTEXT..]].map(String::from_iter);
                 told.data = format!("{head}…{tail}{}", &step.data[at..]);
             }
-        } else if step.data.contains('·')
-            && !step.data.split(|it: char| !it.is_ascii_alphabetic()).any(|word| word.len() > 3)
-        {
-            told.data = "(binary)".to_owned();
         }
         if self.is_unsynced(step) {
             told.what += " (no fsync follows before the power cut)";
@@ -476,7 +477,7 @@ impl Teller<'_> {
             told.kind = StepKind::Blocked(to.to_owned());
             told.what = "blocked by the partition".to_owned();
         }
-        if let StepKind::Stall(_) = step.kind {
+        if let StepKind::Stall { .. } = step.kind {
             if let Some(call) = self.calls.iter().find(|call| call.is_served_by(step)) {
                 told.what = format!("before it answers #{}, {}", call.operation.invoke_index(), step.what);
             }

@@ -38,19 +38,31 @@ pub fn record_stall(world: &mut World, stacks: &mut Stacks, tid: Tid, stall_ns: 
         result: None,
         length: 0,
         text: String::new(),
+        is_binary: false,
     });
 }
 
-fn text_of(bytes: &[u8]) -> String {
+/// Returns the start of `bytes` as [`Effect::text`], and whether it is binary.
+fn text_of(bytes: &[u8]) -> (String, bool) {
+    let mut kept = &bytes[..bytes.len().min(KEPT_BYTES)];
+    // The cut may have split a character.
+    if let Err(error) = str::from_utf8(kept)
+        && error.error_len().is_none()
+        && kept.len() < bytes.len()
+    {
+        kept = &kept[..error.valid_up_to()];
+    }
     let mut text = String::new();
-    for next in String::from_utf8_lossy(&bytes[..bytes.len().min(KEPT_BYTES)]).chars() {
+    let mut is_binary = false;
+    for next in String::from_utf8_lossy(kept).chars() {
         if next != char::REPLACEMENT_CHARACTER && (!next.is_control() || "\t\r\n\x1b".contains(next)) {
             text.push(next);
         } else if !text.ends_with('·') {
             text.push('·');
+            is_binary = true;
         }
     }
-    text
+    (text, is_binary)
 }
 
 impl Call<'_> {
@@ -67,6 +79,7 @@ impl Call<'_> {
             // Learning the result costs another stop.
             self.pending.effect = Some(self.world.effects.len());
         }
+        let (text, is_binary) = text_of(&self.pending.bytes);
         self.world.effects.push(Effect {
             at,
             machine: self.machine,
@@ -75,7 +88,8 @@ impl Call<'_> {
             object,
             result: None,
             length: self.pending.bytes.len(),
-            text: text_of(&self.pending.bytes),
+            text,
+            is_binary,
         });
     }
 
