@@ -242,7 +242,12 @@ impl FakeHost {
     }
 
     fn error(&self, command: &str, detail: &str) -> HostError {
-        HostError::Command { host: self.name.clone(), command: command.to_owned(), detail: detail.to_owned() }
+        HostError::Command {
+            host: self.name.clone(),
+            exit_code: None,
+            command: command.to_owned(),
+            detail: detail.to_owned(),
+        }
     }
 }
 

@@ -2,8 +2,10 @@
 //!
 //! Its methods are blocking on purpose: the nemesis is a small separate process that must work even when an async runtime would not.
 
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use thiserror::Error;
@@ -21,9 +23,9 @@ pub const NETWORK_FILES: &str = "/proc/thread-self/net";
 #[derive(Debug, Error)]
 #[allow(missing_docs, reason = "the error messages document the fields")]
 pub enum HostError {
-    /// A command could not be started or failed. `detail` contains its exit status and standard error.
+    /// A command could not be started or failed. `detail` contains its exit status and standard error, and `exit_code` is set if it exited.
     #[error("{host}: `{command}` failed: {detail}")]
-    Command { host: String, command: String, detail: String },
+    Command { host: String, command: String, detail: String, exit_code: Option<i32> },
     #[error("{host}: {path}: {source}")]
     File { host: String, path: PathBuf, source: std::io::Error },
     #[error("{host}: process {pid}: {detail}")]
@@ -50,6 +52,15 @@ pub trait Host: Send + Sync {
     fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
         let _ = within;
         self.run(program, args)
+    }
+
+    /// Runs `command` in the node's network namespace, with the files and the environment that it is configured with.
+    ///
+    /// # Errors
+    /// [`TimedOut`](io::ErrorKind::TimedOut) if it had to be killed after `within`. Any other error means that it has not started, as on
+    /// a host that is not this machine.
+    fn execute(&self, _command: &mut Command, _within: Duration) -> io::Result<ExitStatus> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "it must run on this machine"))
     }
 
     /// Starts the daemon, detached from the caller's terminal and signals, and records its identity. Fails if the previous daemon

@@ -79,11 +79,13 @@ pub enum Observation {
     NotSimulated(Vec<String>),
     /// How often the node reached a state that the description or an assertion names; may be 0.
     State { node: String, name: String, count: u64 },
-    /// The node's log reports a violation of one of its own invariants. `age_ms` says how long ago the line was written, if it could
-    /// be judged only at the end of the run.
+    /// The node's log reports a violation of one of its own invariants, in the line with the number `line`. `age_ms` says how long ago that
+    /// was written, if it could be judged only at the end of the run.
     Invariant {
         node: String,
         what: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        line: Option<u64>,
         #[serde(skip_serializing_if = "Option::is_none")]
         age_ms: Option<u64>,
     },
@@ -417,7 +419,7 @@ mod tests {
             Observation::RetriedWrites(3),
             Observation::Core(vec![node()]),
             Observation::Clock { node: node(), offset_us: -4 },
-            Observation::Invariant { node: node(), what: "{}".to_owned(), age_ms: Some(2) },
+            Observation::Invariant { node: node(), what: "{}".to_owned(), line: Some(1), age_ms: Some(2) },
             Observation::recovery(8, None),
             Observation::finding("oracles", Validity::Unknown, "why"),
         ] {

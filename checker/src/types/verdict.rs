@@ -241,6 +241,7 @@ impl Evidence {
         Evidence::Broken(Broken {
             anomaly,
             name,
+            is_named_by_user: false,
             key: None,
             what,
             events,
@@ -309,6 +310,9 @@ pub struct Broken {
     /// The name of this kind of violation: the one that a user's checker gave it, or the gist of a node's message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Whether a user's checker gave the name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_named_by_user: bool,
     /// The independent key as text, if the history has keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -325,21 +329,15 @@ pub struct Broken {
     pub follow: Vec<String>,
 }
 
-/// Returns the gist of a violation that a node has reported, without the node and the place in its log.
-pub(crate) fn gist_of_report(what: &str) -> String {
-    let message = what.split_once(" says: ").map_or(what, |(_, said)| said);
-    crate::support::gist::gist(message.rsplit_once(" (line ").map_or(message, |(line, _)| line))
-}
-
 /// Formats the violation as `Lost write on key 3: …`.
 impl fmt::Display for Broken {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let on_key = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
-        // A gist would only repeat the message.
-        let has_gist =
-            [Anomaly::NodeCrash, Anomaly::FailedCommand, Anomaly::FailsWithoutFaults].contains(&self.anomaly);
-        let name = self.name.as_ref().filter(|name| !has_gist && **name != gist_of_report(&self.what));
-        let name = name.map(|name| format!(" {name}")).unwrap_or_default();
+        let name = match &self.name {
+            Some(name) if self.is_named_by_user => format!(" {name}"),
+            // A gist would only repeat the message.
+            Some(_) | None => String::new(),
+        };
         write!(formatter, "{}{name}{on_key}: {}", self.anomaly.title(), self.what)
     }
 }

@@ -196,8 +196,11 @@ fn a_run_is_checked_by_all_invariants() {
 
 #[test]
 fn failures_in_logs_are_named_by_what_does_not_vary() {
-    let what = "Tue Dec 29 FATAL wal 0x7f checksum wrong (line 3 of its log)";
-    let history = observed([("invariant", map([("node", "n1".into()), ("what", what.into())]))]);
+    let what = "Tue Dec 29 FATAL wal 0x7f checksum wrong";
+    let history = observed([(
+        "invariant",
+        map([("node", "n1 says: ".into()), ("what", what.into()), ("line", 3.into())]),
+    )]);
     assert_eq!(checked(&history, NODE_INVARIANTS).evidence[0].name(), Some("fatal-wal-checksum-wrong"));
 }
 

@@ -220,6 +220,7 @@ mod tests {
             Evidence::Broken(Broken {
                 anomaly: Anomaly::BrokenInvariant,
                 name: name.map(str::to_owned),
+                is_named_by_user: true,
                 key: None,
                 what: "wrong".to_owned(),
                 events: Vec::new(),

@@ -114,7 +114,7 @@ pub(super) fn variables_of(
             (0..members.len()).filter(|other| members[*other].group == member.group).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
         let has_image = member.description.image.is_some();
-        let exec = if has_image { path(&launcher(Launcher::Exec, directory)) } else { "env".to_owned() };
+        let exec = if has_image { path(&launcher(Launcher::Exec, directory)) } else { String::new() };
         let texts = [
             ("node", host.name().to_owned()),
             ("number", (node + 1).to_string()),

@@ -101,11 +101,10 @@ impl LogPatterns {
             let is_excused = || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
             let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_excused();
             if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS && is_news(&line) {
-                let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
-                let what = format!("{line} (line {number} of its log)");
                 findings.push(Observation::Invariant {
                     node: node.to_owned(),
-                    what,
+                    what: line.trim().chars().take(MAX_LINE_CHARS).collect(),
+                    line: Some(number),
                     age_ms: Some(age_ms(number)),
                 });
             }
@@ -162,7 +161,7 @@ impl Assertion {
             } else {
                 format!("the assertion `{name}` failed")
             };
-            observations.push(Observation::Invariant { node, what, age_ms: None });
+            observations.push(Observation::Invariant { node, what, line: None, age_ms: None });
         } else if must_hit {
             observations.push(Observation::State {
                 node,
@@ -226,8 +225,8 @@ mod tests {
         let circumstances =
             Circumstances { crashes: vec![0..2, 2..15], has_disk_faults: true, had_disk_errors: false };
         let found = LogPatterns::default().scan("n1", log, &circumstances, |_| 0).expect("valid patterns");
-        let [Observation::Invariant { what, .. }] = &found[..] else { panic!("{found:?}") };
-        assert_eq!(what, "panic: second (line 3 of its log)");
+        let [Observation::Invariant { what, line: Some(3), .. }] = &found[..] else { panic!("{found:?}") };
+        assert_eq!(what, "panic: second");
     }
 
     #[test]

@@ -12,7 +12,7 @@
 //! | `{shared}` | a directory that all nodes, jobs and commands share |
 //! | `{ROLE}`, `{ROLE-address}` | `ADDRESS:PORT` of each node of a role, and only their addresses |
 //! | `{program}` | the path of its program |
-//! | `{exec}` | a program that runs its arguments in the node's image, or without one, on its machine |
+//! | `{exec}` | a program that runs its arguments in the node's image; without an image, nothing |
 //! | `{system}` | the directory of the description |
 //! | `{seed}` | a per-node seed, derived from the run's seed |
 //! | `{workload}` | the name of the workload; empty for a file |
@@ -119,6 +119,10 @@ impl Variables {
     }
 
     fn fill_argument(&self, word: &str, later: &[&str]) -> Vec<String> {
+        // Without an image, the next word is the program.
+        if word == "{exec}" && self.fill(word).is_empty() {
+            return Vec::new();
+        }
         let name = word.strip_prefix('{').and_then(|word| word.strip_suffix('}'));
         name.and_then(|name| self.words.get(name))
             .cloned()

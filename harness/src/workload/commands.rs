@@ -8,14 +8,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use labrys_checker::failure::Failure;
 use labrys_checker::observer::{CommandOutcome, CommandPhase, Observation};
 use labrys_checker::transactions::consistency::Level;
+use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::Recorder;
 use labrys_seed::Rng;
 use labrys_simulator::control::{Request, request};
 use labrys_testbed::process::lock;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
+use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -28,8 +31,12 @@ use crate::system::{Cluster, Executed, Execution, Place};
 /// Commands start in bursts of about so many, so that even short ones overlap.
 const BURST: u32 = 3;
 
-/// The exit code of `labrys check` for options that do not suit a history.
-const USAGE: i32 = 254;
+/// What `labrys check --json` says about a history.
+#[derive(Deserialize)]
+struct Checked {
+    /// `None` if the history or the options were refused.
+    verdict: Option<Verdict>,
+}
 
 /// Where observations go. The first commands run before the history begins, so that faults are timed from their end.
 enum Sink {
@@ -198,16 +205,52 @@ impl Commands {
 
     /// Runs a command and records its outcome. It is cut off once `time` and the recovery timeout have passed.
     async fn run(self: Arc<Self>, command: Command, phase: CommandPhase, time: Duration) -> Result<()> {
-        let (began, within) = (Instant::now(), time + self.config.recovery_timeout);
-        let mut executed = self.execute(with_go_options(command.words.clone()), command.node, within).await?;
+        let began = Instant::now();
+        let within = time + self.config.recovery_timeout;
+        let executed =
+            self.execute(with_go_options(command.words.clone()), command.node, within, None).await?;
         let took_ms = began.elapsed().as_millis() as u64;
-        // A test may skip itself while a fault keeps it from its service.
-        let may_skip = phase == CommandPhase::Main && command.kind != Kind::Singleton;
-        let mut outcome = match (executed.exit_code, &executed.log[..]) {
+        let outcome = self.judge(&command, phase, &executed, within)?;
+        let Executed { log, log_file, assertions, histories, .. } = executed;
+        self.record(assertions)?;
+        let mut outcomes = vec![(outcome, log)];
+        for history in histories {
+            outcomes.push(self.check(&history, command.kind).await?);
+        }
+        // Each problem is recorded, so that a known one cannot hide another.
+        outcomes.retain(|(outcome, _)| *outcome != CommandOutcome::Passed);
+        if outcomes.is_empty() {
+            outcomes.push((CommandOutcome::Passed, Vec::new()));
+        } else {
+            self.has_failed.store(true, Ordering::Relaxed);
+        }
+        let observation = |(outcome, log)| Observation::Command {
+            name: command.name.clone(),
+            phase,
+            outcome,
+            took_ms,
+            log,
+            log_file: log_file.clone(),
+        };
+        self.record(outcomes.into_iter().map(observation).collect())
+    }
+
+    /// Returns the outcome of a command that was given the time `within`, apart from its histories.
+    fn judge(
+        &self,
+        command: &Command,
+        phase: CommandPhase,
+        executed: &Executed,
+        within: Duration,
+    ) -> Result<CommandOutcome> {
+        let is_under_faults = phase == CommandPhase::Main && command.kind != Kind::Singleton;
+        Ok(match (executed.exit_code, &executed.log[..]) {
             (Some(0), _) => match doubt(&executed.output) {
-                Some(reason) if !may_skip => CommandOutcome::Undecided(reason.to_owned()),
-                _ => CommandOutcome::Passed,
+                // A test may skip itself while a fault keeps it from its service.
+                Some(reason) if !is_under_faults => CommandOutcome::Undecided(reason.to_owned()),
+                Some(_) | None => CommandOutcome::Passed,
             },
+            // The launcher of an image reports a missing program as a shell does.
             (Some(126 | 127), [error]) if error.contains(&command.words[0]) => {
                 return Err(invalid("command", format!("cannot run `{}`: {error}", command.name)).into());
             }
@@ -219,65 +262,74 @@ impl Commands {
                     within.as_secs()
                 ))
             }
-        };
-        self.record(std::mem::take(&mut executed.assertions))?;
-        for history in std::mem::take(&mut executed.histories) {
-            let (of_history, check) = self.check(&history, command.kind).await?;
-            if of_history > outcome {
-                (outcome, executed) = (of_history, check);
-            }
-        }
-        let log = if outcome == CommandOutcome::Passed { Vec::new() } else { executed.log };
-        self.has_failed.fetch_or(outcome != CommandOutcome::Passed, Ordering::Relaxed);
-        self.record(vec![Observation::Command {
-            name: command.name,
-            phase,
-            outcome,
-            took_ms,
-            log,
-            log_file: executed.log_file,
-        }])
+        })
     }
 
-    async fn execute(&self, words: Vec<String>, node: Option<usize>, within: Duration) -> Result<Executed> {
-        let (number, cluster) = (self.executions.fetch_add(1, Ordering::Relaxed), Arc::clone(&self.cluster));
-        let execution =
-            Execution { number, words, node, working_directory: self.working_directory.clone(), within };
+    async fn execute(
+        &self,
+        words: Vec<String>,
+        node: Option<usize>,
+        within: Duration,
+        stdout: Option<PathBuf>,
+    ) -> Result<Executed> {
+        let number = self.executions.fetch_add(1, Ordering::Relaxed);
+        let cluster = Arc::clone(&self.cluster);
+        let execution = Execution {
+            number,
+            words,
+            node,
+            working_directory: self.working_directory.clone(),
+            within,
+            stdout,
+        };
         tokio::task::spawn_blocking(move || cluster.execute(&execution)).await?
     }
 
-    /// Checks a history that a command of this kind has recorded, by running `labrys check`.
-    async fn check(&self, history: &Path, kind: Kind) -> Result<(CommandOutcome, Executed)> {
+    /// Checks a history that a command of this kind has recorded. Returns the outcome, and the first violation as a line of a log.
+    async fn check(&self, history: &Path, kind: Kind) -> Result<(CommandOutcome, Vec<String>)> {
+        // Earlier commands have left data behind. But not every model can start from an unknown state.
+        let (verdict, log_file) = match self.verdict_of(history, Some("--initial=unknown")).await? {
+            (None, _) => self.verdict_of(history, None).await?,
+            checked => checked,
+        };
+        let is_alone = kind != Kind::Parallel && kind != Kind::Anytime;
+        let outcome = match verdict.as_ref().map(|verdict| verdict.validity) {
+            Some(Validity::Valid) => CommandOutcome::Passed,
+            Some(Validity::Invalid) if is_alone => {
+                CommandOutcome::Failed(format!("recorded an invalid history ({log_file})"))
+            }
+            Some(Validity::Invalid) => CommandOutcome::Undecided(format!(
+                "recorded a history that is invalid ({log_file}), unless commands beside it used its keys"
+            )),
+            Some(Validity::Unknown) | None => CommandOutcome::Undecided(format!(
+                "recorded a history that could not be decided ({log_file})"
+            )),
+        };
+        Ok((outcome, verdict.iter().flat_map(Failure::all).take(1).map(|failure| failure.message).collect()))
+    }
+
+    /// Runs `labrys check` with a further `option`. Returns its verdict, unless it gives none, and the path of its log.
+    async fn verdict_of(&self, history: &Path, option: Option<&str>) -> Result<(Option<Verdict>, String)> {
         let TestConfig { model, consistency, check_time_limit, .. } = &self.config;
         let mut words = vec![
             std::env::current_exe()?.display().to_string(),
             "check".to_owned(),
             history.display().to_string(),
+            "--json".to_owned(),
         ];
+        words.extend(option.map(str::to_owned));
         words.extend((!model.is_empty()).then(|| format!("--model={model}")));
         words
             .extend((consistency != Level::default().name()).then(|| format!("--consistency={consistency}")));
-        // Earlier commands have left data behind. But not every model can start from an unknown state.
-        let from_any_state = [&words[..], &["--initial=unknown".to_owned()]].concat();
-        let mut check = self.execute(from_any_state, None, *check_time_limit).await?;
-        if check.exit_code == Some(USAGE) {
-            check = self.execute(words, None, *check_time_limit).await?;
+        let result = history.with_extension("verdict.json");
+        let executed = self.execute(words, None, *check_time_limit, Some(result.clone())).await?;
+        let json = std::fs::read(&result)?;
+        std::fs::remove_file(&result)?;
+        if json.is_empty() || executed.exit_code.is_none() {
+            return Ok((None, executed.log_file));
         }
-        let is_alone = kind != Kind::Parallel && kind != Kind::Anytime;
-        let outcome = match check.exit_code {
-            Some(0) => CommandOutcome::Passed,
-            Some(1) if is_alone => CommandOutcome::Failed("recorded an invalid history".to_owned()),
-            Some(1) => CommandOutcome::Undecided(
-                "recorded a history that is invalid, unless commands beside it used its keys".to_owned(),
-            ),
-            Some(_) | None => {
-                CommandOutcome::Undecided("recorded a history that could not be decided".to_owned())
-            }
-        };
-        // The reason follows the verdict, and is the first line that is indented.
-        if let Some(reason) = check.log.iter().find(|line| line.starts_with(' ')) {
-            check.log = vec![reason.trim().to_owned()];
-        }
-        Ok((outcome, check))
+        let [Checked { verdict }]: [Checked; 1] =
+            serde_json::from_slice(&json).context("reading the result of `labrys check`")?;
+        Ok((verdict, executed.log_file))
     }
 }

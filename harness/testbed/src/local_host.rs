@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl LocalHost {
     }
 
     pub(crate) fn command_error(&self, command: String, detail: String) -> HostError {
-        HostError::Command { host: self.name.clone(), command, detail }
+        HostError::Command { host: self.name.clone(), exit_code: None, command, detail }
     }
 
     pub(crate) fn file_error(&self, path: &Path, source: std::io::Error) -> HostError {
@@ -387,20 +387,31 @@ impl Host for LocalHost {
     }
 
     fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
-        let failed = |detail| self.command_error([&[program][..], args].concat().join(" "), detail);
+        let line = || [&[program][..], args].concat().join(" ");
+        let failed = |detail| self.command_error(line(), detail);
         let mut command = Command::new(program);
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         self.enter_before_exec(&mut command, self.has_cpu_priority);
         let child = self.start(&mut command).map_err(|error| failed(error.to_string()))?;
         let output = output_within(child, within).map_err(|error| failed(error.to_string()))?;
         if output.status.success() {
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        } else {
-            Err(failed(match String::from_utf8_lossy(&output.stderr).trim() {
-                "" => output.status.to_string(),
-                stderr => format!("{}: {stderr}", output.status),
-            }))
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
+        let detail = match String::from_utf8_lossy(&output.stderr).trim() {
+            "" => output.status.to_string(),
+            stderr => format!("{}: {stderr}", output.status),
+        };
+        Err(HostError::Command {
+            host: self.name.clone(),
+            command: line(),
+            detail,
+            exit_code: output.status.code(),
+        })
+    }
+
+    fn execute(&self, command: &mut Command, within: Duration) -> std::io::Result<ExitStatus> {
+        self.enter_before_exec(command, false);
+        Ok(output_within(self.start(command)?, within)?.status)
     }
 
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {

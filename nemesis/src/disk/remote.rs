@@ -124,7 +124,7 @@ pub fn stop_disk(
 }
 
 fn failed(host: &dyn Host, command: &str, detail: String) -> HostError {
-    HostError::Command { host: host.name().to_owned(), command: command.to_owned(), detail }
+    HostError::Command { host: host.name().to_owned(), exit_code: None, command: command.to_owned(), detail }
 }
 
 impl DiskClient<'_> {

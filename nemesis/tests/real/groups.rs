@@ -136,7 +136,12 @@ impl Host for GroupHost {
         }
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if !output.status.success() {
-            return Err(HostError::Command { host: "n1".to_owned(), command, detail: text(&output.stderr) });
+            return Err(HostError::Command {
+                host: "n1".to_owned(),
+                exit_code: None,
+                command,
+                detail: text(&output.stderr),
+            });
         }
         Ok(text(&output.stdout))
     }

@@ -29,7 +29,7 @@ impl LocalHost {
     }
 
     fn command_error(&self, command: &str, detail: String) -> HostError {
-        HostError::Command { host: self.name.clone(), command: command.to_owned(), detail }
+        HostError::Command { host: self.name.clone(), exit_code: None, command: command.to_owned(), detail }
     }
 }
 

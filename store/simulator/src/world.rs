@@ -431,7 +431,9 @@ impl World {
 
     fn invariant_broken(&mut self, node: usize, what: String) {
         let name = self.nodes[node].name.clone();
-        self.record(Observation::Invariant { node: name, what: what.clone(), age_ms: None }.draft());
+        self.record(
+            Observation::Invariant { node: name, what: what.clone(), line: None, age_ms: None }.draft(),
+        );
         // Like the server, keep running if a defect is enabled.
         if self.config.defect.is_empty() {
             self.exited(node, ExitCause { status: "broken invariant", may_be_disk: false, detail: what });

@@ -139,6 +139,7 @@ fn evidence(mut violations: Vec<Violation>) -> Vec<Evidence> {
     });
     let broken = |Violation { name, message, operations, follow }| Broken {
         anomaly: Anomaly::BrokenInvariant,
+        is_named_by_user: name.is_some(),
         name,
         key: None,
         what: message,

@@ -87,6 +87,7 @@ impl Findings {
             let example = Broken {
                 anomaly,
                 name: None,
+                is_named_by_user: false,
                 key: self.key.clone(),
                 what: message.to_owned(),
                 events,

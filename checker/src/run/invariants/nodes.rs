@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use labrys_history::History;
 
 use super::{crash, verdict};
+use crate::support::gist::gist;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{AT_REST, Observation, applied_faults, groups, observations, well_formed};
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, gist_of_report};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
 /// A checker that is a stateless function of observer events.
 #[derive(Clone, Copy, Debug)]
@@ -179,11 +180,11 @@ pub fn environment_exit(history: &History) -> Option<String> {
 fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let mut violations = Vec::new();
     for (event, observation) in well_formed(history)? {
-        if let Observation::Invariant { node, what, .. } = observation {
-            let (anomaly, what) = (Anomaly::BrokenInvariant, format!("{node} says: {what}"));
-            let (name, events) =
-                (Some(gist_of_report(&what)).filter(|name| !name.is_empty()), vec![event.index]);
-            violations.push(Evidence::named(anomaly, name, what, events));
+        if let Observation::Invariant { node, what, line, .. } = observation {
+            let name = Some(gist(&what)).filter(|name| !name.is_empty());
+            let place = line.map(|line| format!(" (line {line} of its log)")).unwrap_or_default();
+            let what = format!("{node} says: {what}{place}");
+            violations.push(Evidence::named(Anomaly::BrokenInvariant, name, what, vec![event.index]));
         }
     }
     Ok(verdict(name, vec![("events", violations.len().into())], violations))

@@ -11,7 +11,7 @@ use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use tokio::task::JoinSet;
 
-use super::{Cluster, Readiness, join_existing};
+use super::{Cluster, Readiness, search_path};
 use crate::config::{ConfigError, invalid};
 use crate::system::{ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles};
 
@@ -163,17 +163,12 @@ fn described_clients(
                 let mut variables = variables.clone();
                 variables.set("system", system.directory.to_string_lossy());
                 variables.set_words(&system.description.words);
-                let directories = join_existing(&system.description.program_directories);
-                let path = format!("PATH={directories}:{}", std::env::var("PATH").unwrap_or_default());
-                let prefix = if directories.is_empty() { Vec::new() } else { vec!["env".to_owned(), path] };
-                ProgramCommand {
-                    address: address.clone(),
-                    command: [prefix, variables.fill_line(command)].concat(),
-                }
+                ProgramCommand { address: address.clone(), command: variables.fill_line(command) }
             };
             let commands = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
             let mut programs =
                 Programs::new(commands, system.directory.clone(), settings.clients_log.clone());
+            programs.environment.extend(search_path(&system.description).map(|path| ("PATH", path.into())));
             programs.environment.push((crate::system::node::NO_BYTECODE, "1".into()));
             programs.environment.extend(python_path(&settings.clients_log).map(|path| ("PYTHONPATH", path)));
             programs.own_file = assertions_directory(&settings.clients_log)

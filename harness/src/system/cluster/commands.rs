@@ -11,7 +11,7 @@ use labrys_host::{Host, HostError};
 
 use super::Cluster;
 use super::health::CHECK_TIMEOUT;
-use crate::system::{NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy};
+use crate::system::{Description, NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy};
 
 /// Timeout for the commands that prepare a node.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -19,9 +19,8 @@ pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
 /// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and runs the remaining arguments.
 const START: &str = "cd \"$1\" 2> /dev/null; PATH=\"$2$PATH\"; shift 2; exec \"$@\"";
 
-/// Error texts that indicate a missing program or script. A general "no such file" is not among them, because it may refer to a file that
-/// the node has not written yet.
-const MISSING: [&str; 4] = ["exit status: 126", "exit status: 127", "can't open file", "Cannot find module"];
+/// What Python and Node.js say about a missing script. A general "no such file" may refer to a file that the node has not written yet.
+const MISSING_SCRIPT: [&str; 2] = ["can't open file", "Cannot find module"];
 
 /// A description's command, expanded for one node.
 #[derive(Clone)]
@@ -89,8 +88,8 @@ impl CommandLine {
         let start = ["-c", START, "sh", &self.directory, &self.programs];
         let args: Vec<&str> = start.into_iter().chain(self.words.iter().map(String::as_str)).collect();
         match host.run_within(within, "sh", &args) {
-            Err(HostError::Command { host, detail, .. }) => {
-                Err(HostError::Command { host, command: self.words.join(" "), detail })
+            Err(HostError::Command { host, detail, exit_code, .. }) => {
+                Err(HostError::Command { host, command: self.words.join(" "), detail, exit_code })
             }
             other => other,
         }
@@ -99,8 +98,8 @@ impl CommandLine {
 
 /// Returns whether the command's program is missing, so that retrying is pointless.
 pub(super) fn is_missing(error: &HostError) -> bool {
-    let HostError::Command { detail, .. } = error else { return false };
-    MISSING.iter().any(|words| detail.contains(words))
+    let HostError::Command { detail, exit_code, .. } = error else { return false };
+    matches!(exit_code, Some(126 | 127)) || MISSING_SCRIPT.iter().any(|words| detail.contains(words))
 }
 
 /// A [`Question`], expanded for one node.
@@ -170,6 +169,12 @@ impl StatusSource for Leads {
         self.last = Some((Instant::now(), status.clone()));
         Ok(status)
     }
+}
+
+/// Returns `PATH` for a program on this machine, if the description adds directories to it.
+pub(super) fn search_path(description: &Description) -> Option<String> {
+    let directories = join_existing(&description.program_directories);
+    (!directories.is_empty()).then(|| format!("{directories}:{}", std::env::var("PATH").unwrap_or_default()))
 }
 
 /// Joins the directories that exist, in the format of `PATH`.

@@ -1,9 +1,11 @@
 //! Commands that run to their end beside the nodes: the jobs of the description, and the commands of a workload.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,14 +18,12 @@ use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 
 use super::Cluster;
 use super::clients::python_path;
-use super::commands::{CommandLine, PREPARE_TIMEOUT};
+use super::commands::{PREPARE_TIMEOUT, search_path};
+use crate::config::invalid;
 use crate::system::image::ImageNode;
 use crate::system::node::{environment, shared_directory};
 use crate::system::processes::last_lines;
 use crate::system::{NodeProcess, Observation, RestartPolicy, Role, oracles};
-
-/// A shell script that runs its further arguments with their output in the file `$1`, and prints their exit code.
-const LOGGED: &str = "log=$1; shift; env \"$@\" > \"$log\" 2>&1; echo $?";
 
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
@@ -47,6 +47,8 @@ pub(crate) struct Execution {
     pub node: Option<usize>,
     pub working_directory: PathBuf,
     pub within: Duration,
+    /// The file for its standard output, if that is not to go into its log.
+    pub stdout: Option<PathBuf>,
 }
 
 /// What an [`Execution`] has left.
@@ -107,9 +109,11 @@ impl Cluster {
             ImageNode { description, variables, host_name, environment, images }.install(&process)?;
             words.insert(0, Launcher::Start.path(name).to_string_lossy().into_owned());
         }
-        let (line, began) = (self.logged(&environment, words, &self.system.directory, &log), Instant::now());
+        let began = Instant::now();
         loop {
-            let how = match exit_code(&line, host.as_ref(), PREPARE_TIMEOUT)? {
+            let mut command = self.command(&words, &environment, &self.system.directory, &log)?;
+            let code = exit_code(&mut command, host.as_ref(), PREPARE_TIMEOUT);
+            let how = match code.with_context(|| format!("the job `{name}`"))? {
                 Some(0) => return Ok(()),
                 Some(code) => format!("exited with code {code}"),
                 None => "did not end".to_owned(),
@@ -148,11 +152,11 @@ impl Cluster {
         }
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         let log = output.with_extension("log");
-        let exit_code = exit_code(
-            &self.logged(&environment, words, &execution.working_directory, &log),
-            host.as_ref(),
-            execution.within,
-        )?;
+        let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
+        if let Some(file) = &execution.stdout {
+            command.stdout(create_replacing(file)?);
+        }
+        let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
         let text = fs::read(&log)?;
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
@@ -172,20 +176,24 @@ impl Cluster {
         Ok(Executed { exit_code, output, log, log_file, assertions: self.deduplicate(assertions), histories })
     }
 
-    fn logged(
+    /// Returns the command that executes the first of `words` in `directory`, with its output in `log`. No other program interprets them.
+    fn command(
         &self,
+        words: &[String],
         environment: &[(String, String)],
-        words: Vec<String>,
         directory: &Path,
         log: &Path,
-    ) -> CommandLine {
-        let shell = ["sh", "-c", LOGGED, "sh", &log.to_string_lossy()].map(str::to_owned);
-        let variables = environment.iter().map(|(name, value)| format!("{name}={value}"));
-        CommandLine {
-            words: shell.into_iter().chain(variables).chain(words).collect(),
-            directory: directory.to_string_lossy().into_owned(),
-            ..self.line(0, &[])
-        }
+    ) -> Result<Command> {
+        let [program, arguments @ ..] = words else {
+            bail!(invalid("command", "it is empty. Name a program".to_owned()))
+        };
+        let log = create_replacing(log)?;
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(directory).env("PWD", directory);
+        command.envs(search_path(&self.system.description).map(|path| ("PATH", path)));
+        command.envs(environment.iter().cloned());
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        Ok(command)
     }
 
     /// Returns the directories that the nodes' containers have at `path`, or have mounted right below it.
@@ -219,13 +227,28 @@ impl Cluster {
     }
 }
 
-/// Runs a line of [`LOGGED`]. Returns `None` if it is cut off.
-fn exit_code(line: &CommandLine, host: &dyn Host, within: Duration) -> Result<Option<i32>> {
-    let began = Instant::now();
-    match line.output(host, within) {
-        Err(_) if began.elapsed() >= within => Ok(None),
-        printed => Ok(Some(printed?.trim().parse()?)),
+/// Creates an empty file. A link that a container has put at `path` is not followed.
+fn create_replacing(path: &Path) -> Result<File> {
+    let file = File::options().write(true).create(true).truncate(true).custom_flags(O_NOFOLLOW).open(path);
+    file.with_context(|| path.display().to_string())
+}
+
+/// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if it was cut off.
+fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result<Option<i32>> {
+    let error = match host.execute(command, within) {
+        Ok(status) => return Ok(status.code().or(status.signal().map(|signal| 128 + signal))),
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(None),
+        Err(error) => error,
+    };
+    let program = command.get_program().to_string_lossy();
+    let mut problem = format!("cannot run `{program}`: {error}");
+    if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
+        bail!(problem);
     }
+    if program.contains([' ', '=']) {
+        problem += ". No shell reads the command: give the program and each argument as separate words, or use `sh -c`";
+    }
+    bail!(invalid("command", problem))
 }
 
 /// Returns the assertions in a command's `output` directory, and moves its histories to where a container cannot replace them.

@@ -233,7 +233,9 @@ fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
     let node = || node.to_owned();
     let observation = |line| match line {
         Line::Leader { term } => Observation::Leader { node: node(), term },
-        Line::InvariantBroken { what } => Observation::Invariant { node: node(), what, age_ms: None },
+        Line::InvariantBroken { what } => {
+            Observation::Invariant { node: node(), what, line: None, age_ms: None }
+        }
     };
     parsed.map(observation).collect()
 }
@@ -266,7 +268,12 @@ mod tests {
             found,
             [
                 Observation::Leader { node: node(), term: 7 },
-                Observation::Invariant { node: node(), what: "two \"leaders\"".to_owned(), age_ms: None },
+                Observation::Invariant {
+                    node: node(),
+                    what: "two \"leaders\"".to_owned(),
+                    line: None,
+                    age_ms: None
+                },
             ]
         );
     }

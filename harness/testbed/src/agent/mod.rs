@@ -76,6 +76,7 @@ impl RemotePeer {
     fn refuse<T>(&self) -> Result<T, HostError> {
         Err(HostError::Command {
             host: self.name.clone(),
+            exit_code: None,
             command: "(anything)".to_owned(),
             detail: "this node is on another machine, which has its own agent".to_owned(),
         })

@@ -130,7 +130,7 @@ pub struct CleanupReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum HostFailure {
-    Command { command: String, detail: String },
+    Command { command: String, detail: String, exit_code: Option<i32> },
     // Callers need to distinguish a missing file from other errors.
     File { path: PathBuf, not_found: bool, detail: String },
     Process { pid: i32, detail: String },
@@ -139,7 +139,9 @@ pub enum HostFailure {
 impl From<HostError> for HostFailure {
     fn from(error: HostError) -> HostFailure {
         match error {
-            HostError::Command { command, detail, .. } => HostFailure::Command { command, detail },
+            HostError::Command { command, detail, exit_code, .. } => {
+                HostFailure::Command { command, detail, exit_code }
+            }
             HostError::Process { pid, detail, .. } => HostFailure::Process { pid, detail },
             HostError::File { path, source, .. } => HostFailure::File {
                 path,
@@ -155,7 +157,9 @@ impl HostFailure {
     pub fn into_host_error(self, host: &str) -> HostError {
         let host = host.to_owned();
         match self {
-            HostFailure::Command { command, detail } => HostError::Command { host, command, detail },
+            HostFailure::Command { command, detail, exit_code } => {
+                HostError::Command { host, command, detail, exit_code }
+            }
             HostFailure::Process { pid, detail } => HostError::Process { host, pid, detail },
             HostFailure::File { path, not_found, detail } => {
                 let kind = if not_found { ErrorKind::NotFound } else { ErrorKind::Other };

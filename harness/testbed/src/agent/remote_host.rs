@@ -66,7 +66,12 @@ impl AgentConnection {
             Ok(other) => format!("unexpected response from the agent: {other:?}"),
             Err(call_error) => call_error.to_string(),
         };
-        Err(HostError::Command { host: self.name().to_owned(), command: format!("({what})"), detail })
+        Err(HostError::Command {
+            host: self.name().to_owned(),
+            exit_code: None,
+            command: format!("({what})"),
+            detail,
+        })
     }
 }
 

@@ -392,7 +392,7 @@ fn write_message(mut stream: &UnixStream, what: &FromAgent) -> std::io::Result<(
 }
 
 fn refusal(command: &str, detail: String) -> Response {
-    Response::Host(Err(HostFailure::Command { command: command.to_owned(), detail }))
+    Response::Host(Err(HostFailure::Command { exit_code: None, command: command.to_owned(), detail }))
 }
 
 fn faults(session: &Session, request: Request) -> Outcome {
