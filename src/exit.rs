@@ -2,12 +2,11 @@
 
 use std::process::ExitCode;
 
-use labrys_campaign::Message;
 use labrys_checker::verdict::Validity;
-use labrys_harness::runner::is_usage;
+use labrys_harness::error::{ErrorKind, chain};
 use labrys_reports::summary::Colour;
 
-use crate::output::{is_terminal, tell};
+use crate::output::is_terminal;
 
 /// A usage or input error.
 pub const USAGE: u8 = 254;
@@ -49,14 +48,25 @@ impl Failure {
         Failure { code: of(Validity::Unknown), error }
     }
 
-    /// Classifies an error from a run as a usage error or an environment failure.
-    pub fn of_run(error: anyhow::Error) -> Failure {
-        if is_usage(&error) { Failure::usage(error) } else { Failure::environment(error) }
+    /// Takes the exit code from the kind of `error`.
+    pub fn of(error: impl Into<anyhow::Error>) -> Failure {
+        let error = error.into();
+        let code = match ErrorKind::of(&error) {
+            ErrorKind::Usage => USAGE,
+            ErrorKind::Environment => ENVIRONMENT,
+            ErrorKind::Undecided => of(Validity::Unknown),
+        };
+        Failure { code, error }
+    }
+
+    /// Returns the error with its causes.
+    pub fn message(&self) -> String {
+        chain(&self.error)
     }
 
     /// Prints the error on standard error and returns its exit code.
     pub fn report(&self) -> ExitCode {
-        tell(&Message::Error(error_chain(&self.error)));
+        eprintln!("labrys: {}", self.message());
         ExitCode::from(self.code)
     }
 }
@@ -68,19 +78,6 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
     }
 }
 
-/// Formats an error as `error: cause: cause`, skipping causes that an outer message already includes.
-pub fn error_chain(error: &anyhow::Error) -> String {
-    let mut message = String::new();
-    for cause in error.chain().map(ToString::to_string) {
-        if message.is_empty() {
-            message = cause;
-        } else if !message.contains(&cause) {
-            message = format!("{message}: {cause}");
-        }
-    }
-    message
-}
-
 /// The exit code of a command, or its error.
 pub type Outcome = Result<u8, Failure>;
 
@@ -88,20 +85,4 @@ pub type Outcome = Result<u8, Failure>;
 pub fn colour() -> Colour {
     let wanted = is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     if wanted { Colour::Ansi } else { Colour::Never }
-}
-
-#[cfg(test)]
-mod tests {
-    use anyhow::{Context, anyhow};
-
-    use super::*;
-
-    #[test]
-    fn a_repeated_cause_is_printed_once() {
-        let repeated =
-            anyhow!("Is a directory").context("/tmp: Is a directory").context("reading the history");
-        assert_eq!(error_chain(&repeated), "reading the history: /tmp: Is a directory");
-        let distinct: anyhow::Error = Err::<(), _>(anyhow!("no space")).context("verdict.json").unwrap_err();
-        assert_eq!(error_chain(&distinct), "verdict.json: no space");
-    }
 }

@@ -20,6 +20,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use labrys_campaign::{run, system_check};
 
 use crate::commands::processes;
 use crate::exit::{Failure, Outcome};
@@ -39,9 +40,6 @@ Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness
 #[derive(Parser)]
 #[command(name = "labrys", version, after_help = EXAMPLES)]
 struct Cli {
-    /// Report warnings and errors as JSON Lines; passed by a parent process
-    #[arg(long, hide = true)]
-    json_messages: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -85,11 +83,17 @@ enum Command {
         #[arg(long)]
         setup: PathBuf,
     },
+    /// Perform one run; started by every command that makes runs
+    #[command(name = run::COMMAND, hide = true)]
+    RunProcess,
+    /// Try a description; started by `labrys system check`
+    #[command(name = system_check::COMMAND, hide = true)]
+    SystemCheckProcess,
     /// Run a program deterministically; started by `labrys sim`
-    #[command(name = commands::supervised::SUPERVISOR, hide = true)]
+    #[command(name = run::SUPERVISOR, hide = true)]
     SupervisorProcess,
     /// Perform a run under the supervisor; started by it
-    #[command(name = commands::supervised::RUN, hide = true)]
+    #[command(name = run::SUPERVISED, hide = true)]
     SupervisedRun,
     /// Serve the disk of a node; started by `labrys test`
     #[command(name = processes::DISK, hide = true)]
@@ -135,9 +139,6 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
-    if cli.json_messages {
-        output::use_json_messages();
-    }
     // Catch panics, so that they exit with 255, a code that cannot be mistaken for a verdict. The hook has already printed the message.
     match catch_unwind(AssertUnwindSafe(|| run(cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
@@ -177,20 +178,13 @@ fn run(command: Command) -> Outcome {
         Command::Man(arguments) => commands::man::run(&arguments),
         Command::Agent(arguments) => commands::agent::run(&arguments),
         Command::NemesisProcess { setup } => processes::serve_nemesis(&setup),
-        Command::SupervisorProcess => commands::supervised::serve_supervisor(),
-        Command::SupervisedRun => commands::supervised::run_inside(),
+        Command::RunProcess => Ok(run::serve().map(|()| 0)?),
+        Command::SystemCheckProcess => Ok(system_check::serve().map(|()| 0)?),
+        Command::SupervisorProcess => Ok(run::serve_supervisor().map(|()| 0)?),
+        Command::SupervisedRun => Ok(run::serve_supervised().map(|()| 0)?),
         Command::DiskProcess { commands } => Ok(labrys_nemesis::run_disk(&commands).map(|()| 0)?),
         Command::ContainerProcess { words } => processes::enter_image(&words),
         Command::PacketProcess { commands } => Ok(labrys_nemesis::hold_packets(&commands).map(|()| 0)?),
         Command::CpuProcess { commands } => Ok(labrys_nemesis::limit_cpu(&commands).map(|()| 0)?),
     }
-}
-
-fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    // In the simulator, only one thread runs at a time, so more workers would only cost system calls.
-    if labrys_simulator::control::is_inside() {
-        builder.worker_threads(1);
-    }
-    builder.enable_all().build().map_err(Failure::environment)
 }

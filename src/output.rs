@@ -15,16 +15,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::Context;
 use labrys_campaign::Message;
 pub use labrys_campaign::files::write_file;
+use labrys_harness::system::trial::Finding;
 use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
 use serde::Serialize;
 
-use crate::exit::{Failure, colour, error_chain};
+use crate::exit::{Failure, colour};
 
 /// Whether standard output is reserved for JSON.
 static HAS_JSON: AtomicBool = AtomicBool::new(false);
-/// Whether standard error is.
-static HAS_JSON_MESSAGES: AtomicBool = AtomicBool::new(false);
 
 /// Prints part of a command's result.
 macro_rules! print {
@@ -48,27 +47,17 @@ macro_rules! eprintln {
 
 /// Prints a warning.
 macro_rules! warning {
-    ($($argument:tt)*) => { $crate::output::tell(&labrys_campaign::Message::Warning(format!($($argument)*))) };
+    ($($argument:tt)*) => { $crate::output::tell(labrys_campaign::Message::Warning(format!($($argument)*))) };
 }
 
-/// Reserves standard error for [`Message`]s as JSON Lines, which a parent process reads.
-pub fn use_json_messages() {
-    HAS_JSON_MESSAGES.store(true, Ordering::Relaxed);
-}
-
-pub fn has_json_messages() -> bool {
-    HAS_JSON_MESSAGES.load(Ordering::Relaxed)
-}
-
-/// Prints a warning or an error.
-pub fn tell(message: &Message) {
+/// Prints a message of a run.
+pub fn tell(message: Message) {
     match message {
-        _ if has_json_messages() => {
-            let line = serde_json::to_string(message).expect("a message is text") + "\n";
-            let _ = io::stderr().write_all(secrets::mask(&line).as_bytes());
-        }
+        Message::Progress(line) | Message::Note(line) => eprintln!("{line}"),
         Message::Warning(warning) => eprintln!("labrys: warning: {warning}"),
-        Message::Error(error) => eprintln!("labrys: {error}"),
+        Message::Step(what, Finding::Works(text)) => println!("ok       {what}: {text}"),
+        Message::Step(what, Finding::Limited(text)) => println!("limited  {what}: {text}"),
+        Message::Step(what, Finding::Fails(text)) => println!("FAILED   {what}: {text}"),
     }
 }
 
@@ -79,9 +68,7 @@ pub fn print_text(text: Arguments<'_>) {
 
 /// Writes to standard error as is. Only for text that Labrys has escaped itself, such as its own GitHub annotations.
 pub fn print_unsanitized(text: &str) {
-    if !has_json_messages() {
-        let _ = io::stderr().write_all(text.as_bytes());
-    }
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// Returns `text` in a form that is safe to print.
@@ -114,7 +101,7 @@ pub fn print_result(text: Arguments<'_>) {
     if HAS_JSON.load(Ordering::Relaxed) {
         print_unsanitized(&text);
     } else if let Err(failure) = print(text.as_bytes()) {
-        warning!("{}", error_chain(&failure.error));
+        warning!("{}", failure.message());
     }
 }
 

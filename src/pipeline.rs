@@ -1,15 +1,15 @@
 //! Results for CI: JUnit and Markdown files, and annotations and a job summary on GitHub.
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use labrys_campaign::files::from_here;
 use labrys_checker::verdict::Validity;
+use labrys_harness::error::chain;
 use labrys_reports::ci::{Suite, annotations, junit, markdown};
 use labrys_sanitize::secrets::mask;
-use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure, Outcome};
 use crate::output::{print_unsanitized, write_file};
@@ -28,9 +28,6 @@ pub struct PipelineFiles {
     /// Write a summary as Markdown
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
-    /// File in which the process inside the namespaces passes its results to its parent
-    #[arg(long, hide = true, value_name = "FILE")]
-    results: Option<PathBuf>,
 }
 
 impl PipelineFiles {
@@ -67,27 +64,6 @@ impl Pipeline<'_> {
         }
     }
 
-    /// Creates a file through which the child process inside the namespaces passes its results back. Returns `None` if no results are
-    /// wanted or this process is that child. The file is in `directory`, because the child may be unable to see the system's temporary
-    /// directory.
-    pub fn file_for_inside(&self, directory: &Path) -> Result<Option<NamedTempFile>, Failure> {
-        let is_inside = self.files.results.is_some();
-        if is_inside || !self.is_wanted() {
-            return Ok(None);
-        }
-        let file = fs::create_dir_all(directory).and_then(|()| NamedTempFile::new_in(directory));
-        file.map(Some).with_context(|| directory.display().to_string()).map_err(Failure::environment)
-    }
-
-    /// Adds the results that the process inside the namespaces has written to `file`. If it wrote none, adds a failed suite with `error`.
-    pub fn add_from_inside(&mut self, file: &NamedTempFile, name: &str, error: &str) {
-        let text = fs::read(file.path()).unwrap_or_default();
-        match serde_json::from_slice::<Vec<Suite>>(&text) {
-            Ok(suites) => self.suites.extend(suites),
-            Err(_) => self.add(Suite::failed(name, error)),
-        }
-    }
-
     /// Writes all files. If the command failed, its error is added to the results. If it was interrupted, exit code 0 is replaced by that
     /// of an unknown verdict.
     ///
@@ -99,21 +75,18 @@ impl Pipeline<'_> {
             outcome => outcome,
         };
         if let Err(failure) = &outcome {
-            self.add(Suite::failed("labrys", &exit::error_chain(&failure.error)));
+            self.add(Suite::failed("labrys", &failure.message()));
         }
         after_writing(self.write(), outcome)
     }
 
     /// Writes as many files as possible. The error names all that failed.
     fn write(&self) -> anyhow::Result<()> {
-        if let Some(file) = &self.files.results {
-            return write_file(file, serde_json::to_string(&self.suites)?);
-        }
         let formats: [(&Option<PathBuf>, fn(&[Suite]) -> String); 2] =
             [(&self.files.junit, junit), (&self.files.markdown, markdown)];
         let failures = formats.into_iter().filter_map(|(file, text)| {
             let written = write_file(file.as_deref()?, mask(&text(&self.suites)));
-            written.err().map(|error| exit::error_chain(&error))
+            written.err().map(|error| chain(&error))
         });
         let failures: Vec<String> = failures.collect();
         if is_on_github() {
@@ -144,7 +117,7 @@ pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
     match outcome {
         Ok(code) if code != exit::of(Validity::Invalid) => Err(Failure::environment(error)),
         outcome => {
-            warning!("{}", exit::error_chain(&error));
+            warning!("{}", chain(&error));
             outcome
         }
     }

@@ -1,15 +1,15 @@
 //! Progress on standard error: one redrawn line on a terminal, otherwise a line every few seconds.
 
-use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use labrys_campaign::RunResult;
+use labrys_campaign::run::{Listener, Message};
 use labrys_checker::verdict::Validity;
-use labrys_harness::progress::{Phase, Progress};
-use tokio::sync::watch;
+
+use crate::output::{sanitized, tell};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -28,27 +28,29 @@ pub fn log(line: &str) {
     suspend(|| eprintln!("{line}"));
 }
 
-/// Calls `work`, and meanwhile shows the line that `status` returns.
-pub fn during<T>(status: impl Fn() -> String + Send, work: impl FnOnce() -> T) -> T {
-    let (running, done) = std::sync::mpsc::channel::<()>();
-    let show = move || {
-        let bar = ProgressBar::new_spinner();
-        let interval = if bar.is_hidden() { LOG_INTERVAL } else { REDRAW_INTERVAL };
-        while done.recv_timeout(interval) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-            if bar.is_hidden() {
-                eprintln!("{}", status());
-            } else {
-                bar.set_message(status());
-                bar.tick();
+/// Calls `run` with a listener that prints its messages, below which its progress stays on one line.
+pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
+    let bar = ProgressBar::new_spinner();
+    if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
+        bar.set_style(style);
+    }
+    let logged = Mutex::new(Instant::now());
+    let result = run(&|message| match &message {
+        Message::Progress(_) if bar.is_hidden() => {
+            let mut logged = logged.lock().unwrap_or_else(PoisonError::into_inner);
+            if logged.elapsed() >= LOG_INTERVAL {
+                *logged = Instant::now();
+                tell(message);
             }
         }
-        bar.finish_and_clear();
-    };
-    std::thread::scope(|scope| {
-        scope.spawn(show);
-        let _running = running;
-        work()
-    })
+        Message::Progress(line) => {
+            bar.set_message(sanitized(line));
+            bar.tick();
+        }
+        Message::Note(_) | Message::Warning(_) | Message::Step(..) => bar.suspend(|| tell(message)),
+    });
+    bar.finish_and_clear();
+    result
 }
 
 /// The progress display of many runs. It is shown until this is dropped.
@@ -127,46 +129,6 @@ impl Counts {
         let of = planned.map(|planned| format!(" of {planned}")).unwrap_or_default();
         format!("{done}{of} runs done, {failed} not valid{}", left.unwrap_or_default())
     }
-}
-
-/// Shows the progress of a run until the sender of `updates` is dropped.
-pub async fn show(mut updates: watch::Receiver<Progress>) {
-    let terminal = std::io::stderr().is_terminal();
-    let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
-    if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
-        bar.set_style(style);
-    }
-    let (mut phase, mut warned) = (None, 0);
-    let mut ticker = tokio::time::interval(if terminal { REDRAW_INTERVAL } else { LOG_INTERVAL });
-    loop {
-        tokio::select! {
-            changed = updates.changed() => {
-                if changed.is_err() {
-                    break;
-                }
-                let warnings = updates.borrow().warnings[warned..].to_vec();
-                warned += warnings.len();
-                warnings.iter().for_each(|warning| bar.suspend(|| warning!("{warning}")));
-                let new = updates.borrow().phase;
-                if phase != Some(new) {
-                    phase = Some(new);
-                    if !terminal {
-                        eprintln!("{}", updates.borrow().clone());
-                    }
-                }
-            }
-            _ = ticker.tick() => {
-                let now = updates.borrow().clone();
-                if terminal {
-                    bar.set_message(crate::output::sanitized(&now.to_string()));
-                    bar.tick();
-                } else if now.phase == Phase::Running || now.slow_step.is_some() {
-                    eprintln!("{}", crate::output::sanitized(&now.to_string()));
-                }
-            }
-        }
-    }
-    bar.finish_and_clear();
 }
 
 #[cfg(test)]

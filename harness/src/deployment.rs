@@ -22,6 +22,8 @@ use crate::workload::Source;
 pub(crate) struct Deployment {
     pub testbed: Testbed,
     pub run_tag: RunTag,
+    /// Names the files beside the description that the nodes lack, if any.
+    pub upload_warning: Option<String>,
     /// Fault-injecting disks, if the run needs them.
     disks: Option<Disks>,
     pub cluster: Arc<Cluster>,
@@ -48,15 +50,21 @@ impl Deployment {
             Err(_) if config.testbed == TestbedKind::Attached => system.description.program().into(),
             found => found?,
         };
-        let testbed = build_testbed(config, namespaces, directory, &run_tag, system.upload(&program))?;
-        let set_up = set_up(config, system, workload, schedule, &testbed, program, directory.clients_log());
+        std::fs::create_dir_all(directory.nodes())?;
+        let (upload, upload_warning) = if config.testbed == TestbedKind::Ssh {
+            system.upload(config, &program)?
+        } else {
+            Default::default()
+        };
+        let testbed = build_testbed(config, namespaces, directory, &run_tag, upload)?;
+        let set_up = set_up(config, system, workload, schedule, &testbed, program, directory);
         let (disks, cluster) = set_up.inspect_err(|_| {
             // Leave nothing behind on remote machines.
             for problem in testbed.tear_down(&directory.nodes(), false) {
                 tracing::warn!("{problem}");
             }
         })?;
-        Ok(Deployment { testbed, run_tag, disks, cluster })
+        Ok(Deployment { testbed, run_tag, upload_warning, disks, cluster })
     }
 
     /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the testbed kills the nodes anyway.
@@ -111,7 +119,7 @@ fn set_up(
     schedule: &Schedule,
     testbed: &Testbed,
     program: PathBuf,
-    clients_log: PathBuf,
+    directory: &RunDirectory,
 ) -> Result<(Option<Disks>, Arc<Cluster>)> {
     let has =
         |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
@@ -130,7 +138,8 @@ fn set_up(
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
         disk_faults,
         observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
-        clients_log,
+        clients_log: directory.clients_log(),
+        scratch: Some(directory.internal()),
         has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
         running: (config.testbed == TestbedKind::Attached).then(|| running_cluster(config)),
         ..ClusterSettings::new(program, config.seed.fork("store")).for_workload(workload, &system.description)
@@ -157,7 +166,7 @@ fn node_clock(by: ClockControl) -> Result<NodeClock> {
 /// unless they set a clock back.
 fn has_virtual_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
     let sets_back = |it: &Scheduled| it.fault.clock_step_ms().is_some_and(i64::is_negative);
-    config.is_simulated()
+    config.capabilities().has_virtual_time
         && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back))
 }
 

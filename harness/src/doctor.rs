@@ -285,11 +285,11 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
 /// they are assumed to lack all of them.
 fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
     let mut missing = Vec::new();
-    let is_local = matches!(testbed, TestbedKind::Netns | TestbedKind::Sim);
+    let is_local = testbed.capabilities().is_local;
     if !is_local || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
-    if testbed == TestbedKind::Sim {
+    if testbed.capabilities().has_virtual_time {
         missing.extend(Family::ALL.into_iter().filter(|family| !family.can_be_simulated()));
     } else if !is_local || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
@@ -301,7 +301,7 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
 pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let mut missing = missing_on_testbed(testbed);
     let description = &system.description;
-    let needs_libfaketime = testbed != TestbedKind::Sim
+    let needs_libfaketime = !testbed.capabilities().has_virtual_time
         && description.faults.contains(&Family::Clock)
         && description.clock_arguments.is_none();
     missing.extend(
@@ -351,6 +351,7 @@ mod tests {
         let system = System {
             name: "x".to_owned(),
             description,
+            text: String::new(),
             directory: PathBuf::new(),
             files: Vec::new(),
             program: None,

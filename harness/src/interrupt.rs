@@ -5,14 +5,14 @@
 
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Output, Stdio};
+use std::process::{ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rustix::process::{self, Pid, PidfdFlags};
+use rustix::process::{self, Pid, WaitId, WaitIdOptions};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -32,6 +32,10 @@ pub struct Interrupted(Signal);
 /// A second SIGINT exits at once. A second SIGTERM or SIGHUP does not, because `timeout` and shells deliver those signals twice.
 pub fn install() -> io::Result<()> {
     let ignored = ignored_signals()?;
+    if ignored & (1 << (Signal::SIGCHLD as i32 - 1)) != 0 {
+        // While this one is ignored, the kernel discards the exit status of each child.
+        signal_hook::flag::register(Signal::SIGCHLD as i32, Arc::default())?;
+    }
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
         let number = signal as i32;
         if ignored & (1 << (number - 1)) != 0 {
@@ -72,14 +76,21 @@ pub async fn wait() -> Interrupted {
     }
 }
 
-/// Like [`Command::output`], but the child gets SIGTERM when this process is interrupted, and SIGKILL when this process dies.
-pub fn child_output(command: &mut Command) -> io::Result<Output> {
-    child_output_until(command, None)
+/// Fails if this process has received a signal.
+pub fn check() -> Result<(), Interrupted> {
+    received().map_or(Ok(()), Err)
 }
 
-/// Like [`child_output`], but also sends SIGTERM to the child at `deadline`.
+/// Runs `command` in a process group of its own, and passes its standard output to `read`.
+///
+/// The child gets the first signal that interrupts this process, or else SIGTERM at `deadline`. It gets SIGKILL when this process dies,
+/// and so does the rest of its group when it has ended.
 #[allow(unsafe_code, reason = "pre_exec has no safe form")]
-pub fn child_output_until(command: &mut Command, deadline: Option<Instant>) -> io::Result<Output> {
+pub fn run_child<T>(
+    command: &mut Command,
+    deadline: Option<Instant>,
+    read: impl FnOnce(ChildStdout) -> T,
+) -> io::Result<(T, ExitStatus)> {
     let parent = process::getpid();
     // SAFETY: the closure makes two async-signal-safe system calls and does not allocate.
     unsafe {
@@ -89,21 +100,32 @@ pub fn child_output_until(command: &mut Command, deadline: Option<Instant>) -> i
             if process::getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
         });
     }
-    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let pidfd = process::pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
+    let mut child = command.stdout(Stdio::piped()).process_group(0).spawn()?;
+    // The ID is not reused before the child is reaped, at the end of this function.
+    let pid = Pid::from_child(&child);
+    let stdout = child.stdout.take().expect("it is piped");
     let (running, exited) = channel::<()>();
-    std::thread::scope(|scope| {
+    let output = std::thread::scope(|scope| {
         scope.spawn(move || {
             while exited.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                if received().is_some() || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                    // Fails only if the child has exited.
-                    let _ = process::pidfd_send_signal(&pidfd, process::Signal::TERM);
+                let is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+                if let Some(Interrupted(signal)) =
+                    received().or(is_late.then_some(Interrupted(Signal::SIGTERM)))
+                {
+                    // Signals to our own child fail only if it has exited.
+                    let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.as_raw_pid()), signal);
                     return;
                 }
             }
         });
-        let output = child.wait_with_output();
-        drop(running);
-        output
-    })
+        scope.spawn(move || {
+            let _running = running;
+            let wait = || process::waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+            if rustix::io::retry_on_intr(wait).is_ok() {
+                let _ = process::kill_process_group(pid, process::Signal::KILL);
+            }
+        });
+        read(stdout)
+    });
+    Ok((output, child.wait()?))
 }

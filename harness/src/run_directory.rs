@@ -10,9 +10,11 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
+use labrys_history::{History, ReadOptions, read_history};
 use labrys_seed::Seed;
 
 use crate::config::{TestConfig, TestOptions};
+use crate::output::{self, Content};
 use crate::verdict::spec_of;
 
 const HINT: &str = "Give a run directory, e.g. labrys-runs/latest";
@@ -38,33 +40,41 @@ files! {
     /// The options of a series of simulated runs, stored with the first failure.
     campaign: "campaign.toml";
     /// The settings with which the history is checked, such as the model.
-    spec: "check.json";
+    spec: "internal/check.json";
     history: "history.jsonl";
     /// The faults that were injected.
-    schedule: "schedule.jsonl";
+    schedule: "internal/schedule.jsonl";
     /// The write-ahead journal of faults.
-    nemesis_journal: "nemesis-journal.jsonl";
+    nemesis_journal: "internal/nemesis-journal.jsonl";
     /// The nemesis process's setup.
-    nemesis_setup: "nemesis.json";
-    nemesis_log: "nemesis.log";
+    nemesis_setup: "internal/nemesis.json";
+    nemesis_log: "internal/nemesis.log";
     /// The harness's log.
-    log: "labrys.log";
-    /// The files of a built-in system, if it has any besides its description.
-    system: "system";
+    log: "internal/labrys.log";
+    /// The files of a built-in system, if it has any besides its description. Test runners skip hidden directories.
+    system: "internal/.system";
     /// The standard error of client programs.
-    clients_log: "clients.log";
+    clients_log: "nodes/clients.log";
     verdict: "verdict.json";
     /// What `labrys shrink` has found to be the cause of the failure.
-    cause: "cause.json";
+    cause: "internal/cause.json";
     /// The steps that concern the failure of a simulated run.
-    story: "story.json";
+    story: "internal/story.json";
     /// The verdicts of the same run with steady clocks, if a simulated run with clock steps was not valid.
-    steady_verdicts: "verdicts-with-steady-clocks.json";
+    steady_verdicts: "internal/verdicts-with-steady-clocks.json";
     /// What the nodes did before that failure, one step on each line.
-    steps: "steps.txt";
+    steps: "internal/steps.txt";
     report: "report";
-    /// Copies of the user's own programs, if a simulated run has failed.
-    programs: "programs";
+    /// The user's own programs, if a simulated run has failed. In an archive, no tool takes them for a part of the project.
+    programs: "internal/programs.tar";
+    /// What a replay of a simulated run restores, and is compared with.
+    recording: "internal/replay.json";
+    /// The stops and the time of each program of a simulated run.
+    costs: "internal/costs.json";
+    /// The outcomes of the runs that `labrys shrink` has tried.
+    trials: "internal/shrunk.trials.jsonl";
+    /// Labrys's own files.
+    internal: "internal";
     /// A directory for each node.
     nodes: "nodes";
 }
@@ -78,7 +88,8 @@ impl RunDirectory {
     pub fn create(out: &Path, name: &str, started: SystemTime, seed: Seed) -> Result<RunDirectory> {
         let parent = out.join(name);
         labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
-        labrys_sanitize::fs::create_dir(&parent).with_context(|| parent.display().to_string())?;
+        output::create(out, Content::Tests).with_context(|| out.display().to_string())?;
+        output::create(&parent, Content::Runs).with_context(|| parent.display().to_string())?;
         // Paths passed to the nemesis must not depend on the working directory.
         let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
         let started = humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
@@ -88,7 +99,8 @@ impl RunDirectory {
             let path = out.join(name).join(&leaf);
             match std::fs::create_dir(&path) {
                 Ok(()) => {
-                    let directory = RunDirectory { path };
+                    output::mark_run(&path).with_context(|| path.display().to_string())?;
+                    let directory = RunDirectory::in_empty(path)?;
                     update_latest(&out, &Path::new(name).join(leaf))?;
                     return Ok(directory);
                 }
@@ -102,10 +114,30 @@ impl RunDirectory {
         )
     }
 
+    /// Makes a run directory of an existing, empty directory.
+    pub fn in_empty(path: PathBuf) -> Result<RunDirectory> {
+        let directory = RunDirectory { path };
+        std::fs::create_dir(directory.internal())
+            .with_context(|| directory.internal().display().to_string())?;
+        Ok(directory)
+    }
+
+    /// Moves the run in `other` into the place of this new one.
+    pub fn replace_with(&self, other: &Path) -> std::io::Result<()> {
+        std::fs::remove_dir_all(&self.path)?;
+        std::fs::rename(other, &self.path)?;
+        output::mark_run(&self.path)
+    }
+
     /// Points `OUT/latest` to this run, although later ones have begun.
     pub fn make_latest(&self) -> Result<()> {
         let out = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?;
         update_latest(out, self.path.strip_prefix(out)?)
+    }
+
+    /// Returns whether `path` is a run directory.
+    pub fn is_at(path: &Path) -> bool {
+        RunDirectory { path: path.to_owned() }.config().is_file()
     }
 
     /// Opens an existing run directory.
@@ -115,6 +147,10 @@ impl RunDirectory {
         let directory = RunDirectory { path: canonical };
         let is_run = directory.config().is_file();
         ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {HINT}");
+        ensure!(
+            !directory.internal().is_symlink(),
+            "{shown}/internal is a symbolic link, which no run creates. Remove it"
+        );
         Ok(directory)
     }
 
@@ -148,6 +184,8 @@ impl RunDirectory {
     }
 
     fn write_spec(&self, spec: &CheckSpec) -> Result<()> {
+        labrys_sanitize::fs::create_dir(&self.internal())
+            .with_context(|| self.internal().display().to_string())?;
         write_atomically(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
     }
 
@@ -190,6 +228,11 @@ impl RunDirectory {
         let masked =
             labrys_sanitize::secrets::mask_files(path, |file| concealed.iter().any(|other| other == file));
         masked.context("secrets may remain in the run directory")
+    }
+
+    /// Reads `history.jsonl`.
+    pub fn read_history(&self) -> Result<History> {
+        Ok(read_history(self.history(), &ReadOptions::default())?.history)
     }
 
     /// Reads `verdict.json`, which is missing if the run was killed before its check.

@@ -49,15 +49,22 @@ pub struct Config {
     pub program: PathBuf,
     /// Its arguments.
     pub arguments: Vec<String>,
+    /// Its standard input.
+    pub input: String,
     /// Its whole environment.
     pub environment: Vec<(String, String)>,
     /// The addresses of the machine on which it starts. Connections come from the first one by default.
     pub addresses: Vec<Ipv4Addr>,
     /// Copied to [`DIRECTORY`] before the run, and back afterwards, even after an error.
     pub directory: PathBuf,
+    /// Files in that directory, by relative paths, to which the program only appends. They are also copied back during the run, so that
+    /// they survive if it is killed.
+    pub mirrored: Vec<PathBuf>,
     /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and all other files are
     /// read-only, so that one run cannot influence the next. Those three directories themselves cannot be kept.
     pub visible: Vec<PathBuf>,
+    /// Directories of the machine that appear empty, and not at all in [`places::COPY`]. None lies in another.
+    pub hidden: Vec<PathBuf>,
     /// The user's directory, which programs see at [`places::HERE`].
     pub here: Option<PathBuf>,
     /// Further files and directories that appear at fixed paths: the real path of each, by its path below [`places::MOVED`].
@@ -148,7 +155,7 @@ pub fn next_midnight() -> SystemTime {
 /// Runs the program to its end.
 ///
 /// This moves the calling process into new namespaces, so it needs a process of its own, with one thread. It needs no privileges. If the
-/// process dies, the kernel kills everything inside. SIGTERM and SIGINT reach the program as SIGTERM, at a point that no seed repeats.
+/// process dies, the kernel kills everything inside. SIGTERM, SIGINT and SIGHUP reach the program as SIGTERM, at a point that no seed repeats.
 ///
 /// # Errors
 /// See [`Error`]. The program's own failure is not an error, but an exit code.

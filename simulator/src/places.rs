@@ -8,8 +8,16 @@ pub const MOVED: &str = "/run/labrys-files";
 /// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content of its ancestors, so `..` works.
 pub const HERE: &str = "/run/labrys-files/_/_/_/_/here";
 
-/// A copy of [`HERE`] that programs can change. If the kernel cannot lay one over that directory, this is only a link to it.
+/// A copy of [`HERE`] that programs can change. If the kernel cannot lay one over that directory, this is only a link to it: see
+/// [`copy_error`].
 pub const COPY: &str = "/run/labrys-files/_/_/_/_/labrys-copy";
+
+pub(crate) const COPY_ERROR: &str = "/run/labrys-files/copy-error";
+
+/// Returns why [`COPY`] is read-only, if this process is inside the simulator and that is so.
+pub fn copy_error() -> Option<String> {
+    std::fs::read_to_string(COPY_ERROR).ok()
+}
 
 /// Returns the file of the user's from which one below [`COPY`] was copied.
 pub(crate) fn original(path: &Path) -> Option<PathBuf> {

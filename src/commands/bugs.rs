@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use anyhow::anyhow;
-use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, detection_times};
+use labrys_campaign::bugs::{Attempt, select};
+use labrys_campaign::{Seeds, Series, Shard, detection_times};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestOptions, TestbedKind};
-use labrys_harness::system::find_programs;
-use labrys_systems::bugs::{self, Bug};
-use serde::Serialize;
+use labrys_harness::interrupt;
 
 use super::{at_least_one, runner};
 use crate::exit::{Failure, Outcome};
@@ -51,28 +50,28 @@ pub struct Arguments {
     json: bool,
 }
 
-#[derive(Serialize)]
-struct Row {
-    system: String,
-    bug: String,
-    summary: String,
-    report: String,
-    control_is: String,
-    runs: Vec<RunResult>,
-    controls: Vec<RunResult>,
-    skipped: Option<String>,
-}
-
 pub fn run(arguments: &Arguments) -> Outcome {
     let seeds =
         Seeds::consecutive(1, Some(arguments.test_count), Shard::default()).map_err(Failure::usage)?;
-    let (series, runner) = (Series::of(seeds), runner()?);
+    let series = Series::of(seeds);
+    let runner = runner()?;
+    interrupt::install()?;
     let mut rows = Vec::new();
-    for bug in selected(arguments)? {
+    let overrides = TestOptions {
+        out: Some(arguments.out.clone()),
+        testbed: arguments.testbed,
+        ..TestOptions::default()
+    };
+    for bug in select(arguments.system.as_deref(), arguments.bug.as_deref()).map_err(Failure::usage)? {
         if arguments.list {
             println!("{} --bug {}\n    {}\n    {}", bug.system, bug.name, bug.summary, bug.report);
         }
-        rows.push(if arguments.list { row(&bug, None) } else { test(&bug, arguments, &series, &runner) });
+        interrupt::check().map_err(Failure::of)?;
+        rows.push(if arguments.list {
+            Attempt::of(&bug)
+        } else {
+            Attempt::make(&bug, &overrides, arguments.install, &series, &runner)
+        });
     }
     if arguments.json {
         print_json(&rows)?;
@@ -85,86 +84,15 @@ pub fn run(arguments: &Arguments) -> Outcome {
     if arguments.out.is_dir() {
         super::run_output::write_index(&arguments.out);
     }
+    interrupt::check().map_err(Failure::of)?;
     let all = || rows.iter().flat_map(|row| row.runs.iter().chain(&row.controls));
     if let Some(run) = all().find(|run| run.error.is_some()) {
         return Err(Failure::environment(anyhow!("a run ended without a verdict: {run}")));
     }
-    let is_as_expected = |row: &Row| {
-        row.skipped.is_none()
-            && row.runs.iter().all(|run| run.is(Validity::Invalid))
-            && row.controls.iter().all(|run| run.is(Validity::Valid))
-    };
-    Ok(u8::from(!rows.iter().all(is_as_expected)))
+    Ok(u8::from(!rows.iter().all(Attempt::is_as_expected)))
 }
 
-fn selected(arguments: &Arguments) -> Result<Vec<Bug>, Failure> {
-    let systems: Vec<String> = match &arguments.system {
-        Some(system) => vec![labrys_systems::find(system).map_err(Failure::usage)?.name],
-        None => labrys_systems::names()
-            .into_iter()
-            .filter(|name| *name != bugs::TEXTBOOK)
-            .map(str::to_owned)
-            .collect(),
-    };
-    let mut selected = Vec::new();
-    for system in systems {
-        selected.extend(bugs::of(&system).map_err(Failure::usage)?);
-    }
-    selected.retain(|bug| arguments.bug.as_ref().is_none_or(|name| *name == bug.name));
-    if selected.is_empty() {
-        return Err(Failure::usage(anyhow!("no such bug. `labrys system bugs --list` lists the bugs")));
-    }
-    Ok(selected)
-}
-
-fn row(bug: &Bug, skipped: Option<String>) -> Row {
-    Row {
-        system: bug.system.clone(),
-        bug: bug.name.clone(),
-        summary: bug.summary.clone(),
-        report: bug.report.clone(),
-        control_is: bug.control_is.clone(),
-        runs: Vec::new(),
-        controls: Vec::new(),
-        skipped,
-    }
-}
-
-fn test(bug: &Bug, arguments: &Arguments, series: &Series, runner: &Runner) -> Row {
-    if let Err(missing) = prepare(bug, arguments.install) {
-        eprintln!("{} {}: skipped: {missing}", bug.system, bug.name);
-        return row(bug, Some(missing));
-    }
-    let run = |is_control: bool| {
-        // A run that should show the bug can stop at its first violation.
-        let overrides = TestOptions {
-            out: Some(arguments.out.clone()),
-            testbed: arguments.testbed,
-            fail_fast: (!is_control).then_some(true),
-            ..TestOptions::default()
-        };
-        let kind = if is_control { " control" } else { "" };
-        let print = |run: &RunResult| eprintln!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed);
-        runner.run_series(&overrides.or(bug.options(is_control)), series, print)
-    };
-    Row { runs: run(false), controls: run(true), ..row(bug, None) }
-}
-
-/// Checks that the versions for the bug and for its control are installed; with `install`, installs them.
-fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
-    for is_control in [false, true] {
-        let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
-        if install {
-            labrys_systems::install(&system).map_err(|error| error.to_string())?;
-        }
-        let found = labrys_systems::find(&system).map_err(|error| error.to_string())?;
-        let command = found.description.install.as_deref().unwrap_or_default();
-        find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;
-    }
-    Ok(())
-}
-
-fn markdown(rows: &[Row]) -> String {
+fn markdown(rows: &[Attempt]) -> String {
     let mut text = String::from(
         "| bug | what a client sees | found | time until it was seen | control, which must be valid |\n| --- | --- | --- | --- | --- |\n",
     );

@@ -2,19 +2,14 @@
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::anyhow;
+use labrys_harness::heal::{Leftovers, LocalRun};
 use labrys_harness::run_directory::RunDirectory;
-use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
 use labrys_sanitize::text;
-use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig, heal_machines};
+use labrys_testbed::{Liveness, SshTestbedConfig, heal_machines};
 
 use crate::exit::{Failure, Outcome};
-
-/// How long the kernel may take to tear down the namespaces after their init is killed.
-const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -43,48 +38,40 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> Outcome {
     let directory = RunDirectory::open(&arguments.run_directory).map_err(Failure::usage)?;
-    let journal = directory.nemesis_journal();
-    if !journal.exists() {
-        println!("{}: nothing to undo: the run injected no faults", directory.path().display());
-        return Ok(0);
-    }
-    let state = read_journal(&journal)?;
-    let Some(run) = &state.run else {
-        println!("{}: nothing to undo: the run injected no faults", journal.display());
-        return Ok(0);
-    };
-    if let Some(machines) = run.testbed.get("ssh") {
-        let machines: SshTestbedConfig = serde_json::from_value(machines.clone())
-            .with_context(|| format!("{}: the description of the machines", journal.display()))?;
-        let signature = run.testbed["signature"].as_str().unwrap_or_default();
-        if !machines.is_signed_here(signature) {
-            confirm_hosts(&machines, arguments.yes)?;
+    match Leftovers::of(&directory)? {
+        Leftovers::None => {
+            println!("{}: nothing to undo: the run injected no faults", directory.path().display());
+            Ok(0)
         }
-        return heal_all(&machines, arguments.end);
-    }
-    let testbed: NetnsTestbedConfig = serde_json::from_value(run.testbed.clone())
-        .with_context(|| format!("{}: the description of the testbed", journal.display()))?;
-    let liveness = testbed.identity.liveness()?;
-    let Liveness::Alive { init, .. } = liveness else {
-        // Remove control groups only if the run took place on this machine since its last boot. They do not survive a reboot, and a journal
-        // from another machine must not be able to make us remove directories here.
-        if testbed.identity.is_of_this_boot() {
-            remove_groups(&state)?;
+        Leftovers::Remote { machines, is_trusted } => {
+            if !is_trusted {
+                confirm_hosts(&machines, arguments.yes)?;
+            }
+            heal_all(&machines, arguments.end)
         }
-        println!("{}", nothing_to_undo(state.outstanding.len()));
-        return Ok(0);
-    };
-    if !arguments.end {
-        return Err(Failure::environment(anyhow!(
-            "the run is still running: its first process is {} ({}). Wait for it to finish, or stop it with `labrys heal --end {}`",
-            init.pid,
-            init.name,
-            arguments.run_directory.display()
-        )));
+        Leftovers::Local(run) => heal_here(&run, arguments),
     }
-    let code = end(&testbed)?;
-    remove_groups(&state)?;
-    Ok(code)
+}
+
+fn heal_here(run: &LocalRun, arguments: &Arguments) -> Outcome {
+    if let Liveness::Alive { init, .. } = run.liveness()? {
+        if !arguments.end {
+            return Err(Failure::environment(anyhow!(
+                "the run is still running: its first process is {} ({}). Wait for it to finish, or stop it with `labrys heal --end {}`",
+                init.pid,
+                init.name,
+                arguments.run_directory.display()
+            )));
+        }
+        run.end()?;
+        println!("the run was stopped, and its faults ended with it");
+    } else {
+        println!("{}", nothing_to_undo(run.open_faults()));
+    }
+    for group in run.remove_control_groups()? {
+        println!("removed: {}", group.display());
+    }
+    Ok(0)
 }
 
 /// Lists the hosts in a journal that another user or machine wrote, and fails unless the user agrees to connect to them.
@@ -119,14 +106,6 @@ fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Fa
     Err(Failure::usage(anyhow!("did not connect. If these hosts are yours, repeat the command with --yes")))
 }
 
-/// Removes the run's control groups. They outlive the namespaces if root started the run and it was killed.
-fn remove_groups(state: &JournalState) -> Result<(), Failure> {
-    for group in remove_control_groups(state, TEARDOWN_TIMEOUT)? {
-        println!("removed: {}", group.display());
-    }
-    Ok(())
-}
-
 /// Undoes the faults on the machines of a run, and prints a line for each machine.
 fn heal_all(machines: &SshTestbedConfig, force: bool) -> Outcome {
     let mut unclean = Vec::new();
@@ -156,21 +135,6 @@ fn heal_all(machines: &SshTestbedConfig, force: bool) -> Outcome {
         "some faults or processes may be left on {}. Fix the problems above, and repeat the command",
         unclean.join(", ")
     )))
-}
-
-fn end(testbed: &NetnsTestbedConfig) -> anyhow::Result<u8> {
-    let deadline = Instant::now() + TEARDOWN_TIMEOUT;
-    testbed.identity.end()?;
-    while testbed.identity.liveness()? != Liveness::Gone {
-        ensure!(
-            Instant::now() <= deadline,
-            "the run's init was killed, but its namespaces still exist after {} s",
-            TEARDOWN_TIMEOUT.as_secs()
-        );
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    println!("the run was stopped, and its faults ended with it");
-    Ok(0)
 }
 
 /// Returns the message for a run that has already ended. `open` is the number of faults that the journal lists as still applied.

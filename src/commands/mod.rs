@@ -6,11 +6,9 @@ pub mod check;
 pub mod completions;
 pub mod convert;
 pub mod doctor;
-mod fix;
 pub mod gate;
 pub mod heal;
 pub mod inspect;
-mod kept_programs;
 pub mod man;
 pub mod processes;
 mod reading;
@@ -18,24 +16,26 @@ pub mod report;
 pub mod run_output;
 mod series;
 pub mod serve;
-mod setting;
 pub mod shrink;
 pub mod sim;
-mod steps;
-pub mod supervised;
 pub mod system;
 pub mod test;
 
-use labrys_campaign::Runner;
+use std::path::Path;
+
+use labrys_campaign::{CampaignFile, Runner};
 use labrys_history::Format;
+
+use crate::exit::Failure;
+use crate::output::tell;
 
 pub fn format_named(name: &str) -> Result<Format, String> {
     let known = || Format::names(Format::ALL);
     Format::named(name).ok_or_else(|| format!("unknown format `{name}`. Formats: {}", known()))
 }
 
-fn read_json<T: serde::de::DeserializeOwned>(file: &std::path::Path) -> Option<T> {
-    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
+fn read_campaign(path: Option<&Path>) -> Result<Option<CampaignFile>, Failure> {
+    path.map(|path| CampaignFile::read(path, &tell)).transpose().map_err(Failure::of)
 }
 
 /// Parses a positive count.
@@ -46,10 +46,5 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
 
 /// Returns a runner that executes each run by starting another `labrys` process.
 fn runner() -> anyhow::Result<Runner> {
-    Ok(Runner {
-        program: std::env::current_exe()?,
-        log: crate::progress::log,
-        replayed: setting::replayed(),
-        seen: None,
-    })
+    Ok(Runner::new(std::env::current_exe()?, crate::progress::log))
 }

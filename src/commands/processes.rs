@@ -1,16 +1,10 @@
 //! Internal commands: helper processes of the harness and the nemesis. Each exits when its standard input closes or its command file is
 //! removed.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
-use anyhow::Context;
-use labrys_harness::faults::NemesisSetup;
-use labrys_nemesis::{
-    Programs, ServeConfig, Timeouts, ignore_terminal_signals, serve, start_high_priority_session,
-};
-use labrys_testbed::hosts_from;
+use labrys_nemesis::Programs;
 
 use crate::exit::{Failure, Outcome};
 
@@ -25,26 +19,11 @@ pub fn this_program(arguments: &[&str]) -> Vec<String> {
     std::iter::once(format!("/proc/{}/exe", std::process::id())).chain(arguments).collect()
 }
 
-/// Applies faults, and undoes them when standard input closes, e.g. because the harness was killed.
+/// Runs the nemesis of a local run.
 pub fn serve_nemesis(setup: &Path) -> Outcome {
-    // This fails if the process is a process group leader. The process then continues at normal priority.
-    let _ = start_high_priority_session();
-    ignore_terminal_signals().context("detaching from the terminal")?;
-    let text = std::fs::read(setup).with_context(|| setup.display().to_string())?;
-    let setup: NemesisSetup = serde_json::from_slice(&text).with_context(|| setup.display().to_string())?;
-    let config = ServeConfig {
-        run_tag: setup.run_tag,
-        journal: setup.journal,
-        testbed: serde_json::to_value(&setup.testbed)?,
-        daemons: BTreeMap::new(),
-        programs: Programs {
-            packets: this_program(&[PACKETS]),
-            cpu: this_program(&[CPU]),
-            clock: Vec::new(),
-        },
-        timeouts: Timeouts::default(),
-    };
-    serve(config, hosts_from(&setup.testbed)?, std::io::stdin(), std::io::stdout())?;
+    let programs =
+        Programs { packets: this_program(&[PACKETS]), cpu: this_program(&[CPU]), clock: Vec::new() };
+    labrys_harness::faults::serve_nemesis(setup, programs)?;
     Ok(0)
 }
 

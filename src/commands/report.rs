@@ -31,7 +31,7 @@ pub struct Arguments {
 }
 
 pub fn run(Arguments { directory }: &Arguments) -> Outcome {
-    if directory.is_dir() && !directory.join("test.toml").exists() {
+    if directory.is_dir() && !RunDirectory::is_at(directory) {
         return index(directory);
     }
     let directory = RunDirectory::open(directory).map_err(Failure::usage)?;

@@ -1,24 +1,23 @@
 //! What `labrys test` and `labrys sim` print and write about a single run.
 
-use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::path::Path;
 
+use labrys_campaign::RunResult;
 use labrys_campaign::files::from_here;
-use labrys_campaign::{first_violation, runs};
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_campaign::runs::{self, RecordedRun};
+use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
 use labrys_harness::system::System;
-use labrys_history::{History, ReadOptions, read_history};
 use labrys_nemesis::Fault;
-use labrys_reports::ci::Suite;
-use labrys_reports::{Inputs, RunDescription, summary};
+use labrys_reports::story::Story;
+use labrys_reports::summary;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::exit::{self, Failure, Outcome};
+use crate::exit::{self, Outcome};
 use crate::output::print_json;
 use crate::pipeline::Pipeline;
 
@@ -43,18 +42,6 @@ pub(crate) struct RunSummary {
     detected_after_s: Option<f64>,
     /// The checker that found the first violation.
     detected_by: Option<String>,
-}
-
-/// Creates the run directory and prints its path and the enabled defects.
-pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
-    if let Err(error) = labrys_systems::bugs::known(&config.system) {
-        warning!("known bugs will not be recognized: {error}");
-    }
-    let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
-    directory.write_config(config)?;
-    eprintln!("seed {}  {}", config.seed, directory.path().display());
-    print_defects(config);
-    Ok(directory)
 }
 
 pub fn print_defects(config: &TestConfig) {
@@ -129,19 +116,20 @@ pub fn write_index(out: &Path) {
     }
 }
 
-/// Writes the HTML report of a finished run, prints its summary, and returns the verdict's exit code.
+/// Prints the summary of a finished run, and returns the verdict's exit code. A story that an earlier run has `told` is left to the report.
 pub fn report(
     config: &TestConfig,
     directory: &RunDirectory,
+    told: Option<&Story>,
     json: bool,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
-    let run = RecordedRun::read(config, directory)?;
-    let page = runs::write_report(config, directory, &run.inputs())?;
-    print!("{}", summary::text(&run.inputs(), Some(Path::new(&from_here(&page))), exit::colour()));
+    let mut run = RecordedRun::read(config, directory)?;
     pipeline.add(run.suite());
+    run.description.story.take_if(|story| Some(&*story) == told);
+    print!("{}", summary::text(&run.inputs(), Some(Path::new(&from_here(run.page()))), exit::colour()));
     if json {
-        run.print_json()?;
+        print_json(&RunSummary::of(&run, directory))?;
     }
     if run.verdict.validity == Validity::Invalid {
         println!("next    labrys shrink {}", from_here(directory.path()));
@@ -149,51 +137,21 @@ pub fn report(
     Ok(exit::of(run.verdict.validity))
 }
 
-/// A finished run, loaded from its directory.
-pub struct RecordedRun<'a> {
-    config: &'a TestConfig,
-    directory: &'a RunDirectory,
-    description: RunDescription,
-    history: History,
-    verdict: Verdict,
-}
-
-impl<'a> RecordedRun<'a> {
-    pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> anyhow::Result<RecordedRun<'a>> {
-        let history = read_history(directory.history(), &ReadOptions::default())?.history;
-        let (description, verdict) = (runs::describe(config, directory), directory.read_verdict()?);
-        Ok(RecordedRun { config, directory, description, history, verdict })
-    }
-
-    /// Returns the results for CI.
-    pub fn suite(&self) -> Suite {
-        Suite::of(&self.inputs(), Some(&self.page()))
-    }
-
-    /// Returns what its reports are made from.
-    pub fn inputs(&self) -> Inputs<'_> {
-        Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
-    }
-
-    fn page(&self) -> PathBuf {
-        self.directory.report().join("index.html")
-    }
-
-    fn print_json(&self) -> Result<(), Failure> {
-        let verdict = &self.verdict;
-        let detected = first_violation(&self.history, verdict);
-        let mut deciding = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
-        let reason =
-            deciding.find(|check| !check.reason.is_empty()).map_or("", |check| check.reason.as_str());
-        print_json(&RunSummary {
+impl RunSummary {
+    fn of(run: &RecordedRun<'_>, directory: &RunDirectory) -> RunSummary {
+        let RunResult { seed, detected_after_s, detected_by, .. } = run.result();
+        let validity = run.verdict.validity;
+        let deciding =
+            run.verdict.checks.iter().find(|check| check.validity == validity && !check.reason.is_empty());
+        RunSummary {
             schema: 1,
-            validity: verdict.validity,
-            reason: reason.to_owned(),
-            seed: self.config.seed.0,
-            run_directory: self.directory.path().display().to_string(),
-            report: self.page().display().to_string(),
-            detected_after_s: detected.as_ref().map(|(time_ns, _)| *time_ns as f64 / 1e9),
-            detected_by: detected.map(|(_, checker)| checker.to_owned()),
-        })
+            validity,
+            reason: deciding.map(|check| check.reason.clone()).unwrap_or_default(),
+            seed,
+            run_directory: directory.path().display().to_string(),
+            report: run.page().display().to_string(),
+            detected_after_s,
+            detected_by,
+        }
     }
 }

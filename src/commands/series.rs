@@ -3,21 +3,21 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, ensure};
-use labrys_campaign::runs::{self, write_list};
-use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, configure};
+use anyhow::{anyhow, ensure};
+use labrys_campaign::runs::{self, RecordedRun, write_list};
+use labrys_campaign::{
+    RunRequest, RunResult, Runner, Seeds, Series, Shard, configure, first_seed, validity_of,
+};
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::swarm;
 use labrys_reports::ci::Suite;
 use labrys_reports::runs::{Group, RunSummary, groups, problems};
 use labrys_seed::Seed;
 use serde_json::{Value, json};
 
-use super::run_output::{self, RecordedRun};
-use super::test::random_seed;
+use super::run_output;
 use super::{at_least_one, runner};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
@@ -67,14 +67,8 @@ impl SeriesArguments {
         }
         let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
         ensure!(!has_machines || jobs <= Some(1), "--jobs: the machines can host only one run at a time");
-        let first = options.seed.unwrap_or_else(|| {
-            if shard.is_some() || options.testbed == Some(TestbedKind::Sim) {
-                // All shards must start from the same seed.
-                Seed(1)
-            } else {
-                align(random_seed(), test_count.unwrap_or(if budget.is_some() { u64::MAX } else { 1 }))
-            }
-        });
+        let count = test_count.unwrap_or(if budget.is_some() { u64::MAX } else { 1 });
+        let first = first_seed(options, count, shard.is_some());
         let seeds = match self.repeat {
             Some(count) => Seeds::repeated(first.0, count),
             None => Seeds::consecutive(first.0, test_count, shard.unwrap_or_default())?,
@@ -83,23 +77,15 @@ impl SeriesArguments {
     }
 }
 
-/// Rounds the first seed down to the start of a block of `SEEDS_PER_BLOCK` seeds, because the seeds within one block get options that
-/// differ as much as possible. A series that is shorter than a block is not aligned: some workloads occur only at certain positions in a
-/// block, and a short series that always began at the start would never reach them.
-fn align(first: Seed, count: u64) -> Seed {
-    if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
-}
-
 /// Runs a series. Prints the details of its worst run, and then a summary with the distinct problems.
-pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
+pub fn run(request: &RunRequest, series: &Series, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
+    let options = &request.options;
     let first_seed = series.seeds.clone().next().unwrap_or_default();
     let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
     let started = Instant::now();
-    let seen = tempfile::tempfile().context("creating a temporary file")?;
-    let runs =
-        execute(options, series, &Runner { seen: Some(super::supervised::path_of(&seen)), ..runner()? });
+    let runs = execute(request, series, &runner()?);
     let elapsed = started.elapsed();
     let validity = validity_of(&runs);
     // The first invalid run, or else the first unknown one.
@@ -145,21 +131,14 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
 }
 
 /// Shows the progress, and prints a line for each run.
-fn execute(options: &TestOptions, series: &Series, runner: &Runner) -> Vec<RunResult> {
+fn execute(request: &RunRequest, series: &Series, runner: &Runner) -> Vec<RunResult> {
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
-    runner.run_series(options, series, |run| {
+    runner.run_series(request, series, |run| {
         progress::suspend(|| println!("seed {}: {run}", run.seed));
         if !series.stops_at(run) {
             progress.add(run);
         }
     })
-}
-
-/// A series is valid only if it had at least one run, was not interrupted, and all its runs were valid.
-fn validity_of(runs: &[RunResult]) -> Validity {
-    let worst =
-        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
-    if interrupt::received().is_some() { worst.max(Validity::Unknown) } else { worst }
 }
 
 /// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
@@ -198,7 +177,7 @@ fn show(
     println!("");
     run_output::print_randomized(options, &config, &system);
     let directory = RunDirectory::open(path)?;
-    run_output::report(&config, &directory, false, pipeline)?;
+    run_output::report(&config, &directory, None, false, pipeline)?;
     directory.write_campaign(options)?;
     directory.make_latest()?;
     Ok(directory)
@@ -247,14 +226,4 @@ fn to_json(
         "errors": errors.collect::<Vec<_>>(),
         "run_directory": shown.map(|directory| directory.path().display().to_string()),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_series_of_ten_or_more_are_aligned_to_a_block() {
-        assert_eq!([1, 9, 10, 25].map(|count| align(Seed(137), count).0), [137, 137, 130, 130]);
-    }
 }

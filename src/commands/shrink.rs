@@ -4,19 +4,19 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::anyhow;
-use labrys_campaign::configure;
 use labrys_campaign::files::from_here;
 use labrys_campaign::shrink::{Explained, Limits, Shrinker, Shrunk, Size};
-use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_campaign::{CampaignFile, RunRequest};
+use labrys_harness::config::TestOptions;
 use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::cause::{Cause, Rate};
 use serde_json::json;
 
 use super::at_least_one;
 use super::sim::simulated_options;
 use crate::exit::{Failure, Outcome};
-use crate::output::{print_json, write_file};
+use crate::output::{print_json, tell, write_file};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -83,7 +83,8 @@ pub fn run(mut arguments: Arguments) -> Outcome {
         *link = target;
     }
     let arguments = &arguments;
-    let config = configured(arguments).map_err(Failure::usage)?;
+    let request = request(arguments).map_err(Failure::usage)?;
+    let (config, _) = request.configure().map_err(Failure::usage)?;
     // Some shrinking steps, such as dropping an option, leave the size unchanged. Do not print the same size twice.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
@@ -94,11 +95,14 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let started = Instant::now();
     interrupt::install()?;
     let runner = super::runner()?;
-    let journal = arguments.output().with_extension("trials.jsonl");
-    let mut runs = Shrinker::open(&runner, &journal, arguments.budget, arguments.property.clone())?;
+    let journal = match (arguments.run_directory(), &arguments.file) {
+        (Some(run), None) => RunDirectory::open(run).map_err(Failure::usage)?.trials(),
+        (None, _) | (_, Some(_)) => arguments.output().with_extension("trials.jsonl"),
+    };
+    let mut runs = Shrinker::open(&runner, &request, &journal, arguments.budget, arguments.property.clone())?;
     let prefers_simulator = arguments.options.testbed.is_none();
     let start = runs.reproduce(&config, arguments.run_directory(), arguments.repeat, prefers_simulator);
-    let Some(mut start) = start.map_err(Failure::of_run)? else {
+    let Some(mut start) = start.map_err(Failure::of)? else {
         if interrupt::received().is_some() {
             return Err(Failure::interrupted());
         }
@@ -108,7 +112,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
         return Ok(DOES_NOT_FAIL);
     };
     let mut explained = None;
-    if start.config.is_simulated() {
+    if start.config.capabilities().replays {
         let kept = arguments.output().with_extension("cause");
         let result = runs.explain(&mut start, &kept, arguments.run_directory());
         explained = result.inspect_err(|error| warning!("no cause: {error:#}")).ok();
@@ -121,22 +125,27 @@ pub fn run(mut arguments: Arguments) -> Outcome {
 }
 
 /// Reads the options of the run directory or the campaign file, if one is given.
-fn read_options(arguments: &Arguments) -> anyhow::Result<Option<TestOptions>> {
+fn read_campaign(arguments: &Arguments) -> anyhow::Result<Option<CampaignFile>> {
     let Some(from) = &arguments.from else { return Ok(None) };
     let fix = "Give the directory of a run, or a TOML file with its options";
     anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {fix}", from.display());
-    Ok(Some(super::setting::adopt(&if from.is_dir() { from.join("test.toml") } else { from.clone() })?))
+    let file = if from.is_dir() { RunDirectory::open(from)?.config() } else { from.clone() };
+    CampaignFile::read(&file, &tell).map(Some)
 }
 
 /// Returns the run to shrink. Options without a file or a testbed mean what they mean to `labrys sim`.
-fn configured(arguments: &Arguments) -> anyhow::Result<TestConfig> {
-    let given = &arguments.options;
-    let options = match read_options(arguments)? {
-        None if given.testbed.is_none() => simulated_options(given, None)?,
-        file => TestOptions { swarm: Some(false), ..given.clone().or(file.unwrap_or_default()) },
+fn request(arguments: &Arguments) -> anyhow::Result<RunRequest> {
+    let given = TestOptions { swarm: Some(false), ..arguments.options.clone() };
+    let request = match read_campaign(arguments)? {
+        Some(file) => file.request(given.or(file.options.clone())),
+        None if given.testbed.is_none() => RunRequest::new(simulated_options(&arguments.options, None)?),
+        None => RunRequest::new(given),
     };
-    let missing = || anyhow!("the run to shrink is missing. Add --seed U64, a run directory or a file");
-    Ok(configure(&options, options.seed.ok_or_else(missing)?)?.0)
+    anyhow::ensure!(
+        request.options.seed.is_some(),
+        "the run to shrink is missing. Add --seed U64, a run directory or a file"
+    );
+    Ok(request)
 }
 
 /// Writes and prints the result. `rate` is how often the shrunk run fails in the same way.
@@ -150,13 +159,14 @@ fn report_result(
     let cause = explained.map(|explained| &explained.cause);
     let file = arguments.output();
     let wall_s = elapsed.as_secs_f64();
-    let how = if shrunk.config.is_simulated() { "the same faults with other seeds" } else { "repeated" };
+    let how =
+        if shrunk.config.capabilities().replays { "the same faults with other seeds" } else { "repeated" };
     let measured = if rate.runs == 0 {
         "no time was left to measure how often it fails".to_owned()
     } else {
         format!("{how}: {rate} runs fail in the same way")
     };
-    write_file(&file, format!("{}\n# {measured}\n", super::fix::campaign_of(shrunk, rate)))?;
+    write_file(&file, format!("{}\n# {measured}\n", shrunk.to_toml(rate)))?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
     let end = match (shrunk.is_minimal, shrunk.runs >= arguments.runs) {

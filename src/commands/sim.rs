@@ -35,9 +35,10 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> Outcome {
     Pipeline::run(&arguments.run.outputs, |pipeline| {
-        let file = arguments.campaign.as_deref().map(super::setting::adopt).transpose();
-        let options = file.and_then(|file| simulated_options(&arguments.run.given()?, file));
-        execute(&options.map_err(Failure::usage)?, &arguments.run, arguments.campaign.as_deref(), pipeline)
+        let file = super::read_campaign(arguments.campaign.as_deref())?;
+        let from_file = file.as_ref().map(|file| file.options.clone());
+        let options = arguments.run.given().and_then(|given| simulated_options(&given, from_file));
+        execute(options.map_err(Failure::usage)?, &arguments.run, file.as_ref(), pipeline)
     })
 }
 

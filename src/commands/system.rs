@@ -1,23 +1,20 @@
 //! `labrys system`: lists, creates and checks descriptions of systems under test.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_harness::config::{ConfigError, TestOptions, invalid};
-use labrys_harness::swarm;
-use labrys_harness::system::trial::{Finding, Trial};
-use labrys_harness::system::{Cluster, ClusterSettings, System, find_program, find_programs};
-use labrys_harness::workload::Source;
-use labrys_seed::Seed;
+use labrys_campaign::Message;
+use labrys_campaign::system_check::{CLIENTS_LOG, SystemCheck};
+use labrys_harness::config::ConfigError;
+use labrys_harness::system::trial::Finding;
+use labrys_harness::system::{System, find_programs};
+use labrys_harness::{interrupt, swarm};
 use labrys_systems::compose;
-use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
-use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
 use serde_json::json;
 
-use super::{bugs, supervised};
+use super::bugs;
 use crate::exit::{self, Failure, Outcome};
-use crate::output::{print_json, sanitized, write_file};
+use crate::output::{print_json, tell, write_file};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -93,9 +90,6 @@ struct CheckArguments {
     /// How long the nodes may take to start, and to recover
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, default_value = "30s")]
     recovery_timeout: Duration,
-    /// Directory for the nodes. The parent process passes it, and removes it even if this process is killed
-    #[arg(long, hide = true, value_name = "DIR")]
-    directory: Option<PathBuf>,
 }
 
 fn list(json: bool) -> Outcome {
@@ -128,7 +122,7 @@ pub fn run(arguments: Arguments) -> Outcome {
         Command::Install { system } => {
             let program = labrys_systems::install(&system).map_err(|error| match error {
                 // The installer failed. Every other error means that the system's name or version is wrong.
-                ConfigError::Invalid { option: "install", .. } => Failure::environment(error),
+                ConfigError::Install(_) => Failure::environment(error),
                 _ => Failure::usage(error),
             })?;
             println!("{}", program.display());
@@ -139,16 +133,17 @@ pub fn run(arguments: Arguments) -> Outcome {
             if system.description.images().is_empty() {
                 return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
             }
-            fetch_images(&system, true).map(|()| 0)
+            system.fetch_images(true, |name| eprintln!("labrys: note: fetching the image {name}"))?;
+            Ok(0)
         }
         Command::New { directory, .. } if directory.exists() => {
             Err(Failure::usage(anyhow::anyhow!("{} exists. Use a new directory", directory.display())))
         }
-        Command::New { directory, from } if from.ends_with(".yaml") || from.ends_with(".yml") => {
+        Command::New { directory, from } if labrys_harness::config::is_path(&from) => {
             translate(Path::new(&from), &directory)
         }
         Command::New { directory, from } => copy(&from, &directory),
-        Command::Check(arguments) => check(&arguments),
+        Command::Check(arguments) => check(arguments),
     }
 }
 
@@ -226,131 +221,44 @@ fn translate(compose_file: &Path, directory: &Path) -> Outcome {
     Ok(0)
 }
 
-/// Caches the images of a system. Inside the test's namespaces, the parent process has done that.
-pub(super) fn fetch_images(system: &System, refresh: bool) -> Result<(), Failure> {
-    if namespaces::test_namespaces()?.is_some() {
-        return Ok(());
+fn check(arguments: CheckArguments) -> Outcome {
+    let CheckArguments { system, nodes, workload, option, recovery_timeout } = arguments;
+    let check = SystemCheck { system, nodes: nodes.map(usize::from), workload, option, recovery_timeout };
+    interrupt::install()?;
+    let runner = super::runner()?;
+    if let Some(logs) = check.on_real_nodes(&runner, &tell).map_err(Failure::of)? {
+        print_logs(&logs);
+        return Ok(exit::ENVIRONMENT);
     }
-    system
-        .fetch_images(refresh, |name| eprintln!("labrys: note: fetching the image {name}"))
-        .map_err(Failure::environment)
-}
-
-fn check(arguments: &CheckArguments) -> Outcome {
-    let system = labrys_systems::find(&arguments.system).map_err(Failure::usage)?;
-    for option in &arguments.option {
-        let (name, value) = option.split_once('=').unwrap_or((option, ""));
-        let checked = system.description.check_option(name, value);
-        checked.map_err(|problem| Failure::usage(anyhow::anyhow!("--option: {problem}")))?;
-    }
-    let first =
-        if system.description.supports_register() { None } else { system.description.workloads.first() };
-    let workload = arguments.workload.as_ref().or(first).map_or("register", String::as_str);
-    system.check_workload(workload).map_err(|problem| Failure::usage(invalid("--workload", problem)))?;
-    if let Some(directory) = &arguments.directory {
-        return match namespaces::enter(None)? {
-            Entered::Inside(namespaces) => {
-                let system =
-                    labrys_systems::for_workload(system.unpacked(&directory.join("system"))?, workload);
-                let workload = workload.replace("{system}", &system.directory.to_string_lossy());
-                let workload = Source::load(&workload).map_err(Failure::usage)?;
-                check_inside(arguments, &system, &workload, &namespaces, directory)
-            }
-            Entered::Finished { exit_code, .. } => Ok(exit_code),
-        };
-    }
-    fetch_images(&system, false)?;
-    let directory = tempfile::Builder::new().prefix("labrys-check-").tempdir()?;
-    let mut inside: Vec<OsString> = std::env::args_os().skip(1).collect();
-    inside.extend(["--directory".into(), directory.path().into()]);
-    match namespaces::enter(Some(inside))? {
-        Entered::Inside(_) => unreachable!("the child process is started with --directory"),
-        Entered::Finished { exit_code: 0, .. } => check_replay(arguments, workload),
-        Entered::Finished { exit_code, message, was_asked_to_end } => {
-            if exit_code == exit::ENVIRONMENT && !was_asked_to_end {
-                // Keep the logs, which explain the failure.
-                println!("\nLogs: {}", directory.keep().display());
-            }
-            if let Some(message) = message {
-                eprintln!("labrys: {message}");
-            }
-            Ok(exit_code)
+    let replayed = check.in_simulator(&runner);
+    interrupt::check().map_err(Failure::of)?;
+    let system = &check.system;
+    let (finding, command) = match replayed {
+        Ok(()) => (Finding::Works("two simulated runs made the same system calls".to_owned()), "sim"),
+        Err(error) => {
+            let error = error.to_string();
+            let first_line = error.lines().next().unwrap_or_default();
+            (
+                Finding::Limited(format!(
+                    "{first_line}. For details: labrys sim --system {system} --nemesis none"
+                )),
+                "test",
+            )
         }
-    }
-}
-
-/// Performs the last step of a check, and says what to do next.
-fn check_replay(arguments: &CheckArguments, workload: &str) -> Outcome {
-    let options = TestOptions {
-        system: Some(arguments.system.clone()),
-        workload: Some(workload.to_owned()),
-        nodes: arguments.nodes.map(usize::from),
-        option: Some(arguments.option.clone()),
-        recovery_timeout: Some(arguments.recovery_timeout),
-        ..TestOptions::default()
     };
-    let replayed = supervised::try_replay(options);
-    match &replayed {
-        Ok(calls) => println!("ok       replay: two simulated runs made the same {calls} system calls"),
-        Err(Failure { error, .. }) => {
-            let first_line = format!("{error:#}").lines().next().map(sanitized).unwrap_or_default();
-            println!(
-                "limited  replay: {first_line}. For details: labrys sim --system {} --nemesis none",
-                arguments.system
-            );
-        }
-    }
-    let command = if replayed.is_ok() { "sim" } else { "test" };
-    let workload = arguments.workload.as_ref().map(|name| format!(" --workload {name}")).unwrap_or_default();
-    println!("\nThe description works. Next: labrys {command} --system {}{workload}", arguments.system);
+    tell(Message::Step("replay".to_owned(), finding));
+    let workload = check.workload.map(|name| format!(" --workload {name}")).unwrap_or_default();
+    println!("\nThe description works. Next: labrys {command} --system {system}{workload}");
     Ok(0)
 }
 
-fn check_inside(
-    arguments: &CheckArguments,
-    system: &System,
-    workload: &Source,
-    namespaces: &TestNamespaces,
-    directory: &Path,
-) -> Outcome {
-    let program = find_programs(system).and_then(|_| find_program(system))?;
-    let nodes = arguments.nodes.map(usize::from).or(system.description.defaults.nodes).unwrap_or(3);
-    let testbed =
-        NetnsTestbed::build(namespaces, &system.description.node_names(nodes), &directory.join("nodes"))?;
-    let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
-    let settings = ClusterSettings {
-        options: arguments.option.clone(),
-        observer_address: Some(OBSERVER_ADDRESS.into()),
-        clients_log: directory.join("clients.log"),
-        ..ClusterSettings::new(program, Seed(1)).for_workload(workload, &system.description)
-    };
-    let hosts = testbed.hosts().into_iter().zip(directories).collect();
-    let cluster = Cluster::new(system, hosts, &settings)?;
-    let trial = Trial::new(&cluster, arguments.recovery_timeout).with_workload(workload).run(|step| {
-        let (sign, text) = match &step.finding {
-            Finding::Works(text) => ("ok     ", text),
-            Finding::Limited(text) => ("limited", text),
-            Finding::Fails(text) => ("FAILED ", text),
-        };
-        println!("{sign}  {}: {text}", step.what);
-    });
-    let note = |step: String| eprintln!("labrys: note: {}", sanitized(&step));
-    let works = crate::runtime()?.block_on(cluster.with_progress(trial, note));
-    // Kill the nodes now, or they would keep writing into their directory while it is being removed.
-    crate::runtime()?.block_on(async {
-        for node in 0..cluster.node_names().len() {
-            cluster.kill(node).await?;
-        }
-        anyhow::Ok(())
-    })?;
-    if works {
-        return Ok(0);
-    }
-    let errors = std::fs::read_to_string(&settings.clients_log).unwrap_or_default();
+fn print_logs(directory: &Path) {
+    // Only client programs have this log.
+    let errors = std::fs::read_to_string(directory.join(CLIENTS_LOG)).unwrap_or_default();
     let last: Vec<&str> = errors.lines().rev().take(10).collect();
     if !last.is_empty() {
         println!("\nLast lines of the client's standard error:");
         last.iter().rev().for_each(|line| println!("    {line}"));
     }
-    Ok(exit::ENVIRONMENT)
+    println!("\nLogs: {}", directory.display());
 }

@@ -280,7 +280,7 @@ pub fn expect_same_verdict_from_check(run_directory: &Path) {
 
 /// Counts the faults of a kind that took effect.
 pub fn effective(run: &Path, kind: &str) -> usize {
-    let schedule = fs::read_to_string(run.join("schedule.jsonl")).unwrap();
+    let schedule = fs::read_to_string(run.join("internal/schedule.jsonl")).unwrap();
     let faults = schedule.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     faults.filter(|fault| fault["resolved"]["kind"] == kind && fault["took_effect"] == true).count()
 }
@@ -288,7 +288,7 @@ pub fn effective(run: &Path, kind: &str) -> usize {
 /// Asserts that a fault of each kind took effect.
 pub fn expect_effects(run: &Path, kinds: &[&str]) {
     for kind in kinds {
-        let schedule = || fs::read_to_string(run.join("schedule.jsonl")).unwrap();
+        let schedule = || fs::read_to_string(run.join("internal/schedule.jsonl")).unwrap();
         assert!(effective(run, kind) > 0, "no {kind} took effect:\n{}", schedule());
     }
 }

@@ -65,7 +65,7 @@ fn shrinking_does_not_drift_to_another_crash() {
     let shrink =
         "shrink labrys-runs/latest --property no-crashes --runs 4 --seeds-per-step 1 --repeat 1 --json";
     let shrunk = run(home, shrink).expect_code(0).json();
-    let trials = fs::read_to_string(home.join("labrys-runs/latest/shrunk.trials.jsonl")).unwrap();
+    let trials = fs::read_to_string(home.join("labrys-runs/latest/internal/shrunk.trials.jsonl")).unwrap();
     assert!(trials.contains("tired"), "no smaller run had the other crash: {trials}");
     assert_eq!(shrunk["violates"], crash);
     assert_eq!(shrunk["needed"], serde_json::json!(["kill n1"]), "{shrunk:#}");

@@ -106,7 +106,7 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
     );
     let latest = store.path().join("labrys-runs/latest").canonicalize().unwrap();
     let has_story =
-        |run: &&String| *run != "latest" && latest.with_file_name(run).join("story.json").exists();
+        |run: &&String| *run != "latest" && latest.with_file_name(run).join("internal/story.json").exists();
     assert_eq!(names_in(latest.parent().unwrap()).iter().filter(has_story).count(), 1);
     run(store.path(), "sim labrys-runs/latest/test.toml").expect_words(&["identical to the recorded run\n"]);
     assert!(

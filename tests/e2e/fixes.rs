@@ -84,7 +84,7 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
 }
 
 #[test]
-#[requires("cc")]
+#[ignore = "slow: about a hundred runs. `fix::tests` has the same with a fake runner"]
 fn a_replay_whose_fault_meets_no_operation_is_still_varied() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();

@@ -238,7 +238,7 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
         });
         for (kind, payload) in [
             ("run", "not JSON"),
-            ("run", r#"{"campaign": "../../escaped", "seed": 1, "options": "testbed = 'sim'"}"#),
+            ("run", r#"{"campaign": "../../escaped", "seed": 1, "request": {}}"#),
             ("result", "{"),
             ("result", r#"{"campaign": "other", "run": {"seed": 1, "validity": "valid"}}"#),
         ] {

@@ -73,7 +73,8 @@ fn heal_connects_to_the_hosts_of_a_foreign_journal_only_after_confirmation() {
         "nodes": [{ "name": "n1", "address": "192.0.2.7", "directory": "/var/tmp/labrys/runs/x/n1" }],
     });
     let entry = json!({ "entry": "run", "run_tag": "x", "testbed": { "ssh": machines, "signature": "" } });
-    fs::write(directory.join("nemesis-journal.jsonl"), format!("{entry}\n")).unwrap();
+    fs::create_dir_all(directory.join("internal")).unwrap();
+    fs::write(directory.join("internal/nemesis-journal.jsonl"), format!("{entry}\n")).unwrap();
     fs::write(directory.join("test.toml"), "").unwrap();
     // A fake `ssh` records the attempt.
     fs::write(directory.join("ssh"), "#!/bin/sh\n: > \"$0.called\"\nexit 255").unwrap();

@@ -166,7 +166,7 @@ fn a_rolling_upgrade_to_an_image_that_ignores_the_old_data_loses_writes() {
     for (directory, code) in [("/etc", INVALID), ("/data", 0)] {
         project.shell(&format!("umoci config --image layout:db --tag new --config.env DIR={directory}; skopeo copy -q oci:layout:new oci-archive:new.tar"));
         project.labrys(&format!("{TEST} --faults faults.toml --time-limit 2300ms")).expect_code(code);
-        let schedule = project.read("labrys-runs/latest/schedule.jsonl");
+        let schedule = project.read("labrys-runs/latest/internal/schedule.jsonl");
         for node in ["primary", "replica-1", "replica-2"] {
             assert!(
                 schedule.contains(&format!("switched to /run/labrys-containers/{node}/other-image")),

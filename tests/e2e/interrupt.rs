@@ -49,10 +49,9 @@ fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
         let reason = format!("interrupted by SIG{signal}");
         interrupt(child, signal).expect_code(UNKNOWN).expect_words(&[&reason]);
         assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
-        // A series stops its runs with SIGTERM, whichever signal it received.
         run(directory.path(), "check labrys-runs/latest/history.jsonl")
             .expect_code(UNKNOWN)
-            .expect_words(&["interrupted by SIGTERM"]);
+            .expect_words(&[&reason]);
         assert_eq!(processes_in(directory.path()), Vec::<String>::new());
     }
 }
@@ -80,14 +79,9 @@ fn an_interrupted_simulated_run_is_unknown() {
     // The signal may come before or after the harness inside has started, and only the one outside knows its name.
     interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted"]);
 
+    let directory = tempfile::tempdir().unwrap();
     let child = spawn(directory.path(), &format!("sim {ENDLESS}"));
-    eventually(60, "operations are recorded inside the simulator", || {
-        let history = |pid: &String| format!("/proc/{pid}/root{}/history.jsonl", labrys_simulator::DIRECTORY);
-        processes_in(directory.path())
-            .iter()
-            .find_map(|pid| has_operations(Path::new(&history(pid))).ok())
-            .ok_or("none yet")
-    });
+    wait_for_operations(directory.path());
     interrupt(child, "TERM").expect_code(UNKNOWN).expect_words(&["interrupted after"]);
     assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
 }
@@ -139,4 +133,17 @@ fn a_truncated_history_of_a_valid_run_is_unknown() {
         let checked = run(directory.path(), "check labrys-runs/latest");
         checked.expect_code(UNKNOWN).expect_words(&["the history is incomplete"]);
     }
+}
+
+#[test]
+fn a_simulated_run_that_is_killed_keeps_its_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let child = spawn(directory.path(), &format!("sim {ENDLESS}"));
+    wait_for_operations(directory.path());
+    assert_eq!(interrupt(child, "KILL").code, None);
+    eventually(30, "the run has ended", || nothing(processes_in(directory.path())));
+    has_operations(&directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
+    run(directory.path(), "check labrys-runs/latest")
+        .expect_code(UNKNOWN)
+        .expect_words(&["the history is incomplete"]);
 }

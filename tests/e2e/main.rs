@@ -23,6 +23,7 @@ mod interrupt;
 mod oracles;
 mod pipeline;
 mod programs;
+mod projects;
 mod recorders;
 mod release;
 mod roles;

@@ -118,7 +118,7 @@ fn an_upgrade_to_a_version_that_ignores_the_old_data_loses_writes() {
         write_program(directory.path(), "v2", "", file);
         run(directory.path(), &format!("{TEST} --faults upgrade.toml --time-limit 1500ms")).expect_code(code);
         assert!(
-            fs::read_to_string(directory.path().join("labrys-runs/latest/schedule.jsonl"))
+            fs::read_to_string(directory.path().join("labrys-runs/latest/internal/schedule.jsonl"))
                 .unwrap()
                 .contains("/v2")
         );
@@ -151,8 +151,9 @@ fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
     let first = run(directory.path(), &format!("{shrink} --runs 2")).expect_code(0).json();
     assert_eq!((&first["after"]["faults"], &first["is_minimal"]), (&2.into(), &false.into()), "{first:#}");
     assert!(!first["file"].to_string().contains("latest"), "the next run moves that link: {first:#}");
-    let journal =
-        || fs::read_to_string(directory.path().join("labrys-runs/latest/shrunk.trials.jsonl")).unwrap();
+    let journal = || {
+        fs::read_to_string(directory.path().join("labrys-runs/latest/internal/shrunk.trials.jsonl")).unwrap()
+    };
     let recorded = journal();
 
     let second = run(directory.path(), &format!("{shrink} --runs 8")).expect_code(0).json();
@@ -257,7 +258,8 @@ fn a_corruption_hits_the_kind_of_file_at_which_it_is_aimed() {
     let aimed = "kind = 'io-point', action = 'corrupt', point = 'write data/index-#', restart-after-ms = 1";
     let (finished, directory) = test_saving_server(at_start, aimed);
     finished.expect_code(0);
-    let schedule = fs::read_to_string(directory.path().join("labrys-runs/latest/schedule.jsonl")).unwrap();
+    let schedule =
+        fs::read_to_string(directory.path().join("labrys-runs/latest/internal/schedule.jsonl")).unwrap();
     assert!(schedule.contains("data/index-7") && schedule.contains(r#""took_effect":true"#), "{schedule}");
 }
 

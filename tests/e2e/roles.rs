@@ -31,7 +31,7 @@ fn killing_the_leader_of_one_shard_loses_its_unsaved_writes() {
     let kill = "kind = 'kill', target = 'leader of shard-2'";
     let broken = test(directory.path(), "at-exit", kill).expect_code(INVALID).run_directory();
     assert_eq!(
-        records(&broken.join("schedule.jsonl"))[0]["resolved"]["target"],
+        records(&broken.join("internal/schedule.jsonl"))[0]["resolved"]["target"],
         serde_json::json!(["shard-2-1"])
     );
     let control = test(directory.path(), "always", kill).expect_code(0).run_directory();
@@ -47,7 +47,7 @@ fn a_graceful_restart_lets_the_nodes_save_their_data_and_is_not_a_crash() {
     let directory = tempfile::tempdir().unwrap();
     let restart = "kind = 'restart', data = 'intact', target = 'shard'";
     let run = test(directory.path(), "at-exit", restart).expect_code(0).run_directory();
-    let fault = &records(&run.join("schedule.jsonl"))[0];
+    let fault = &records(&run.join("internal/schedule.jsonl"))[0];
     assert_eq!(
         fault["resolved"]["target"],
         serde_json::json!(["shard-1-1", "shard-1-2", "shard-2-1", "shard-2-2"])

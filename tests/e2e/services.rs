@@ -111,7 +111,7 @@ fn every_partition_cuts_a_link_in_use() {
     for testbed in ["sim", "test"] {
         run(project.path(), &format!("{testbed} {BRIEFLY} --workload none --faults faults.toml"))
             .expect_code(0);
-        let schedule = log_of(&project, "../schedule.jsonl");
+        let schedule = log_of(&project, "../internal/schedule.jsonl");
         assert_eq!(schedule.lines().filter(|line| line.contains(r#""from":"db""#)).count(), 10, "{schedule}");
     }
 }
@@ -200,6 +200,10 @@ fn a_history_that_a_command_records_is_checked() {
     run(project.path(), "sim --seed 1 -- python3 test.py 1")
         .expect_code(INVALID)
         .expect_words(&["recorded an invalid history", "Stale read"]);
+    fs::write(project.path().join("test.py"), format!("{test}\nsys.exit('wrong balance')")).unwrap();
+    run(project.path(), "sim --seed 1 -- python3 test.py 1")
+        .expect_code(INVALID)
+        .expect_words(&["wrong balance", "Stale read"]);
 }
 
 #[requires("cc")]

@@ -9,7 +9,7 @@ use crate::common::{finish, run};
 fn bash_completes_listed_commands_and_no_hidden_ones() {
     let directory = tempfile::tempdir().unwrap();
     let script = run(directory.path(), "completions bash").expect_code(0).stdout;
-    assert!(script.contains("--junit") && !script.contains("--resolved"));
+    assert!(script.contains("--junit") && !script.contains("run-process"));
     fs::write(directory.path().join("labrys.bash"), script).unwrap();
     let completions_of = |word: &str| {
         let question = format!(

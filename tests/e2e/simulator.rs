@@ -82,14 +82,14 @@ fn listing_the_faults_of_a_run_gives_the_same_run() {
     };
     let planned = history("--nemesis partition:one,kill:leader --nemesis-interval 300ms");
     assert!(injected(directory).len() > 2);
-    let listed = history("--faults runs/latest/schedule.jsonl");
+    let listed = history("--faults runs/latest/internal/schedule.jsonl");
     assert_eq!(planned.iter().zip(&listed).find(|(planned, listed)| planned != listed), None);
     assert_eq!(planned.len(), listed.len());
 }
 
 /// Returns the faults that the latest run recorded.
 fn injected(directory: &Path) -> Vec<Value> {
-    let text = latest(directory, "schedule.jsonl");
+    let text = latest(directory, "internal/schedule.jsonl");
     text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["resolved"].clone()).collect()
 }
 
@@ -106,7 +106,7 @@ fn faults_on_real_nodes_can_be_replayed_in_the_simulator_and_the_other_way_round
     let replay = |command: &str, file: &str, kept: &str| {
         let options = "--swarm false --nodes 3 --time-limit 3s --rate 100 --out runs";
         run(directory, &format!("{command} --faults {file} {options}")).expect_code(0);
-        fs::copy(directory.join("runs/latest/schedule.jsonl"), directory.join(kept)).unwrap();
+        fs::copy(directory.join("runs/latest/internal/schedule.jsonl"), directory.join(kept)).unwrap();
         injected(directory)
     };
     let simulated = replay("sim --seed 5", "faults.toml", "simulated.jsonl");

@@ -143,7 +143,7 @@ impl Machines {
         let stderr_file = fs::File::create(self.path(&format!("{case}.stderr"))).unwrap();
         let supervisor = command.stdout(Stdio::null()).stderr(stderr_file).spawn().unwrap();
         eventually(300, &format!("the faults are applied: {case}"), || {
-            let journal = self.read(&format!("{case}/latest/nemesis-journal.jsonl"));
+            let journal = self.read(&format!("{case}/latest/internal/nemesis-journal.jsonl"));
             let applied = journal.matches("\"entry\":\"applied\"").count();
             if applied == 4 { Ok(()) } else { Err((applied, self.read(&format!("{case}.stderr")))) }
         });
@@ -238,7 +238,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
         }
         assert!(!node.join("data").exists(), "the data of a valid run must not be downloaded");
     }
-    let log = fs::read_to_string(run.join("labrys.log")).unwrap();
+    let log = fs::read_to_string(run.join("internal/labrys.log")).unwrap();
     assert_eq!(log.matches("reconnected to the agent").count(), COUNT, "{log}");
     machines.expect_clean("a whole campaign");
     let directories = machines.on(1, &format!("ls {0} {0}/runs", machines.directory()));
@@ -255,7 +255,7 @@ fn a_run_survives_lost_connections_and_collects_logs() {
 #[test]
 fn a_pause_ends_while_a_command_on_another_node_is_still_running() {
     let machines = Machines::start();
-    let journal = machines.path("labrys-runs/latest/nemesis-journal.jsonl");
+    let journal = machines.path("labrys-runs/latest/internal/nemesis-journal.jsonl");
     let campaign = format!(
         r#"commands.slow.run = ["sh", "-c", "until grep -q undone {}; do sleep 0.1; done"]
         faults = [
@@ -267,7 +267,7 @@ fn a_pause_ends_while_a_command_on_another_node_is_still_running() {
     machines.write("campaign.toml", &campaign);
     let test = format!("{TEST} campaign.toml --nodes 3 --time-limit 8s --rate 50 --json");
     let run = machines.run(&test).expect_code(0).run_directory();
-    let faults = labrys_nemesis::read_schedule(&run.join("schedule.jsonl")).unwrap();
+    let faults = labrys_nemesis::read_schedule(&run.join("internal/schedule.jsonl")).unwrap();
     let [pause, command] = &faults[..] else { panic!("{faults:?}") };
     assert!(pause.resolved.to_string() == "pause n2" && command.took_effect, "{faults:?}");
 }
@@ -285,7 +285,7 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
         effective(&run, "resource") >= 2,
         "only the memory limit may have no effect, if nothing was allocated"
     );
-    for fault in labrys_nemesis::read_schedule(&run.join("schedule.jsonl")).unwrap() {
+    for fault in labrys_nemesis::read_schedule(&run.join("internal/schedule.jsonl")).unwrap() {
         assert!(fault.took_effect || fault.resolved.to_string().contains("memory"), "{fault:?}");
     }
     machines.expect_clean("processes that lacked resources and started again");
@@ -424,12 +424,12 @@ fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
     let mut test = machines.labrys(&format!("{TEST} --rate 50 --time-limit 14s --faults pause.toml --json"));
     let test = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     eventually(60, "the node is paused", || {
-        let journal = machines.read("labrys-runs/latest/nemesis-journal.jsonl");
+        let journal = machines.read("labrys-runs/latest/internal/nemesis-journal.jsonl");
         if journal.contains("\"entry\":\"applied\"") { Ok(()) } else { Err(journal) }
     });
     machines.on(3, "pkill -KILL -f 'agent serve'").expect_code(0);
     let run = Finished::from(test.wait_with_output().unwrap()).expect_code(0).run_directory();
-    let schedule = fs::read_to_string(run.join("schedule.jsonl")).unwrap();
+    let schedule = fs::read_to_string(run.join("internal/schedule.jsonl")).unwrap();
     for part in
         ["\"took_effect\":true", "\"effect\":\"process-stopped\"", "\"effect\":\"ended-early\"", "had exited"]
     {

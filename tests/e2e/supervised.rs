@@ -5,6 +5,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use labrys_campaign::run::{Continuation, Experiment, Purpose};
+use labrys_campaign::{RunRequest, Runner};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestOptions;
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
@@ -229,17 +233,27 @@ const PAUSE_AND_KILL: &str = "{ at-ms = 300, duration-ms = 200, kind = 'pause', 
 #[requires("python3")]
 fn a_continuation_shares_the_past_and_not_the_future() {
     let example = Example::new(PAUSE_AND_KILL);
-    let history = |experiment: &str| {
-        let arguments = format!("sim {EXAMPLE} --require-effect none --json --experiment {experiment}");
-        let run = run(example.0.path(), &arguments).expect_code(0).run_directory();
+    let run = run(example.0.path(), &format!("sim {EXAMPLE} --require-effect none --json"))
+        .expect_code(0)
+        .run_directory();
+    let options = TestOptions {
+        system: Some(example.0.path().join("db").display().to_string()),
+        out: Some(example.0.path().join("labrys-runs")),
+        ..TestOptions::read(&run.join("test.toml")).unwrap()
+    };
+    let history = |continuation| {
+        let purpose = Purpose::Experiment(Experiment { continuation, ..Experiment::default() });
+        let request = RunRequest { purpose, ..RunRequest::new(options.clone()) };
+        let result = Runner::new(crate::common::binary("labrys"), |_| ()).run_quietly(&request);
+        assert!(result.is(Validity::Valid), "{result}");
+        let run = result.run_directory.unwrap();
         let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
         let time_ns =
             |line: &String| serde_json::from_str::<serde_json::Value>(line).unwrap()["time_ns"].as_u64();
         history.lines().map(str::to_owned).partition::<Vec<_>, _>(|line| time_ns(line) < Some(700_000_000))
     };
-    let continued = |kept| format!(r#"{{"continuation":{{"at_ns":700000000,"number":0,"kept":{kept}}}}}"#);
-    let [original, other, calm] =
-        ["{}".to_owned(), continued("[1,2]"), continued("[]")].map(|it| history(&it));
+    let continued = |kept| Some(Continuation { at_ns: 700_000_000, number: Some(0), kept });
+    let [original, other, calm] = [None, continued(vec![1, 2]), continued(Vec::new())].map(history);
     assert!(original.0.len() > 10 && original.0 == other.0 && original.0 == calm.0, "the pasts differ");
     assert_ne!(original.1, other.1);
     let has_kill = |future: &[String]| future.iter().any(|line| line.contains(r#""f":"kill""#));
@@ -504,7 +518,7 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
     let watch = r#"{"story":{"checker":"linearizable"}}"#;
     let watched = run(example.0.path(), &format!("sim {EXAMPLE} --json --experiment {watch}"));
     let watched = watched.expect_words(&["the second run was identical"]).run_directory();
-    let steps = fs::read_to_string(watched.join("steps.txt")).unwrap();
+    let steps = fs::read_to_string(watched.join("internal/steps.txt")).unwrap();
     for words in [
         "write disk/data/values (failed: Input/output error",
         "fsync disk/data/values (the process died",

@@ -109,7 +109,7 @@ fn an_operation_takes_few_stops() {
         .map(|length| simulate(home.path(), &format!("{OPTIONS} --seed 1 --time-limit {length}")));
     let operations = |run| read(run, "history.jsonl").matches(r#""invoke""#).count() as u64;
     let stops = |run| {
-        let costs: serde_json::Map<_, _> = serde_json::from_str(&read(run, "costs.json")).unwrap();
+        let costs: serde_json::Map<_, _> = serde_json::from_str(&read(run, "internal/costs.json")).unwrap();
         costs.values().map(|cost| cost["stops"].as_u64().unwrap()).sum::<u64>()
     };
     let each = (stops(&long) - stops(&short)) / (operations(&long) - operations(&short));

@@ -92,7 +92,7 @@ fn options_override_the_specification_of_a_run() {
     )
     .expect_code(0);
     run(directory.path(), "check labrys-runs/latest --consistency serializable").expect_code(INVALID);
-    fs::remove_file(directory.path().join("labrys-runs/latest/check.json")).unwrap();
+    fs::remove_file(directory.path().join("labrys-runs/latest/internal/check.json")).unwrap();
     run(directory.path(), "check labrys-runs/latest")
         .expect_one_clear_error(crate::common::USAGE, &["check.json is missing"]);
 }

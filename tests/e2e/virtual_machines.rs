@@ -57,7 +57,7 @@ fn every_family_works_and_is_undone_even_if_the_harness_is_killed() {
     machines.write("campaign.toml", &format!("{EACH_FAMILY}\n{mark}\n"));
     let test = format!("{TEST} campaign.toml --time-limit 200s --json");
     let run = machines.run(&test).expect_code(0).run_directory();
-    let faults = read_schedule(&run.join("schedule.jsonl")).unwrap();
+    let faults = read_schedule(&run.join("internal/schedule.jsonl")).unwrap();
     assert_eq!(faults.len(), EACH_FAMILY.matches("at-ms").count());
     for fault in faults {
         let planned_ms = fault.planned.as_ref().unwrap().duration_ms;

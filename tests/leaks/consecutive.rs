@@ -129,5 +129,5 @@ fn watch_harnesses(parent: u32, finished: &mpsc::Receiver<()>) -> Vec<(Sample, V
 /// Any other child of init does too, for the moment until it executes its own program.
 fn looks_like_the_harness(pid: &u32) -> bool {
     let command_line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    command_line.split(|byte| *byte == 0).any(|argument| argument == b"--resolved")
+    command_line.split(|byte| *byte == 0).any(|argument| argument == b"run-process")
 }

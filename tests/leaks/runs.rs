@@ -18,9 +18,9 @@ fn a_correct_store_is_valid_under_faults_and_the_run_directory_is_complete() {
     for name in [
         "test.toml",
         "history.jsonl",
-        "schedule.jsonl",
-        "nemesis-journal.jsonl",
-        "labrys.log",
+        "internal/schedule.jsonl",
+        "internal/nemesis-journal.jsonl",
+        "internal/labrys.log",
         "report/index.html",
         "report/timeline.svg",
         "report/latency.svg",

@@ -22,6 +22,8 @@ const LONGEST_MS: u64 = 6_000;
 enum Victim {
     /// The process that the user started.
     Parent,
+    /// Its child, which creates the namespaces.
+    Run,
     /// PID 1 of the namespaces.
     Init,
     /// The process that performs the run.
@@ -30,7 +32,7 @@ enum Victim {
     Nemesis,
 }
 
-const VICTIMS: [Victim; 4] = [Victim::Parent, Victim::Init, Victim::Harness, Victim::Nemesis];
+const VICTIMS: [Victim; 5] = [Victim::Parent, Victim::Run, Victim::Init, Victim::Harness, Victim::Nemesis];
 
 #[test]
 fn sigkill_at_random_moments_leaves_nothing_behind() {
@@ -76,11 +78,13 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
 
 fn find(victim: Victim, parent: &Child) -> Option<String> {
     let parent = parent.id().to_string();
-    // The process tree: the parent clones init, init re-executes the harness, and the harness starts the nemesis.
-    let init = || child_of(&parent, "test");
-    let harness = || child_of(&init()?, "test");
+    // ARCHITECTURE.md draws the tree.
+    let run = || child_of(&parent, "run-process");
+    let init = || child_of(&run()?, "run-process");
+    let harness = || child_of(&init()?, "run-process");
     match victim {
         Victim::Parent => Some(parent),
+        Victim::Run => run(),
         Victim::Init => init(),
         Victim::Harness => harness(),
         Victim::Nemesis => child_of(&harness()?, "nemesis-process"),

@@ -1,30 +1,36 @@
-//! Runs a test many times.
+//! Performs runs: one, or many.
+//!
+//! [`Runner::run`] is the one way into a run. It takes a [`RunRequest`] and returns a [`RunResult`], on any testbed; [`run`] has what
+//! happens in between.
 //!
 //! A *campaign* is a file of test options; together with a seed, it determines one run. [`Runner::run_series`] runs a campaign with many
-//! [`Seeds`], on any testbed. That method is the basis of `labrys test --test-count`, `labrys sim`, `labrys system bugs` and the
-//! [`gate`], which runs several campaigns and tolerates known failures. [`shrink`] minimizes a failing run. [`runs`] writes the index
-//! of many runs, and [`server`] serves it.
+//! [`Seeds`]. The [`gate`] runs several campaigns and tolerates known failures. [`shrink`] minimizes a failing run, and [`inspect`] stops
+//! its replay. [`runs`] writes reports and the index of many runs, and [`server`] serves it.
 //!
-//! This crate prints nothing itself: see [`Runner::log`].
+//! This crate prints nothing for people: see [`Message`] and [`Runner::log`].
 
-pub mod archive;
-mod child;
+pub mod bugs;
+mod campaign_file;
 pub mod files;
-pub mod fix;
+mod fix;
 pub mod gate;
+pub mod inspect;
 mod parallel;
-pub mod problems;
+mod problems;
 mod result;
+pub mod run;
 mod runner;
 pub mod runs;
 mod series;
 pub mod server;
 mod shard;
 pub mod shrink;
+pub mod system_check;
 
-pub use child::{JSON_MESSAGES, Message, REPLAYED_VARIABLE};
+pub use campaign_file::CampaignFile;
 pub use parallel::{in_parallel, job_count};
 pub use result::{RunResult, detection_times, first_violation};
-pub use runner::{Runner, configure};
-pub use series::{Seeds, Series};
+pub use run::{Message, RunRequest, configure};
+pub use runner::Runner;
+pub use series::{Seeds, Series, first_seed, random_seed, validity_of};
 pub use shard::Shard;

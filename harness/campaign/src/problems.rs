@@ -1,8 +1,4 @@
-//! Sorts the failures of a run into [`Problem`]s, and remembers which of those a series has [`Seen`]. Nothing here changes a verdict.
-
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::PathBuf;
+//! Sorts the failures of a run into [`Problem`]s. Nothing here changes a verdict.
 
 use labrys_checker::Checker as _;
 use labrys_checker::failure::{Failure, FailureId};
@@ -14,9 +10,6 @@ use labrys_reports::Problem;
 use labrys_systems::bugs::{self, Bug};
 
 use crate::runs::{node_logs, read_json, read_text};
-
-/// The environment variable in which a child gets [`Runner::seen`](crate::Runner::seen).
-pub const SEEN_VARIABLE: &str = "LABRYS_SEEN_PROBLEMS";
 
 /// Returns the problems of a recorded run; none if it is valid or has no verdict.
 pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<Problem> {
@@ -84,38 +77,4 @@ fn reference(bug: &Bug) -> String {
     let fix = bug.fixed_in.as_ref().map(|version| format!(", fixed in {version}"));
     let more = if bug.report.is_empty() { &bug.summary } else { &bug.report };
     format!("{}{} ({more})", bug.name, fix.unwrap_or_default())
-}
-
-/// The problems of the other runs of a series, in a file that the runs share. Only lower seeds count, so that the first run with a
-/// problem is the same whatever the number of jobs.
-pub struct Seen {
-    /// `None` for a run that is not part of a series.
-    file: Option<PathBuf>,
-    seed: u64,
-}
-
-impl Seen {
-    /// Returns what the series of this process has seen before the run of `config`.
-    pub fn before(config: &TestConfig) -> Seen {
-        Seen { file: std::env::var_os(SEEN_VARIABLE).map(PathBuf::from), seed: config.seed.0 }
-    }
-
-    /// Returns whether one of `problems` is new.
-    pub fn lacks_any(&self, problems: &[Problem]) -> bool {
-        let text = self.file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
-        let runs = text.lines().filter_map(|line| serde_json::from_str::<(u64, Vec<Problem>)>(line).ok());
-        let seen: Vec<Problem> =
-            runs.filter(|(seed, _)| *seed <= self.seed).flat_map(|(_, all)| all).collect();
-        problems.iter().any(|problem| seen.iter().all(|it| it.identity() != problem.identity()))
-    }
-
-    /// Adds the problems of this run, and returns whether one of them is new.
-    pub fn add(&self, problems: &[Problem]) -> io::Result<bool> {
-        let is_new = self.lacks_any(problems);
-        if is_new && let Some(file) = &self.file {
-            let line = serde_json::to_string(&(self.seed, problems))? + "\n";
-            File::options().append(true).open(file)?.write_all(line.as_bytes())?;
-        }
-        Ok(is_new)
-    }
 }

@@ -7,13 +7,16 @@ use labrys_checker::coverage::Gap;
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
 use labrys_harness::config::TestConfig;
+use labrys_harness::error::{ErrorKind, chain};
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::runner::is_usage;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::{Inputs, RunDescription, ci};
 use serde::{Deserialize, Serialize};
 
 use crate::files::from_here;
+
+/// The name of the check that a replay of a failure gets if it passes.
+pub(crate) const FIXED: &str = "fixed";
 
 /// The outcome of one run: a verdict or an error.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -45,13 +48,13 @@ pub struct RunResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The name of the first anomaly, e.g. `Stale read`.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub anomaly: String,
     /// Whether the options caused `error`, rather than the environment.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_usage_error: bool,
     /// Whether the run is unknown only because its faults have met no operation.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_missed_operations: bool,
 }
 
@@ -60,7 +63,7 @@ impl RunResult {
     pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
         let decides = |check: &&CheckVerdict| {
             check.validity == verdict.validity
-                && (check.validity != Validity::Valid || check.checker == crate::fix::CHECKER)
+                && (check.validity != Validity::Valid || check.checker == FIXED)
         };
         let deciding = verdict.checks.iter().find(decides);
         let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
@@ -81,14 +84,28 @@ impl RunResult {
         }
     }
 
-    /// Returns the result of a run that ended with `error` instead of a verdict.
+    /// Returns the result of a run that ended with `error` instead of a verdict. One that was interrupted is unknown.
     pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
-        RunResult {
-            seed,
-            error: Some(format!("{error:#}")),
-            is_usage_error: is_usage(error),
-            ..RunResult::default()
+        let result = RunResult { seed, ..RunResult::default() };
+        match ErrorKind::of(error) {
+            ErrorKind::Undecided => {
+                RunResult { validity: Some(Validity::Unknown), reason: chain(error), ..result }
+            }
+            kind => {
+                RunResult { error: Some(chain(error)), is_usage_error: kind == ErrorKind::Usage, ..result }
+            }
         }
+    }
+
+    /// Opens the run's directory. Fails with the run's error, or with the reason why it has no directory.
+    pub fn directory(&self) -> anyhow::Result<RunDirectory> {
+        let (kind, message) = match (&self.run_directory, &self.error) {
+            (Some(path), _) => return RunDirectory::open(path),
+            (None, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
+            (None, Some(error)) => (ErrorKind::Environment, error),
+            (None, None) => (ErrorKind::Undecided, &self.reason),
+        };
+        Err(kind.wrap(anyhow::anyhow!("{message}")))
     }
 
     /// Returns whether the run has this verdict.

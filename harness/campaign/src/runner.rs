@@ -1,54 +1,117 @@
-//! Runs a campaign on any testbed, each run in a child process.
+//! [`Runner`]: the one way into a run.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
-use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind};
-use labrys_harness::system::System;
-use labrys_seed::Seed;
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_reports::Problem;
+use labrys_testbed::process::lock;
 
-use crate::{RunResult, Series, child, job_count};
+use crate::run::{self, Listener, Message, RunRequest, child};
+use crate::{RunResult, Series, fix, job_count, runs};
 
-/// Executes runs.
+/// Performs runs, each in a child process.
 #[derive(Clone, Debug)]
 pub struct Runner {
     /// The `labrys` binary.
     pub program: PathBuf,
-    /// Receives progress lines and warnings.
+    /// Receives lines of progress and warnings about many runs.
     pub log: fn(&str),
-    /// The options of a simulated run whose paths and environment all runs get.
-    pub replayed: Option<PathBuf>,
-    /// An empty file, if only the first run with each problem is to be repeated: see [`Seen`](crate::problems::Seen).
-    pub seen: Option<PathBuf>,
+    /// The warnings that have been logged. Most apply to every run of a series.
+    warned: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Runner {
-    /// Runs a series and returns its results in seed order. Calls `on_result` after each run, in completion order.
+    /// Creates a runner.
+    pub fn new(program: PathBuf, log: fn(&str)) -> Runner {
+        Runner { program, log, warned: Arc::default() }
+    }
+
+    /// Performs a run, which writes a run directory. If the request names a failure and the run passes, further runs decide whether that
+    /// is fixed, and the result may be that of one of them.
+    pub fn run(&self, request: &RunRequest, listener: Listener<'_>) -> RunResult {
+        self.run_until(request, None, listener)
+    }
+
+    /// Like [`Runner::run`], but interrupts the run at `deadline`.
+    pub(crate) fn run_until(
+        &self,
+        request: &RunRequest,
+        deadline: Option<Instant>,
+        listener: Listener<'_>,
+    ) -> RunResult {
+        let perform = || {
+            let (config, _) = request.configure()?;
+            let result = self.call(request, &config, deadline, listener)?;
+            match &request.options.failure {
+                Some(failure) if config.capabilities().replays => {
+                    let perform = |request: &RunRequest| self.run_until(request, deadline, &|_| ());
+                    fix::Replay { request, config: &config, perform: &perform, listener }
+                        .verify(failure.clone(), result)
+                }
+                Some(_) | None => Ok(result),
+            }
+        };
+        perform()
+            .unwrap_or_else(|error| RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error))
+    }
+
+    fn call(
+        &self,
+        request: &RunRequest,
+        config: &TestConfig,
+        deadline: Option<Instant>,
+        listener: Listener<'_>,
+    ) -> anyhow::Result<RunResult> {
+        // Random options depend on what the machine can do, which looks different from inside namespaces.
+        let resolved = RunRequest { options: config.to_options(), ..request.clone() };
+        child::call(&self.program, run::COMMAND, &resolved, deadline, listener)
+    }
+
+    /// Performs one of many runs. Of its messages, only new warnings are logged.
+    pub fn run_quietly(&self, request: &RunRequest) -> RunResult {
+        self.run(request, &|message| self.log_new_warning(request, message))
+    }
+
+    pub(crate) fn log_new_warning(&self, request: &RunRequest, message: Message) {
+        if let (Message::Warning(warning), Some(seed)) = (message, request.options.seed)
+            && lock(&self.warned).insert(warning.clone())
+        {
+            self.warn(&format!("seed {seed}: {warning}"));
+        }
+    }
+
+    /// Runs `request` with each seed of a series, and returns the results in seed order. Calls `on_result` after each run.
     pub fn run_series(
         &self,
-        options: &TestOptions,
+        request: &RunRequest,
         series: &Series,
         on_result: impl Fn(&RunResult) + Sync,
     ) -> Vec<RunResult> {
-        let jobs = jobs_for(options, series.jobs, series.seeds.remaining());
-        series.execute(jobs, |seed| {
-            let result = self.run_recorded(options, seed);
+        // Only lower seeds count, so the first run with a problem has its story, whatever the number of jobs.
+        let seen: Mutex<Vec<(u64, Problem)>> = Mutex::default();
+        series.execute(jobs_for(&request.options, series.jobs, series.seeds.remaining()), |seed| {
+            let mut request = request.clone().with_seed(seed);
+            request.seen.extend(
+                lock(&seen).iter().filter(|(other, _)| *other <= seed).map(|(_, problem)| problem.clone()),
+            );
+            let result = self.run_quietly(&request);
+            if !result.is(Validity::Valid)
+                && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
+            {
+                let new = summary.problems.into_iter().filter(|problem| request.is_new(problem));
+                lock(&seen).extend(new.map(|problem| (seed, problem)));
+            }
             on_result(&result);
             result
         })
     }
 
-    /// Runs one seed in a child process, which writes a run directory with a report.
-    pub fn run_recorded(&self, options: &TestOptions, seed: u64) -> RunResult {
-        self.run_child(options, seed).unwrap_or_else(|error| RunResult::failed(seed, &error))
-    }
-
     pub(crate) fn warn(&self, warning: &str) {
         (self.log)(&format!("labrys: warning: {warning}"));
-    }
-
-    fn run_child(&self, options: &TestOptions, seed: u64) -> anyhow::Result<RunResult> {
-        let (config, _) = configure(options, Seed(seed))?;
-        child::run(self, &config, options.failure.as_ref(), None, None)
     }
 }
 
@@ -57,13 +120,8 @@ impl Runner {
 pub(crate) fn jobs_for(options: &TestOptions, requested: Option<u64>, runs: u64) -> u64 {
     let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
     match requested {
-        _ if options.testbed == Some(TestbedKind::Sim) => job_count(requested, runs),
+        _ if options.capabilities().has_virtual_time => job_count(requested, runs),
         Some(jobs) if !has_machines => job_count(Some(jobs), runs),
         _ => 1,
     }
-}
-
-/// Returns the configuration and the system of the run with this seed. With `swarm`, the seed also chooses the unset options.
-pub fn configure(options: &TestOptions, seed: Seed) -> Result<(TestConfig, System), ConfigError> {
-    labrys_systems::resolve(TestOptions { seed: Some(seed), ..options.clone() }, seed)
 }

@@ -10,8 +10,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, ensure};
 use labrys_checker::observer::applied_faults;
+use labrys_checker::verdict::Verdict;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_harness::output::{self, Content};
 use labrys_harness::run_directory::RunDirectory;
+use labrys_history::History;
+use labrys_reports::ci::Suite;
 use labrys_reports::runs::{Links, RunSummary};
 use labrys_reports::{Inputs, NodeLog, RunDescription, report};
 use labrys_seed::Seed;
@@ -19,7 +23,7 @@ use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
 use crate::files::{from_here, write_file};
-use crate::{RunResult, configure, problems};
+use crate::{RunResult, configure, first_violation, problems};
 
 const SUMMARY: &str = "report/summary.json";
 const LIST: &str = "runs.json";
@@ -29,6 +33,60 @@ const MAX_DEPTH: usize = 3;
 const LOG_BYTES: u64 = 32 << 20;
 /// A run without a verdict is in progress if it has written to its directory within this time.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
+
+/// A finished run, loaded from its directory.
+pub struct RecordedRun<'a> {
+    config: &'a TestConfig,
+    directory: &'a RunDirectory,
+    history: History,
+    /// What its reports say about it, besides the history and the verdict.
+    pub description: RunDescription,
+    /// Its verdict.
+    pub verdict: Verdict,
+}
+
+impl<'a> RecordedRun<'a> {
+    /// Loads the run of `config`.
+    pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> anyhow::Result<RecordedRun<'a>> {
+        Ok(RecordedRun {
+            config,
+            directory,
+            history: directory.read_history()?,
+            description: describe(config, directory),
+            verdict: directory.read_verdict()?,
+        })
+    }
+
+    /// Returns the results for CI.
+    pub fn suite(&self) -> Suite {
+        Suite::of(&self.inputs(), Some(&self.page()))
+    }
+
+    /// Returns what its reports are made from.
+    pub fn inputs(&self) -> Inputs<'_> {
+        Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
+    }
+
+    /// Returns the path of its report.
+    pub fn page(&self) -> PathBuf {
+        self.directory.report().join("index.html")
+    }
+
+    pub(crate) fn write_report(&self) -> anyhow::Result<()> {
+        write_report(self.config, self.directory, &self.inputs()).map(drop)
+    }
+
+    /// Returns its outcome.
+    pub fn result(&self) -> RunResult {
+        let (detected_ns, detected_by) = first_violation(&self.history, &self.verdict).unzip();
+        RunResult {
+            run_directory: Some(self.directory.path().to_owned()),
+            detected_after_s: detected_ns.map(|time_ns| time_ns as f64 / 1e9),
+            detected_by,
+            ..RunResult::of_verdict(self.config, &self.verdict)
+        }
+    }
+}
 
 /// Returns the description of a recorded run, without its logs.
 pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription {
@@ -127,7 +185,7 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
 }
 
 fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
-    // A result from a worker lacks the anomaly's name, which is not serialized.
+    // A violation without evidence has no anomaly.
     let anomaly = match result.violates.first() {
         Some(violation) if result.anomaly.is_empty() => violation.id.to_string(),
         Some(_) | None => result.anomaly.clone(),
@@ -159,7 +217,7 @@ pub fn write_list(
         with_result(summary, result)
     };
     let unrecorded = runs.iter().filter(|run| !run.run_directory.as_ref().is_some_and(|path| path.is_dir()));
-    labrys_sanitize::fs::create_dir(directory).with_context(|| directory.display().to_string())?;
+    output::create(directory, Content::Runs).with_context(|| directory.display().to_string())?;
     write_file(&directory.join(LIST), serde_json::to_vec(&unrecorded.map(summary).collect::<Vec<_>>())?)
 }
 

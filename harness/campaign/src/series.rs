@@ -1,11 +1,12 @@
 //! Which seeds to run, how many at a time, and when to stop.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{ConfigError, invalid};
-use labrys_harness::interrupt;
+use labrys_harness::config::{ConfigError, TestOptions, invalid};
+use labrys_harness::{interrupt, swarm};
+use labrys_seed::Seed;
 
 use crate::{RunResult, Shard, in_parallel};
 
@@ -112,6 +113,36 @@ impl Series {
     }
 }
 
+/// Returns a seed that is short enough to retype.
+pub fn random_seed() -> Seed {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Seed(Seed(now.as_nanos() as u64).fork("fresh").0 >> 32)
+}
+
+/// Returns the first seed of a series of at most `count` runs.
+pub fn first_seed(options: &TestOptions, count: u64, is_sharded: bool) -> Seed {
+    match options.seed {
+        Some(seed) => seed,
+        // All shards must start from the same seed.
+        None if is_sharded || options.capabilities().replays => Seed(1),
+        None => align(random_seed(), count),
+    }
+}
+
+/// Rounds the first seed down to the start of a block of `SEEDS_PER_BLOCK` seeds, because the seeds within one block get options that
+/// differ as much as possible. A series that is shorter than a block is not aligned: some workloads occur only at certain positions in a
+/// block, and a short series that always began at the start would never reach them.
+fn align(first: Seed, count: u64) -> Seed {
+    if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
+}
+
+/// A series is valid only if it had at least one run, was not interrupted, and all its runs were valid.
+pub fn validity_of(runs: &[RunResult]) -> Validity {
+    let worst =
+        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
+    if interrupt::received().is_some() { worst.max(Validity::Unknown) } else { worst }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,6 +158,11 @@ mod tests {
             _ => RunResult { seed, validity: Some(Validity::Unknown), ..RunResult::default() },
         });
         results.iter().map(|result| result.seed).collect()
+    }
+
+    #[test]
+    fn only_series_of_ten_or_more_are_aligned_to_a_block() {
+        assert_eq!([1, 9, 10, 25].map(|count| align(Seed(137), count).0), [137, 137, 130, 130]);
     }
 
     #[test]

@@ -148,10 +148,10 @@ impl TestConfig {
     }
 
     fn why_unsupported(&self, kind: &FaultKind) -> Option<String> {
-        if self.is_simulated() && !kind.can_be_simulated() {
+        if self.capabilities().has_virtual_time && !kind.can_be_simulated() {
             return Some(format!("the simulator does not support `{kind}`"));
         }
-        if !self.is_simulated() && kind.family() == Some(Family::Message) {
+        if !self.capabilities().sees_messages && kind.family() == Some(Family::Message) {
             return Some(format!("`{kind}`: {ONLY_SIMULATED}"));
         }
         if self.has_machines() && !kind.is_supported_by_agents() {
@@ -244,7 +244,7 @@ impl TestConfig {
         })?;
         let sets_back = planned.iter().any(FaultKind::needs_libfaketime)
             || self.faults.0.iter().any(|timed| timed.fault.clock_step_ms().is_some_and(i64::is_negative));
-        let can_set_back = self.clock_by == ClockControl::Libfaketime || self.testbed == TestbedKind::Sim;
+        let can_set_back = self.clock_by == ClockControl::Libfaketime || self.capabilities().has_virtual_time;
         check(can_set_back || !sets_back, "clock-by", || {
             "only libfaketime can set a clock back. Remove that fault, or set clock-by = 'libfaketime' for local nodes".to_owned()
         })?;
@@ -289,10 +289,10 @@ impl TestConfig {
     /// sync for longer than [`MAX_SYNC_DELAY_MS`].
     fn check_explicit_faults_are_supported(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
-            check(self.is_simulated() || family != Family::Message, "--faults", || {
+            check(self.capabilities().sees_messages || family != Family::Message, "--faults", || {
                 ONLY_SIMULATED.to_owned()
             })?;
-            let is_supported = !self.is_simulated() || family.can_be_simulated();
+            let is_supported = !self.capabilities().has_virtual_time || family.can_be_simulated();
             check(is_supported, "--faults", || format!("the simulator does not support `{family}`"))?;
         }
         for timed in &self.faults.0 {

@@ -35,7 +35,7 @@ pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
 pub use self::failure::RecordedFailure;
 pub use self::faults::{ClockControl, InboundCut};
-pub use self::testbed::TestbedKind;
+pub use self::testbed::{Capabilities, TestbedKind};
 
 use self::faults::read_faults;
 pub(crate) use self::faults::tolerated_families;
@@ -52,6 +52,8 @@ pub enum ConfigError {
     System { path: PathBuf, problem: String },
     #[error("{option}: {problem}")]
     Invalid { option: &'static str, problem: String },
+    #[error("install: {0}")]
+    Install(String),
 }
 
 /// The evidence that a run's verdict is based on.
@@ -110,6 +112,13 @@ macro_rules! options {
             /// The replication groups. They come from the system's description, and are empty until the description has been loaded.
             #[serde(skip)]
             pub groups: Vec<labrys_nemesis::Group>,
+        }
+
+        impl TestConfig {
+            /// Returns the options that resolve to this configuration.
+            pub fn to_options(&self) -> TestOptions {
+                TestOptions { $($field: Some(self.$field.clone()),)+ swarm: None, failure: None }
+            }
         }
 
         impl TestOptions {
@@ -270,7 +279,7 @@ options! {
     /// Option or environment variable whose value must not appear in the files and output of the run; repeatable. See SECURITY.md
     [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
     /// Directory for the run directories
-    [value_name = "DIR"] out: PathBuf = |_| PathBuf::from("labrys-runs");
+    [value_name = "DIR"] out: PathBuf = |_| PathBuf::from(crate::output::DEFAULT);
     /// How long a client waits for a response. Final reads on real nodes wait at least 2s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
@@ -316,7 +325,7 @@ options! {
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
     /// File that lists the machines for --testbed ssh, in node order; see docs/ssh.md
     [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();
-    /// Inject the faults that this file lists, instead of random faults. The file is a run's schedule.jsonl, or TOML with `faults = [...]`
+    /// Inject the faults that this file lists, instead of random faults. The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`
     [value_name = "FILE", value_parser = read_faults]
     faults: FaultList = |_| FaultList::default();
     /// Named commands that the fault kind application-command runs on the nodes
@@ -324,10 +333,29 @@ options! {
 }
 
 impl TestOptions {
+    /// Returns what the testbed can do.
+    pub fn capabilities(&self) -> Capabilities {
+        self.testbed.unwrap_or_default().capabilities()
+    }
+
     /// Gives `date` its default, unless it is set.
     pub fn settle_date(&mut self) {
         if self.date.as_ref().is_none_or(String::is_empty) {
             self.date = Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
+        }
+    }
+
+    /// Returns only the options that say how a system is tested, and not which one, or where the results go.
+    pub fn without_system(self) -> TestOptions {
+        TestOptions {
+            system: None,
+            option: None,
+            defect: None,
+            secret: None,
+            name: None,
+            out: None,
+            swarm: None,
+            ..self
         }
     }
 
@@ -417,12 +445,13 @@ impl TestConfig {
         self.concurrency.threads(self.nodes)
     }
 
-    pub fn has_command(&self) -> bool {
-        !self.command.is_empty()
+    /// Returns what the testbed can do.
+    pub fn capabilities(&self) -> Capabilities {
+        self.testbed.capabilities()
     }
 
-    pub fn is_simulated(&self) -> bool {
-        self.testbed == TestbedKind::Sim
+    pub fn has_command(&self) -> bool {
+        !self.command.is_empty()
     }
 
     /// Returns whether the nodes run on the machines that `--hosts` or `--attach` lists.

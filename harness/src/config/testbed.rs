@@ -1,4 +1,4 @@
-//! [`TestbedKind`]: the values of `--testbed`.
+//! [`TestbedKind`]: the values of `--testbed`, and what each testbed can do.
 
 use std::fmt;
 
@@ -20,7 +20,34 @@ pub enum TestbedKind {
     Sim,
 }
 
+/// What a testbed can do. Other code asks for these, and not for the testbed's name.
+#[derive(Clone, Copy, Debug)]
+pub struct Capabilities {
+    /// The seed determines the whole execution. So one repetition proves as much as many, and only another seed gives another run.
+    pub replays: bool,
+    /// Time is virtual: any clock can be set, and the machine's load changes nothing. But no limit on real time or resources holds, and
+    /// each operation costs much CPU time.
+    pub has_virtual_time: bool,
+    /// It sees each message that a node sends, and can aim a fault at one.
+    pub sees_messages: bool,
+    /// The nodes see this machine's files.
+    pub is_local: bool,
+}
+
 impl TestbedKind {
+    /// Returns what this testbed can do.
+    pub fn capabilities(self) -> Capabilities {
+        let real =
+            Capabilities { replays: false, has_virtual_time: false, sees_messages: false, is_local: false };
+        match self {
+            TestbedKind::Netns => Capabilities { is_local: true, ..real },
+            TestbedKind::Ssh | TestbedKind::Attached => real,
+            TestbedKind::Sim => {
+                Capabilities { replays: true, has_virtual_time: true, sees_messages: true, is_local: true }
+            }
+        }
+    }
+
     /// Returns the name under which `--testbed` knows it.
     pub fn name(self) -> &'static str {
         match self {
@@ -42,10 +69,7 @@ impl TestbedKind {
 
     /// Returns whether the nodes run on the machines that `--hosts` or `--attach` lists.
     pub fn has_machines(self) -> bool {
-        match self {
-            TestbedKind::Ssh | TestbedKind::Attached => true,
-            TestbedKind::Netns | TestbedKind::Sim => false,
-        }
+        !self.capabilities().is_local
     }
 }
 

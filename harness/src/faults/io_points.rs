@@ -66,7 +66,7 @@ impl IoPoints {
         let setup_lengths =
             config.node_names().into_iter().map(|node| (reached(Family::Disk, &node).len(), node));
         let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).collect();
-        let start_on_circle = config.is_simulated().then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
+        let start_on_circle = config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
         IoPoints {
             file: config.out.join(FILE),
             system: config.system.clone(),

@@ -1,5 +1,6 @@
 //! The nemesis as a child process.
 
+use std::collections::BTreeMap;
 use std::io::{BufReader, ErrorKind};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -8,10 +9,13 @@ use std::process::{Child, Command};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use anyhow::Result;
-use labrys_nemesis::{ClientError, FaultReport, NemesisClient, Request};
-use labrys_testbed::FaultLink;
+use anyhow::{Context, Result};
+use labrys_nemesis::{
+    ClientError, FaultReport, NemesisClient, Programs, Request, ServeConfig, Timeouts,
+    ignore_terminal_signals, serve, start_high_priority_session,
+};
 use labrys_testbed::process::{lock, wait_for};
+use labrys_testbed::{FaultLink, hosts_from};
 
 use super::NemesisSetup;
 
@@ -63,7 +67,9 @@ impl FaultLink for NemesisProcess {
         drop(client);
         match wait_for(within, || child.try_wait())? {
             Some(status) if status.success() => Ok(()),
-            Some(status) => Err(std::io::Error::other(format!("it exited with {status}; see nemesis.log"))),
+            Some(status) => {
+                Err(std::io::Error::other(format!("it exited with {status}; see internal/nemesis.log")))
+            }
             None => {
                 child.kill()?;
                 child.wait()?;
@@ -72,6 +78,25 @@ impl FaultLink for NemesisProcess {
             }
         }
     }
+}
+
+/// Applies faults, and undoes them when standard input closes, e.g. because the harness was killed.
+pub fn serve_nemesis(setup: &Path, programs: Programs) -> Result<()> {
+    // This fails if the process is a process group leader. The process then continues at normal priority.
+    let _ = start_high_priority_session();
+    ignore_terminal_signals().context("detaching from the terminal")?;
+    let text = std::fs::read(setup).with_context(|| setup.display().to_string())?;
+    let setup: NemesisSetup = serde_json::from_slice(&text).with_context(|| setup.display().to_string())?;
+    let config = ServeConfig {
+        run_tag: setup.run_tag,
+        journal: setup.journal,
+        testbed: serde_json::to_value(&setup.testbed)?,
+        daemons: BTreeMap::new(),
+        programs,
+        timeouts: Timeouts::default(),
+    };
+    serve(config, hosts_from(&setup.testbed)?, std::io::stdin(), std::io::stdout())?;
+    Ok(())
 }
 
 #[cfg(test)]

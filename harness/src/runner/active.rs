@@ -84,7 +84,7 @@ impl ActiveRun {
             workload.start(&options, stop)?;
         let model = config.checked_by();
         let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
-        let (clock, is_supervised) = (MonotonicClock::start(), config.is_simulated());
+        let (clock, is_supervised) = (MonotonicClock::start(), config.capabilities().has_virtual_time);
         if is_supervised {
             control::request(&Request::Origin).context("telling the supervisor when the history begins")?;
         }

@@ -11,34 +11,26 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use labrys_checker::Checker;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::Validity;
-use labrys_checker::{CheckError, Checker};
-use labrys_programs::{Model, ProgramError};
+use labrys_programs::Model;
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_workloads::{WorkloadError, register};
+use labrys_workloads::register;
 use tokio::sync::watch;
 
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later, check_recorded_run};
-use crate::config::{ClockControl, ConfigError, TestConfig};
+use crate::config::{ClockControl, TestConfig};
 use crate::deployment::{Deployment, only_steps_wall_clocks};
 use crate::faults::{FaultDriver, announce, planned, unplanned_faults};
 use crate::interpreter::{Counters, Stop};
 use crate::interrupt;
 use crate::progress::{Phase, Progress};
 use crate::run_directory::RunDirectory;
-use crate::system::{Cluster, System, set_up_and_start};
+use crate::system::{Cluster, System, python_directory, set_up_and_start};
 use crate::workload::{Commands, Source};
-
-/// Returns whether an error is due to invalid input rather than the environment.
-pub fn is_usage(error: &anyhow::Error) -> bool {
-    error.is::<WorkloadError>()
-        || error.is::<ConfigError>()
-        || error.is::<ProgramError>()
-        || matches!(error.downcast_ref(), Some(CheckError::Program(_)))
-}
 
 /// How far [`run`] has taken a run.
 #[derive(Clone, Debug)]
@@ -59,7 +51,7 @@ impl Ran {
 }
 
 const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so the first operations may fail. \
-    Read clients.log, raise --recovery-timeout, or lower --concurrency";
+    Read nodes/clients.log, raise --recovery-timeout, or lower --concurrency";
 
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 
@@ -73,6 +65,12 @@ pub async fn run(
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
     let result = run_unmasked(config, system, namespaces, directory, progress).await;
+    let package = python_directory(&directory.internal());
+    if package.exists()
+        && let Err(error) = std::fs::remove_dir_all(&package)
+    {
+        tracing::warn!("{}: {error}", package.display());
+    }
     // Nodes and clients write their own logs, which can only be masked once they have stopped.
     match (result, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
         (result, Ok(())) => result,
@@ -149,6 +147,8 @@ async fn run_on(
         progress.send_modify(|progress| progress.phase = phase);
     };
     let mut warnings = unplanned_faults(plan);
+    // This may be why a node does not start.
+    progress.send_modify(|progress| progress.warnings.extend(deployment.upload_warning.take()));
     enter(Phase::Starting);
     let starting = Instant::now();
     let show = |step| progress.send_modify(|progress| progress.slow_step = step);
@@ -165,7 +165,7 @@ async fn run_on(
         () = stop.requested() => {}
     }
     let first_digests = deployment.cluster.first_digests(config.recovery_timeout).await?;
-    if config.is_simulated() {
+    if config.capabilities().sees_messages {
         deployment.cluster.log_messages()?;
     }
     let commands = config.has_command().then(|| Commands::find(config, &deployment.cluster)).transpose()?;
@@ -194,7 +194,7 @@ async fn run_on(
     }
     // Report these now rather than with the outcome, which may be hours away.
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    progress.send_modify(|progress| progress.warnings = std::mem::take(&mut warnings));
+    progress.send_modify(|progress| progress.warnings.append(&mut warnings));
     enter(Phase::Running);
     tracing::info!(seed = config.seed.0, faults = plan.schedule.faults.len(), "starting the clients");
     let reporter = tokio::spawn(report_progress(
@@ -251,7 +251,7 @@ async fn run_on(
     tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     let recorded =
         Recorded { stopped_early, warnings, nemesis_error: nemesis_error.map(|error| format!("{error:#}")) };
-    if config.is_simulated() {
+    if config.capabilities().has_virtual_time {
         return Ok(Ran::Unchecked(recorded));
     }
     let (config, directory) = (config.clone(), directory.clone());

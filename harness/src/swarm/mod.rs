@@ -192,7 +192,7 @@ impl<'a> Swarm<'a> {
         let failover_time = self.failover_time(&option);
         let rates = if self.has_own_service_workload() {
             tables::SERVICE_RATES
-        } else if self.testbed() == TestbedKind::Sim {
+        } else if self.testbed().capabilities().has_virtual_time {
             tables::RATES_SIMULATED
         } else {
             tables::RATES
@@ -420,10 +420,10 @@ impl<'a> Swarm<'a> {
 
     /// Picks the kinds that do not depend on the families which the description lists.
     fn conditional_kinds(&self, workload: Option<&str>) -> impl Iterator<Item = &'static str> {
-        let is_simulated = self.testbed() == TestbedKind::Sim;
-        let steps_clocks = is_simulated && !self.description.relies_on_clocks && !self.has_own_clock();
-        let upgrades =
-            self.description.upgrade_to.is_some() && (is_simulated || self.testbed() == TestbedKind::Netns);
+        let testbed = self.testbed().capabilities();
+        let steps_clocks =
+            testbed.has_virtual_time && !self.description.relies_on_clocks && !self.has_own_clock();
+        let upgrades = self.description.upgrade_to.is_some() && testbed.is_local;
         let may_have_jobs = self.description.is_service() && workload != Some(register::NAME);
         let steps = if may_have_jobs { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
         let upgrade = (upgrades && self.pick("upgrade", tables::UPGRADES)).then_some("upgrade");
@@ -448,7 +448,7 @@ impl<'a> Swarm<'a> {
     fn add_message_kinds(&self, kinds: &mut Vec<String>) {
         let (is_favoured, is_service) =
             (self.pick("messages", tables::FAVOURS_MESSAGES), self.description.is_service());
-        if self.testbed() != TestbedKind::Sim
+        if !self.testbed().capabilities().sees_messages
             || self.description.roles.len() < 2
             || !(is_favoured || is_service)
         {

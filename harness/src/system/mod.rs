@@ -27,6 +27,7 @@ mod secrets;
 mod settings;
 mod states;
 pub mod trial;
+mod upload;
 mod variables;
 mod wait;
 mod watcher;
@@ -38,12 +39,11 @@ use labrys_checker::ModelId;
 use labrys_checker::transactions::consistency::Level;
 use labrys_host::NodeCommandName;
 use labrys_nemesis::{Family, Fault};
-use labrys_testbed::Upload;
 
 use crate::config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
-pub(crate) use cluster::{Executed, Execution, Place};
+pub(crate) use cluster::{Executed, Execution, Place, python_directory};
 pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;
@@ -67,6 +67,8 @@ pub struct System {
     pub name: String,
     /// Its parsed `system.toml`.
     pub description: Description,
+    /// The text of that file; empty for a built-in system.
+    pub text: String,
     /// The directory of the description, in which its clients are started.
     pub directory: PathBuf,
     /// The embedded files of a built-in system; see [`System::unpacked`].
@@ -94,14 +96,6 @@ impl System {
         std::fs::create_dir_all(directory)?;
         self.files.iter().try_for_each(|(name, content)| std::fs::write(directory.join(name), content))?;
         Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
-    }
-
-    /// Returns the files to upload to remote machines, given the local path of the node program.
-    pub fn upload<'a>(&'a self, program: &'a Path) -> Upload<'a> {
-        Upload {
-            program: program::is_our_own(self.description.program()).then_some(program),
-            directory: self.description.needs_description_directory().then_some(&*self.directory),
-        }
     }
 
     /// Expands `all` to the faults that work on this system. Application and membership faults need `commands` in the
@@ -166,9 +160,7 @@ impl System {
             return Err(invalid("--nemesis", problem.to_owned()));
         }
         let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
-        if config.has_upgrades()?
-            && !(has_versions && matches!(config.testbed, TestbedKind::Netns | TestbedKind::Sim))
-        {
+        if config.has_upgrades()? && !(has_versions && config.capabilities().is_local) {
             let problem = "an upgrade needs two versions on this machine. Use --system NAME@VERSION, or add `upgrade-to` to the description";
             return Err(invalid("--nemesis", problem.to_owned()));
         }

@@ -27,7 +27,7 @@ pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> Pa
 
 /// Returns the directory that the node with this directory shares with the others.
 pub(super) fn shared_directory(directory: &Path) -> PathBuf {
-    directory.parent().unwrap_or(directory).with_file_name("shared")
+    directory.parent().unwrap_or(directory).with_file_name("internal").join("shared")
 }
 
 /// Returns the directory in which a node finds the description's files.

@@ -53,6 +53,8 @@ pub struct ClusterSettings {
     pub observer_address: Option<IpAddr>,
     /// The file for the standard error of client programs.
     pub clients_log: PathBuf,
+    /// The absolute path of a directory for the files that client programs need. Without it, they get neither our SDK nor assertions.
+    pub scratch: Option<PathBuf>,
     /// Whether the description's files were uploaded to each node's directory.
     pub has_uploaded_files: bool,
     /// Set if Labrys attaches to a cluster that is already running.
@@ -82,6 +84,7 @@ impl ClusterSettings {
             disk_faults: false,
             observer_address: None,
             clients_log: PathBuf::from("/dev/null"),
+            scratch: None,
             has_uploaded_files: false,
             running: None,
             probe: Some(register_probe()),

@@ -15,6 +15,7 @@ use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::Recorder;
 use labrys_seed::Rng;
 use labrys_simulator::control::{Request, request};
+use labrys_simulator::places;
 use labrys_testbed::process::lock;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -62,7 +63,7 @@ impl Commands {
         let (path, is_alone) = (std::path::absolute(&config.command[0])?, config.system == NO_SYSTEM);
         // Only the threads of nodes have slow points.
         let node = is_alone.then_some(0);
-        if is_alone && config.is_simulated() {
+        if is_alone && config.capabilities().replays {
             request(&Request::SlowFromTheStart)?;
             // A place is likelier to stall the longer no thread has been there.
             std::thread::sleep(Duration::from_secs(1));
@@ -77,11 +78,7 @@ impl Commands {
                 Command { name: config.command.join(" "), kind, words: config.command.clone(), node };
             (
                 vec![command],
-                if config.is_simulated() {
-                    labrys_simulator::places::COPY.into()
-                } else {
-                    std::env::current_dir()?
-                },
+                if config.capabilities().replays { places::COPY.into() } else { std::env::current_dir()? },
             )
         } else {
             let mut templates = templates(&places).with_context(|| config.command[0].clone())?;
@@ -117,8 +114,15 @@ impl Commands {
         self.config.workload_options().seed.fork(name).rng()
     }
 
+    /// Returns why the commands cannot write to their working directory, if the simulator has failed to copy it.
+    fn why_read_only(&self) -> Option<String> {
+        if self.working_directory == Path::new(places::COPY) { places::copy_error() } else { None }
+    }
+
     /// Runs the commands that precede the faults. Returns whether they have passed.
     pub async fn begin(self: &Arc<Self>, warnings: &mut Vec<String>) -> Result<bool> {
+        warnings.extend(self.why_read_only().map(|error| format!("the current directory is read-only for the command, because Linux refused an overlay on it: {error}. \
+                 Start Labrys in a directory that has no mounts below it, or use `labrys test`")));
         let (plain, time_limit) = (self.of(&[Kind::Plain]).pop(), self.config.time_limit);
         let deadline = Instant::now() + self.config.recovery_timeout;
         while plain.is_none() && self.config.system != NO_SYSTEM && !self.cluster.is_setup_complete()? {
@@ -243,6 +247,7 @@ impl Commands {
         executed: &Executed,
         within: Duration,
     ) -> Result<CommandOutcome> {
+        let has_passed_before = phase != CommandPhase::First && command.kind == Kind::Plain;
         let is_under_faults = phase == CommandPhase::Main && command.kind != Kind::Singleton;
         Ok(match (executed.exit_code, &executed.log[..]) {
             (Some(0), _) => match doubt(&executed.output) {
@@ -253,6 +258,11 @@ impl Commands {
             // The launcher of an image reports a missing program as a shell does.
             (Some(126 | 127), [error]) if error.contains(&command.words[0]) => {
                 return Err(invalid("command", format!("cannot run `{}`: {error}", command.name)).into());
+            }
+            (Some(code), _) if !has_passed_before && self.why_read_only().is_some() => {
+                CommandOutcome::Undecided(format!(
+                    "exited with code {code}, perhaps because its directory is read-only"
+                ))
             }
             (Some(code), _) => CommandOutcome::Failed(format!("exited with code {code}")),
             (None, _) => {

@@ -157,7 +157,7 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
 /// # Errors
 /// An installer failed, or another program that the system needs is missing.
 pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
-    let failed = |problem: String| invalid("install", problem);
+    let failed = ConfigError::Install;
     let versioned = split_version(name);
     let system = find_unversioned(versioned.map_or(name, |(plain, _)| plain))?;
     if let Some((_, version)) = versioned {
@@ -212,7 +212,8 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)
         .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
-    system(name, Description::parse_with(&text, &path, &shipped_roles())?, absolute, Vec::new())
+    let description = Description::parse_with(&text, &path, &shipped_roles())?;
+    Ok(System { text, ..system(name, description, absolute, Vec::new())? })
 }
 
 /// Returns the descriptions of the built-in systems that can be a role of another system, by name.
@@ -257,7 +258,15 @@ fn system(
             Some(made.map_err(|problem| invalid("--system", format!("`{name}`: {problem}")))?)
         }
     };
-    Ok(System { name: name.to_owned(), description, directory, files, program: None, protocol })
+    Ok(System {
+        name: name.to_owned(),
+        description,
+        text: String::new(),
+        directory,
+        files,
+        program: None,
+        protocol,
+    })
 }
 
 /// Builds the built-in protocol `name` with `settings`.
@@ -325,7 +334,7 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
         // Starting a program costs far more than an operation, and the options about keys mean nothing.
         *defaults = TestOptions {
             workload: Some(NO_WORKLOAD.to_owned()),
-            rate: Some(if options.testbed == Some(TestbedKind::Sim) { 1.0 } else { 4.0 }),
+            rate: Some(if options.capabilities().has_virtual_time { 1.0 } else { 4.0 }),
             concurrency: Some(Concurrency::Threads(4)),
             key_count: Some(1),
             ops_per_key: Some(plain.ops_per_key),
@@ -351,7 +360,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.nodes = options.nodes.or(machines);
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
-    if options.testbed == Some(TestbedKind::Sim) {
+    if options.capabilities().has_virtual_time {
         options.settle_date();
     }
     let has_own_kinds = options.nemesis.is_some();
@@ -363,10 +372,11 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(&system, options.testbed.unwrap_or_default());
-        let cores = match options.testbed {
-            // A seed must mean the same run wherever it is simulated.
-            Some(TestbedKind::Sim) => 2,
-            _ => std::thread::available_parallelism().map_or(1, usize::from),
+        // A seed must mean the same run wherever it is replayed.
+        let cores = if options.capabilities().replays {
+            2
+        } else {
+            std::thread::available_parallelism().map_or(1, usize::from)
         };
         options =
             swarm::randomize(options, seed, &system.description, swarm::Machine { missing: &missing, cores });
@@ -394,7 +404,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let mut options = options.or(defaults);
     let workload = options.workload.clone().unwrap_or_else(|| TestConfig::defaults().workload);
     options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
-    if options.testbed == Some(TestbedKind::Sim)
+    if options.capabilities().replays
         && let Ok(here) = std::env::current_dir()
     {
         options.make_relative_to(&here);

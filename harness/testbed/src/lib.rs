@@ -39,7 +39,7 @@ pub use netns::{
 pub use node::TestbedNode;
 pub use running_process::RunningProcess;
 pub use ssh::{
-    Inventory, Login, Machine, SYSTEM_DIRECTORY, SshTestbed, SshTestbedConfig, Upload, examine_machines,
-    heal_machines,
+    Inventory, Login, Machine, SYSTEM_DIRECTORY, SshTestbed, SshTestbedConfig, Upload, UploadFile,
+    examine_machines, heal_machines,
 };
 pub use testbed::{Testbed, remove_data};

@@ -3,7 +3,7 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `clock`, `devices`, `memory`, `network`, `processor`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
+//! | `clock`, `devices`, `memory`, `mirror`, `network`, `processor`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
 //! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
 //! | `slow_points`, `watchdog` | where threads stall, and what happens to one that does not stop by itself |
 //! | `calls` | the table of system calls, and their emulations |
@@ -16,6 +16,7 @@ mod exec;
 mod instruction;
 mod memory;
 mod messages;
+mod mirror;
 mod network;
 mod processor;
 mod random;
@@ -40,7 +41,7 @@ pub fn run(config: &Config, visit: impl FnOnce(&Path)) -> Result<Summary, Error>
     let started = std::time::SystemTime::now();
     sandbox::run_as_init(
         config,
-        |await_visit| scheduler::supervise(config, trace, started, await_visit),
+        |mirror, await_visit| scheduler::supervise(config, trace, started, mirror, await_visit),
         visit,
     )
 }

@@ -14,13 +14,14 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, SeekFrom, fstat, openat2, seek};
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, SeekFrom, fstat, mknodat, openat2, seek};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, mount_bind, move_mount, open_tree};
 use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use walkdir::WalkDir;
 
+use super::mirror::Mirror;
 use super::sys;
 use crate::error::Doing;
 use crate::{Config, DIRECTORY, Error, Summary, places};
@@ -31,11 +32,11 @@ pub const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"]
 /// What init sends to ask for a visit, and gets back after it. No result begins with it.
 const VISIT: [u8; 1] = [0];
 
-/// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory. `body` may call its argument once, which waits while
+/// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory. `body` may call its function once, which waits while
 /// `visit` runs in this process, with the path of the mount namespace.
 pub fn run_as_init(
     config: &Config,
-    body: impl FnOnce(&dyn Fn() -> io::Result<()>) -> Result<Summary, Error>,
+    body: impl FnOnce(Mirror, &dyn Fn() -> io::Result<()>) -> Result<Summary, Error>,
     visit: impl FnOnce(&Path),
 ) -> Result<Summary, Error> {
     let _claim = stay_on_one_cpu().doing("choosing a CPU")?;
@@ -46,7 +47,7 @@ pub fn run_as_init(
     let parent = pidfd_open(getpid(), PidfdFlags::empty()).doing("opening a pidfd")?;
     let init = move || {
         let await_visit = || (&writer).write_all(&VISIT).and_then(|()| (&writer).read_exact(&mut [0]));
-        let body = || body(&await_visit);
+        let body = |mirror| body(mirror, &await_visit);
         let result = die_with_parent(&parent).doing("starting").and_then(|()| in_sandbox(config, body));
         // This fails only if the parent is gone.
         let _ = (&writer).write_all(&serde_json::to_vec(&result).expect("the result has no map"));
@@ -91,7 +92,10 @@ fn die_with_parent(parent: &OwnedFd) -> io::Result<()> {
     if has_died { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
 }
 
-fn in_sandbox(config: &Config, body: impl FnOnce() -> Result<Summary, Error>) -> Result<Summary, Error> {
+fn in_sandbox(
+    config: &Config,
+    body: impl FnOnce(Mirror) -> Result<Summary, Error>,
+) -> Result<Summary, Error> {
     // This descriptor belongs to the old mount namespace, where the directory stays writable.
     let directory =
         File::open(&config.directory).doing(&format!("opening {}", config.directory.display()))?;
@@ -101,10 +105,17 @@ fn in_sandbox(config: &Config, body: impl FnOnce() -> Result<Summary, Error>) ->
     for (substitute, file) in &config.probes.substitutes {
         mount_bind(substitute, file).doing(&format!("replacing {}", file.display()))?;
     }
+    for directory in &config.hidden {
+        match mount("tmpfs", directory, "tmpfs", MountFlags::RDONLY, None) {
+            // It may be another run's, which has been removed just now.
+            Err(Errno::NOENT) => {}
+            mounted => mounted.doing(&format!("hiding {}", directory.display()))?,
+        }
+    }
     mount_file_systems(config).doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
-    let result = body();
+    let result = body(Mirror::new(&config.mirrored, &outside));
     // What is left is stopped, so no file changes any more.
     let copied = copy_tree(Path::new(DIRECTORY), &outside).doing("copying the directory out");
     result.and_then(|summary| copied.map(|()| summary))
@@ -208,7 +219,7 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     }
     views.links.iter().try_for_each(|(inside, real)| std::os::unix::fs::symlink(real, inside))?;
     if let Some(here) = &config.here {
-        mount_copy(here, &config.probes.substitutes)?;
+        mount_copy(here, config)?;
     }
     let count = processors(config);
     (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
@@ -219,20 +230,29 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
 }
 
 /// Provides [`places::COPY`].
-fn mount_copy(here: &Path, substitutes: &[(PathBuf, PathBuf)]) -> io::Result<()> {
+fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
     let [upper, work] = ["changes", "work"].map(|name| format!("{}/{name}", places::MOVED));
     [places::COPY, &upper, &work].iter().try_for_each(std::fs::create_dir_all)?;
     // An overlay does not show the files that are mounted in its lower directory.
-    for name in substitutes.iter().filter_map(|(_, file)| file.strip_prefix(here).ok()) {
+    for name in config.probes.substitutes.iter().filter_map(|(_, file)| file.strip_prefix(here).ok()) {
         let copy = Path::new(&upper).join(name);
         std::fs::create_dir_all(copy.with_file_name(""))?;
         std::fs::copy(Path::new(places::HERE).join(name), copy)?;
+    }
+    for name in config.hidden.iter().filter_map(|directory| directory.strip_prefix(here).ok()) {
+        // To an overlay, this device is a deleted file.
+        let whiteout = Path::new(&upper).join(name);
+        std::fs::create_dir_all(whiteout.with_file_name(""))?;
+        mknodat(CWD, whiteout, FileType::CharacterDevice, Mode::empty(), 0)?;
     }
     let options = std::ffi::CString::new(format!(
         "lowerdir={},upperdir={upper},workdir={work},userxattr",
         places::HERE
     ))?;
-    if mount("overlay", places::COPY, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options).is_err() {
+    if let Err(error) =
+        mount("overlay", places::COPY, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)
+    {
+        std::fs::write(places::COPY_ERROR, error.to_string())?;
         std::fs::remove_dir(places::COPY)?;
         std::os::unix::fs::symlink(places::HERE, places::COPY)?;
     }
@@ -283,19 +303,19 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             std::fs::create_dir_all(&target)?;
             continue;
         }
-        // Never write through a link that is already there.
-        match std::fs::remove_file(&target) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        // What is there already is replaced at once: it may be a link, or a mirrored file that must survive a kill.
+        let new = target.with_file_name(".labrys-copying");
         if entry.file_type().is_file() {
             // A container must not leave a setuid program on the machine.
             let mode = entry.metadata()?.mode() & 0o777;
-            let mut copy = File::options().write(true).create_new(true).mode(mode).open(&target)?;
+            let mut copy = File::options().write(true).create_new(true).mode(mode).open(&new)?;
             copy_sparsely(&File::open(entry.path())?, &mut copy)?;
         } else if entry.file_type().is_symlink() {
-            std::os::unix::fs::symlink(std::fs::read_link(entry.path())?, &target)?;
+            std::os::unix::fs::symlink(std::fs::read_link(entry.path())?, &new)?;
+        } else {
+            continue;
         }
+        std::fs::rename(new, target)?;
     }
     Ok(())
 }

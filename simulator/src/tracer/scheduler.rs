@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use rand::Rng as _;
@@ -13,6 +13,7 @@ use rustix::io::retry_on_intr;
 use super::calls::{self, Files};
 use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
 use super::exec::{self, Trapped};
+use super::mirror::Mirror;
 use super::slow_points::{SlowPoints, Visit};
 use super::stacks::Stacks;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
@@ -68,6 +69,7 @@ struct Scheduler {
     slow_points: SlowPoints,
     watchdog: Watchdog,
     stacks: Stacks,
+    mirror: Mirror,
     /// The number of stops since all threads last waited for something.
     busy_stops: i64,
     /// The true time at which the last stall ends. A thread that stalls counts as busy.
@@ -86,6 +88,7 @@ pub fn supervise(
     config: &Config,
     trace: File,
     started: SystemTime,
+    mirror: Mirror,
     await_visit: &dyn Fn() -> std::io::Result<()>,
 ) -> Result<Summary, Error> {
     std::fs::write(CLOCK_FILE, [0; vdso::PAGE_BYTES as usize]).doing("creating the clock page")?;
@@ -102,6 +105,7 @@ pub fn supervise(
         slow_points: SlowPoints::new(config),
         watchdog: Watchdog::default(),
         stacks: Stacks::default(),
+        mirror,
         busy_stops: 0,
         stalled_until_ns: 0,
         last_turn_ns: 0,
@@ -136,9 +140,13 @@ fn start(config: &Config) -> std::io::Result<Tid> {
     // The child could not report a failed exec: its `write` stops for a tracer that does not follow it yet.
     rustix::fs::access(&config.program, rustix::fs::Access::EXEC_OK)?;
     let output = File::options().create(true).append(true).open(Path::new(DIRECTORY).join(OUTPUT))?;
+    const INPUT: &str = "/run/labrys-input";
+    std::fs::write(INPUT, &config.input)?;
+    let input = File::open(INPUT)?;
+    std::fs::remove_file(INPUT)?;
     let mut command = Command::new(&config.program);
     command.args(&config.arguments).env_clear().envs(config.environment.iter().cloned());
-    command.current_dir(DIRECTORY).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+    command.current_dir(DIRECTORY).stdin(input).stdout(output.try_clone()?).stderr(output);
     sys::spawn_traced(&mut command, calls::filter())
 }
 
@@ -186,6 +194,7 @@ impl Scheduler {
             self.last_turn_ns = self.world.now_ns;
             let account = self.world.process_of(tid).account;
             let began = Instant::now();
+            self.mirror.update(began).doing("copying files out")?;
             self.turn(tid)?;
             self.files.forget_descriptor();
             if self.read_ns > 0 {

@@ -364,10 +364,10 @@ pub fn catch_interrupts() -> Result<()> {
     extern "C" fn note(_: c_int) {
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
     }
-    catch(libc::SIGINT, note).and_then(|()| catch(libc::SIGTERM, note))
+    [libc::SIGINT, libc::SIGTERM, libc::SIGHUP].into_iter().try_for_each(|signal| catch(signal, note))
 }
 
-/// Returns whether SIGINT or SIGTERM has arrived since the last call.
+/// Returns whether SIGINT, SIGTERM or SIGHUP has arrived since the last call.
 pub fn take_interrupt() -> bool {
     IS_INTERRUPTED.swap(false, Ordering::Relaxed)
 }

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use labrys_checker::Checker;
 use labrys_checker::catalog::declarations;
-use labrys_checker::declaration::{Levels, Property};
+use labrys_checker::declaration::Property;
 use labrys_checker::spec::{CheckSpec, Compare, NilRead};
 use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
-use labrys_checker::{Checker, ModelId};
 use labrys_harness::config::unknown_name;
 use labrys_history::{FUNCTIONS, Format, Outcome, Value, field_names, read_value, with_exact_numbers};
+use labrys_offline::has_levels;
 use labrys_programs::{Model, ProgramError};
 
 use crate::commands::format_named;
@@ -230,13 +231,6 @@ impl Arguments {
 }
 
 const DEFAULT_TIME_LIMIT_MS: u64 = 60_000;
-
-/// Returns whether `--consistency` applies to `model`.
-pub(super) fn has_levels(model: &str) -> bool {
-    ModelId::named(model).map(ModelId::declaration).is_some_and(|model| {
-        matches!(model.property, Property::Isolation(_)) || model.levels() != Levels::None
-    })
-}
 
 /// Returns the model that reads the non-standard `field`, if exactly one does.
 fn only_model_with(field: &str) -> Option<String> {

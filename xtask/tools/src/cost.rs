@@ -39,7 +39,7 @@ pub fn measure(options: &Options) -> Result<Report> {
         // An experiment is not repeated if it fails.
         let simulated_s = cpu_s(&["sim", "--system", system, "--experiment", "{}"], options, out.path())?;
         let costs: BTreeMap<String, Cost> =
-            serde_json::from_slice(&std::fs::read(out.path().join("latest/costs.json"))?)?;
+            serde_json::from_slice(&std::fs::read(out.path().join("latest/internal/costs.json"))?)?;
         let stops = costs.values().map(|cost| cost.stops).sum::<u64>() / 1000;
         let mut costs = Vec::from_iter(costs);
         costs.sort_by_key(|(_, cost)| std::cmp::Reverse(cost.time));

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use labrys_campaign::Runner;
-use labrys_harness::runner::is_usage;
+use labrys_harness::error::ErrorKind;
 
 const USAGE: u8 = 254;
 const ENVIRONMENT: u8 = 255;
@@ -40,13 +40,13 @@ fn main() -> ExitCode {
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
-        if is_usage(&error) { USAGE } else { ENVIRONMENT }
+        if ErrorKind::of(&error) == ErrorKind::Usage { USAGE } else { ENVIRONMENT }
     }))
 }
 
 fn runner() -> Runner {
     let program = std::env::current_exe().unwrap_or_default().with_file_name("labrys");
-    Runner { program, log: |line| eprintln!("{line}"), replayed: None, seen: None }
+    Runner::new(program, |line| eprintln!("{line}"))
 }
 
 /// Prints `text`. If `json` is given, prints that on standard output instead, and `text` on standard error.

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{RecordedFailure, TestOptions, TestbedKind};
+use labrys_harness::config::{RecordedFailure, TestOptions};
 use labrys_harness::interrupt;
+use labrys_harness::output::{self, Content};
 use labrys_seed::Seed;
 
 use super::findings::signature;
@@ -18,7 +19,7 @@ use super::{GateFile, QueuedRun};
 use crate::files::write_file;
 use crate::runner::jobs_for;
 use crate::series::MAX_CONSECUTIVE_ERRORS;
-use crate::{RunResult, Runner, Seeds, Series, configure};
+use crate::{RunRequest, RunResult, Runner, Seeds, Series, configure};
 
 /// A campaign and its progress.
 pub struct Campaign {
@@ -44,7 +45,7 @@ impl Campaign {
         out: &Path,
     ) -> anyhow::Result<Campaign> {
         let (options, directory) = (&gate.campaigns[name], out.join(name));
-        labrys_sanitize::fs::create_dir(&directory).with_context(|| directory.display().to_string())?;
+        output::create(&directory, Content::Runs).with_context(|| directory.display().to_string())?;
         write_file(&directory.join("campaign.toml"), options.to_toml())?;
         let seeds = match (&options.failure, options.seed) {
             // A regression test is one replay, which makes as many further runs as it needs.
@@ -97,8 +98,8 @@ impl Campaign {
 
     /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
     pub fn queued_runs(&self) -> Vec<QueuedRun> {
-        let options = TestOptions { out: None, ..self.options.clone() }.to_toml();
-        let run = |seed| QueuedRun { campaign: self.name.clone(), seed, options: options.clone() };
+        let request = serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options.clone() }));
+        let run = |seed| QueuedRun { campaign: self.name.clone(), seed, request: request.clone() };
         self.seeds.clone().map(run).collect()
     }
 
@@ -112,9 +113,9 @@ impl Campaign {
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
         let repeated = if interrupt::received().is_some() {
             Vec::new()
-        } else if self.options.testbed == Some(TestbedKind::Sim) {
+        } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
-            vec![runner.run_recorded(&self.options, run.seed)]
+            vec![runner.run_quietly(&RunRequest::new(self.options.clone()).with_seed(run.seed))]
         } else {
             run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
         };
@@ -127,7 +128,7 @@ impl Campaign {
         for violation in new {
             let file = self.directory.join(format!("{}.toml", violation.id.to_string().replace('/', "-")));
             let mut campaign = config.to_toml();
-            if config.is_simulated() {
+            if config.capabilities().replays {
                 let failure =
                     self.options.failure.clone().unwrap_or_else(|| RecordedFailure::of(&violation.id));
                 campaign = failure.added_to(&campaign);
@@ -151,7 +152,8 @@ pub fn run_and_prune(
     jobs: Option<u64>,
     runner: &Runner,
 ) -> Vec<RunResult> {
-    let mut runs = runner.run_series(options, &Series { jobs, ..Series::of(seeds) }, |_| ());
+    let mut runs =
+        runner.run_series(&RunRequest::new(options.clone()), &Series { jobs, ..Series::of(seeds) }, |_| ());
     let valid = runs.iter_mut().filter(|run| run.is(Validity::Valid));
     for directory in valid.filter_map(|run| run.run_directory.take()) {
         if let Err(error) = fs::remove_dir_all(&directory) {

@@ -20,6 +20,7 @@ use anyhow::Context;
 use labrys_checker::failure::Failure;
 use labrys_harness::config::TestOptions;
 use labrys_harness::interrupt;
+use labrys_harness::output::{self, Content};
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
@@ -28,7 +29,7 @@ pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
-use crate::{RunResult, Runner, Seeds, Shard};
+use crate::{RunRequest, RunResult, Runner, Seeds, Shard};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
@@ -50,8 +51,8 @@ pub struct Settings {
 pub(crate) struct QueuedRun {
     campaign: String,
     seed: u64,
-    /// The contents of the campaign file, as TOML.
-    options: String,
+    /// A [`RunRequest`]. It is parsed later, so that a worker can answer one that it does not understand.
+    request: serde_json::Value,
 }
 
 /// Results by campaign and seed.
@@ -207,7 +208,7 @@ impl Gate {
 /// Creates the output directory and removes any earlier `gate.json`. If this gate were killed, that file would be mistaken for its result.
 fn prepare_directory(out: &Path) -> anyhow::Result<PathBuf> {
     let context = || out.display().to_string();
-    fs::create_dir_all(out).with_context(context)?;
+    output::create(out, Content::Tests).with_context(context)?;
     let out = fs::canonicalize(out).with_context(context)?;
     match fs::remove_file(out.join(FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error).with_context(context),
@@ -225,7 +226,9 @@ pub fn serve_as_worker(server: &ServerAddr, out: PathBuf, runner: Runner) -> any
 }
 
 fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Result<RunResult> {
-    let options = TestOptions::parse(&run.options, Path::new("the queue"))?;
+    // A message is untrusted, so it can ask only for a test, and cannot say where the results go.
+    let RunRequest { options, .. } =
+        serde_json::from_value(run.request.clone()).context("reading the queued run")?;
     let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
     run_and_prune(&options, Seeds::repeated(run.seed, 1), None, runner).pop().context("the run has no result")
 }

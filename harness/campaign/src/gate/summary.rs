@@ -7,7 +7,6 @@ use std::path::Path;
 use anyhow::bail;
 use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::TestbedKind;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
@@ -333,7 +332,7 @@ impl FailureKind<'_> {
         let repeat = self.reproduction.map(|again| {
             // Only the run's own file has the record beside it with which a replay is compared.
             let file = match self.run_directory.map(RunDirectory::open) {
-                Some(Ok(run)) if again.testbed == TestbedKind::Sim => run.config(),
+                Some(Ok(run)) if again.testbed.capabilities().replays => run.config(),
                 _ => again.file.clone(),
             };
             format!("  repeat  {} {}\n", again.testbed.command(), from_here(file))

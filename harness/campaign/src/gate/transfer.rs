@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream::{self, object_store};
 use flate2::read::GzDecoder;
+use labrys_harness::archive::{self, Extractor};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
-use crate::archive::{self, Extractor};
 use crate::files::write_file;
 
 const BUCKET: &str = "labrys-runs";
@@ -75,7 +75,7 @@ pub fn unpack(packed: &[u8], out: &Path, campaign: &str, seed: u64) -> Result<Pa
     write_file(&file, options.to_string())?;
 
     let run = RunDirectory::create(out, campaign, SystemTime::now(), Seed(seed))?;
-    std::fs::rename(temporary.path(), run.path())?;
+    run.replace_with(temporary.path())?;
     Ok(run.path().to_owned())
 }
 

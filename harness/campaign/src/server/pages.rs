@@ -37,7 +37,7 @@ pub(super) fn archive(root: &Root, path: &str) -> Result<Response, HttpError> {
     let name = runs::title(directory.path()).replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let disposition = [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
     let body = response::stream("application/gzip", move |out| {
-        crate::archive::write(directory.path(), &name, |_| true, out)
+        labrys_harness::archive::write(directory.path(), &name, |_| true, out)
     });
     Ok((disposition, body).into_response())
 }

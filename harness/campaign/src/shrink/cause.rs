@@ -12,9 +12,9 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::failure::FailureId;
 use labrys_reports::cause::{Cause, Rate, Suspect};
-use serde::{Deserialize, Serialize};
+
+use crate::run::Continuation;
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The bisection ends at this width. A run notices no sooner that its faults must end.
@@ -23,28 +23,6 @@ const RESOLUTION_NS: u64 = 10 * MILLISECOND_NS;
 const FEW_FAULTS: usize = 8;
 /// Number of continuations behind each finding.
 const SEEDS: u64 = 6;
-
-/// What a supervised run does besides being a run. Such a run is repeated only for a story.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Experiment {
-    /// The directory in which an earlier run has kept its programs. They run in place of the present ones.
-    pub programs: Option<std::path::PathBuf>,
-    /// Where it leaves the execution of its seed.
-    pub continuation: Option<Continuation>,
-    /// The failure whose story it tells.
-    pub story: Option<FailureId>,
-}
-
-/// How a run goes on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Continuation {
-    /// From when, on the clock of the history.
-    pub at_ns: u64,
-    /// Distinguishes the seeds of continuations. `None` keeps the seed of the run.
-    pub number: Option<u64>,
-    /// The IDs of the faults that go on. All others end, or never begin.
-    pub kept: Vec<u64>,
-}
 
 /// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be performed, e.g. for lack of time.
 pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;

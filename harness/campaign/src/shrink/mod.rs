@@ -9,16 +9,17 @@
 //! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The [`Search`] reaches
 //! the testbed only through the trait [`Trials`], which [`Shrinker`] implements.
 
-pub mod cause;
+mod cause;
 mod reductions;
 mod shrinker;
 
 use std::time::Duration;
 
 use labrys_checker::failure::Failure;
-use labrys_harness::config::TestConfig;
+use labrys_harness::config::{RecordedFailure, TestConfig};
 use labrys_history::{EventKind, History};
 use labrys_nemesis::{FaultList, TimedFault};
+use labrys_reports::cause::Rate;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
@@ -105,10 +106,15 @@ pub struct Shrunk {
 }
 
 impl Shrunk {
-    /// Returns a campaign file that reproduces the shrunk run.
-    pub fn to_toml(&self) -> String {
-        self.config
-            .to_campaign(&self.comment(), |options, seed| Ok(labrys_systems::resolve(options, seed)?.0))
+    /// Returns a campaign file that reproduces the shrunk run, which fails at this rate. That of a simulated run is a regression test.
+    pub fn to_toml(&self, Rate { failed, runs }: Rate) -> String {
+        let campaign = self
+            .config
+            .to_campaign(&self.comment(), |options, seed| Ok(labrys_systems::resolve(options, seed)?.0));
+        if !self.config.capabilities().replays {
+            return campaign;
+        }
+        RecordedFailure { failed, runs, ..RecordedFailure::of(&self.failure.id) }.added_to(&campaign)
     }
 
     /// Describes the failure, and how much smaller its run has become.

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -16,25 +16,25 @@ use anyhow::{Context, anyhow, bail, ensure};
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::observer::{AppliedFault, applied_faults};
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind, invalid};
+use labrys_harness::config::{ConfigError, TestConfig, TestbedKind, invalid};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_history::{History, ReadOptions, read_history};
+use labrys_history::History;
 use labrys_host::NodeCommandName;
 use labrys_nemesis::{
     Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
 };
-use labrys_reports::Inputs;
 use labrys_reports::cause::{Cause, Rate, Suspect};
 use labrys_reports::story::Story;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::cause::{self, Continuation, Experiment};
+use super::cause;
 use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults};
 use crate::files::write_file;
 use crate::result::{completed_ns, violations};
-use crate::{Runner, child, in_parallel, job_count, runs};
+use crate::run::{Continuation, Experiment, Purpose, RunRequest};
+use crate::{Runner, in_parallel, job_count, runs};
 
 const REQUIRED_FAILURES: usize = 2;
 /// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
@@ -82,6 +82,8 @@ pub struct Explained {
 /// Runs candidates in child processes, within a time budget.
 pub struct Shrinker<'a> {
     runner: &'a Runner,
+    /// The run that is shrunk, whose paths and variables the candidates get.
+    request: &'a RunRequest,
     journal: File,
     /// The outcomes in the journal that have not been replayed yet, by configuration.
     recorded: BTreeMap<String, VecDeque<Vec<Failed>>>,
@@ -104,6 +106,7 @@ impl<'a> Shrinker<'a> {
     /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and defaults to the first one violated.
     pub fn open(
         runner: &'a Runner,
+        request: &'a RunRequest,
         journal: &Path,
         budget: Duration,
         violates: Option<String>,
@@ -122,9 +125,10 @@ impl<'a> Shrinker<'a> {
             recorded.entry(entry.config).or_default().push_back(entry.failures);
         }
         // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
-        let out = tempfile::Builder::new().prefix("shrinking-").tempdir_in(journal.with_file_name("."))?;
+        let out = tempfile::Builder::new().prefix(".shrinking-").tempdir_in(journal.with_file_name("."))?;
         Ok(Shrinker {
             runner,
+            request,
             journal: file,
             recorded,
             out,
@@ -172,7 +176,7 @@ impl<'a> Shrinker<'a> {
             {
                 told = Some(failed.failure.clone());
             }
-            if config.fail_fast && !config.is_simulated() {
+            if config.fail_fast && !config.capabilities().replays {
                 // The run has stopped at its violation, perhaps hours before its time limit.
                 let ends_ms = best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
                 best.time_limit =
@@ -182,12 +186,12 @@ impl<'a> Shrinker<'a> {
             best = with_faults(config, planned(config)?);
         }
         let mut seen = Vec::new();
-        if prefers_simulator && !config.is_simulated() {
+        if prefers_simulator && !config.capabilities().replays {
             seen.extend(self.reproduce_in_simulator(&best));
         }
         let repeats = if seen.is_empty() { repeats } else { 0 };
         let mut attempts: Vec<_> = (0..repeats).map(|attempt| (best.clone(), attempt)).collect();
-        if config.is_simulated() {
+        if config.capabilities().replays {
             // The cause should be that of the story.
             attempts.insert(if told.is_some() { 0 } else { attempts.len() }, (config.clone(), 0));
         }
@@ -227,7 +231,7 @@ impl<'a> Shrinker<'a> {
                 Err(OutOfRuns) => break,
             }
             runs += 1;
-            if seen.len() >= if candidate.is_simulated() { 1 } else { REQUIRED_FAILURES } {
+            if seen.len() >= if candidate.capabilities().replays { 1 } else { REQUIRED_FAILURES } {
                 break;
             }
         }
@@ -246,7 +250,7 @@ impl<'a> Shrinker<'a> {
         let mut search = self.search(start, limits, report);
         let is_minimal = search.reduce().is_ok();
         // Under the supervisor, that is a part of the cause.
-        if !start.config.is_simulated()
+        if !start.config.capabilities().replays
             && let Ok(Some(assumption)) = search.soften()
         {
             log(&assumption);
@@ -452,13 +456,17 @@ impl<'a> Shrinker<'a> {
 
     /// Performs a run, and returns its directory.
     fn start(&self, config: &TestConfig, experiment: Option<&Experiment>) -> anyhow::Result<RunDirectory> {
-        let options = TestOptions::parse(&config.to_toml(), Path::new("a candidate"))?;
-        let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
-        let (config, _) = crate::configure(&options, config.seed)?;
-        let deadline = self.started.checked_add(self.budget);
-        let result = child::run(self.runner, &config, None, experiment, deadline)?;
+        let config = TestConfig { out: self.out.path().to_owned(), ..config.clone() };
+        let request =
+            self.request.related(&config, experiment.cloned().map_or(Purpose::Test, Purpose::Experiment));
+        let result = self.runner.run_until(&request, self.started.checked_add(self.budget), &|message| {
+            // The many experiments on one run would only repeat its warnings.
+            if experiment.is_none() {
+                self.runner.log_new_warning(&request, message);
+            }
+        });
         ensure!(!self.is_stopped(), "the run was stopped by an interrupt, or at the end of --budget");
-        RunDirectory::open(&result.run_directory.ok_or_else(|| anyhow!(result.error.unwrap_or_default()))?)
+        result.directory()
     }
 
     /// Performs a run, reads its verdict and its failures, and removes its directory.
@@ -474,13 +482,13 @@ impl<'a> Shrinker<'a> {
     }
 
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
-        let experiment = config.is_simulated().then(Experiment::default);
+        let experiment = config.capabilities().replays.then(Experiment::default);
         let result = self.outcome(config, experiment.as_ref());
         let verdict =
             result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
         let (faults, length_s) = (config.faults.0.len(), config.time_limit.as_secs_f64());
         // Simulated runs are many, and would push the answers off the screen.
-        if !config.is_simulated() && !self.is_stopped() {
+        if !config.capabilities().replays && !self.is_stopped() {
             (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
         }
         result.map(|(_, failures)| failures)
@@ -498,7 +506,8 @@ impl<'a> Shrinker<'a> {
             return Ok(Ok(failures));
         }
         // The first attempt keeps its seed, and so often fails that others would be wasted.
-        let jobs = if candidate.is_simulated() && attempt > 0 { job_count(None, MOST_JOBS) } else { 1 };
+        let jobs =
+            if candidate.capabilities().replays && attempt > 0 { job_count(None, MOST_JOBS) } else { 1 };
         if !self.may_start() {
             return Err(OutOfRuns);
         }
@@ -537,13 +546,9 @@ impl Trials for Shrinker<'_> {
     }
 }
 
-fn history_of(run: &RunDirectory) -> anyhow::Result<History> {
-    Ok(read_history(run.history(), &ReadOptions::default())?.history)
-}
-
 /// Returns when the failure shows in `run`, the faults before that, and their IDs.
 fn suspects(id: &FailureId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
-    let (history, verdict, schedule) = (history_of(run)?, run.read_verdict()?, schedule(run)?);
+    let (history, verdict, schedule) = (run.read_history()?, run.read_verdict()?, schedule(run)?);
     let failure = Failure::all(&verdict).into_iter().find(|it| it.id == *id);
     let failure = failure.context("the run does not replay: it has not failed again")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
@@ -571,11 +576,9 @@ fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<
     Ok(run)
 }
 
-fn add_to_report(run: &RunDirectory, cause: &Cause) -> anyhow::Result<PathBuf> {
+fn add_to_report(run: &RunDirectory, cause: &Cause) -> anyhow::Result<()> {
     write_file(&run.cause(), serde_json::to_vec_pretty(cause)?)?;
-    let (config, history, verdict) = (run.read_config()?, history_of(run)?, run.read_verdict()?);
-    let inputs = Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, run) };
-    runs::write_report(&config, run, &inputs)
+    runs::RecordedRun::read(&run.read_config()?, run)?.write_report()
 }
 
 /// Returns when the history first shows `failure`, or one like it.
@@ -586,13 +589,13 @@ fn detected_ns(failure: &Failure, history: &History, verdict: &Verdict) -> Optio
 
 /// Returns what an attempt runs. On real nodes the same seed gives another execution.
 fn attempted(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
-    reseeded(config, purpose, if config.is_simulated() { attempt } else { 0 })
+    reseeded(config, purpose, if config.capabilities().replays { attempt } else { 0 })
 }
 
 /// Returns every way in which the run in `directory` failed.
 fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec<Failed>> {
     let verdict = directory.read_verdict()?;
-    let history = history_of(directory)?;
+    let history = directory.read_history()?;
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
     let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let failed = |failure: Failure| {
@@ -613,8 +616,7 @@ fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {
 /// Returns the plan of `config` as an explicit list. A plan may name a standard command that the system lacks, but a list may not, so such
 /// a command is replaced by one that the system has.
 fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
-    let options = TestOptions::parse(&config.to_toml(), Path::new("the campaign"))?;
-    let defined = crate::configure(&options, config.seed)?.1.standard_commands(config);
+    let defined = crate::configure(&config.to_options(), config.seed)?.1.standard_commands(config);
     let runnable = |mut planned: Scheduled| {
         if let Fault::Application { command, .. } = &mut planned.fault
             && NodeCommandName::STANDARD.contains(command)

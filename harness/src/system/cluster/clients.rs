@@ -5,14 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Result;
 use async_trait::async_trait;
 use labrys_programs::PYTHON_PACKAGE;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use tokio::task::JoinSet;
 
-use super::{Cluster, Readiness, search_path};
-use crate::config::{ConfigError, invalid};
+use super::commands::search_path;
+use super::{Cluster, Readiness};
+use crate::config::invalid;
 use crate::system::{ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles};
 
 impl Cluster {
@@ -22,7 +24,7 @@ impl Cluster {
     }
 
     /// Returns clients that share no programs or connections with the others.
-    pub(crate) fn new_clients(&self) -> Result<Arc<dyn ClientFactory>, ConfigError> {
+    pub(crate) fn new_clients(&self) -> Result<Arc<dyn ClientFactory>> {
         clients_of(&self.system, &self.endpoints, &self.settings)
     }
 
@@ -52,15 +54,14 @@ impl Cluster {
 
     /// Returns the variable with which a workload's program makes its assertions count like those of a client.
     pub(crate) fn workload_environment(&self) -> std::io::Result<Vec<(&'static str, PathBuf)>> {
-        let Some(directory) = assertions_directory(&self.settings.clients_log) else { return Ok(Vec::new()) };
+        let Some(directory) = assertions_directory(&self.settings) else { return Ok(Vec::new()) };
         std::fs::create_dir_all(&directory)?;
         Ok(vec![(oracles::ASSERTIONS_VARIABLE, directory.join("workload.jsonl"))])
     }
 
     /// Returns what the assertions of the client programs have found.
     pub(super) fn assertions_of_clients(&self) -> std::io::Result<Vec<Observation>> {
-        let Some(directory) = assertions_directory(&self.settings.clients_log).filter(|it| it.exists())
-        else {
+        let Some(directory) = assertions_directory(&self.settings).filter(|it| it.exists()) else {
             return Ok(Vec::new());
         };
         let mut files = std::fs::read_dir(&directory)?
@@ -84,7 +85,8 @@ impl Cluster {
             match client.invoke(probe, timeout).await.without_fields() {
                 outcome @ (Outcome::Fail { .. } | Outcome::Info { .. }) if !outcome.is_answer() => {
                     let is_program = matches!(self.system.description.client, ClientKind::Program(_));
-                    let log = if is_program { ". The client's standard error is in clients.log" } else { "" };
+                    let log =
+                        if is_program { ". The client's standard error is in nodes/clients.log" } else { "" };
                     return Err(format!(
                         "a {} through {name} ({address}) ended with {outcome}{log}",
                         probe.f
@@ -97,27 +99,28 @@ impl Cluster {
     }
 }
 
-/// Returns the directory for the output of the clients' Antithesis SDKs, unless their log is thrown away.
-fn assertions_directory(clients_log: &Path) -> Option<PathBuf> {
-    clients_log.extension()?;
-    std::path::absolute(clients_log.with_file_name("client-assertions")).ok()
+/// Returns the directory for the output of the clients' Antithesis SDKs.
+fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {
+    Some(settings.scratch.as_ref()?.join("client-assertions"))
 }
 
-/// Writes the Python package `labrys` beside `clients_log`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
-pub(super) fn python_path(clients_log: &Path) -> Option<OsString> {
-    clients_log.extension()?;
-    let directory = std::path::absolute(clients_log.with_file_name("python")).ok()?;
+/// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case the run is killed before removing it.
+pub(crate) fn python_directory(scratch: &Path) -> PathBuf {
+    scratch.join(".python")
+}
+
+/// Writes the Python package `labrys`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
+pub(super) fn python_path(settings: &ClusterSettings) -> Result<Option<OsString>> {
+    let Some(directory) = settings.scratch.as_deref().map(python_directory) else { return Ok(None) };
     let package = directory.join("labrys");
     // A command may be importing it.
     if !package.exists() {
-        std::fs::create_dir_all(&package).ok()?;
-        PYTHON_PACKAGE
-            .iter()
-            .try_for_each(|(name, source)| std::fs::write(package.join(name), source))
-            .ok()?;
+        std::fs::create_dir_all(&package)?;
+        PYTHON_PACKAGE.iter().try_for_each(|(name, source)| std::fs::write(package.join(name), source))?;
     }
     let inherited = std::env::var_os("PYTHONPATH").filter(|path| !path.is_empty());
-    std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory])).ok()
+    // `PYTHONPATH` cannot name a directory with a colon. Only a client that imports the package then fails.
+    Ok(std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory])).ok())
 }
 
 /// Clients without the functions that their description says they lack.
@@ -146,7 +149,7 @@ pub(super) fn clients_of(
     system: &System,
     endpoints: &Endpoints,
     settings: &ClusterSettings,
-) -> Result<Arc<dyn ClientFactory>, ConfigError> {
+) -> Result<Arc<dyn ClientFactory>> {
     let clients = described_clients(system, endpoints, settings)?;
     Ok(Arc::new(Lacking { clients, functions: system.description.lacks.clone() }))
 }
@@ -155,7 +158,7 @@ fn described_clients(
     system: &System,
     endpoints: &Endpoints,
     settings: &ClusterSettings,
-) -> Result<Arc<dyn ClientFactory>, ConfigError> {
+) -> Result<Arc<dyn ClientFactory>> {
     match (&system.description.client, &system.protocol) {
         (ClientKind::Program(command), _) => {
             let of_node = |(address, variables): (&String, &Variables)| {
@@ -170,9 +173,9 @@ fn described_clients(
                 Programs::new(commands, system.directory.clone(), settings.clients_log.clone());
             programs.environment.extend(search_path(&system.description).map(|path| ("PATH", path.into())));
             programs.environment.push((crate::system::node::NO_BYTECODE, "1".into()));
-            programs.environment.extend(python_path(&settings.clients_log).map(|path| ("PYTHONPATH", path)));
-            programs.own_file = assertions_directory(&settings.clients_log)
-                .map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
+            programs.environment.extend(python_path(settings)?.map(|path| ("PYTHONPATH", path)));
+            programs.own_file =
+                assertions_directory(settings).map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
             programs.echoes_arguments = !settings.has_own_workload;
             Ok(Arc::new(programs))
         }
@@ -180,9 +183,9 @@ fn described_clients(
         (ClientKind::None, _) => {
             Ok(Arc::new(Programs::new(Vec::new(), system.directory.clone(), settings.clients_log.clone())))
         }
-        (ClientKind::Protocol { .. }, Some(protocol)) => protocol.clients(endpoints),
+        (ClientKind::Protocol { .. }, Some(protocol)) => Ok(protocol.clients(endpoints)?),
         (ClientKind::Protocol { name, .. }, None) => {
-            Err(invalid("client", format!("unknown protocol `{name}`")))
+            Err(invalid("client", format!("unknown protocol `{name}`")).into())
         }
     }
 }

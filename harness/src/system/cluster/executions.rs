@@ -147,7 +147,7 @@ impl Cluster {
         if node.is_some_and(|node| self.members[node].description.image.is_some()) {
             words.insert(0, Launcher::Exec.path(host.name()).to_string_lossy().into_owned());
             environment.retain(|(_, value)| Path::new(value).starts_with(&output));
-        } else if let Some(path) = python_path(&self.settings.clients_log) {
+        } else if let Some(path) = python_path(&self.settings)? {
             environment.insert(0, ("PYTHONPATH".to_owned(), path.to_string_lossy().into_owned()));
         }
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));

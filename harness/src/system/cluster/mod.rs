@@ -31,6 +31,7 @@ use super::watcher::Watcher;
 use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
 
+pub(crate) use self::clients::python_directory;
 pub(super) use commands::{CommandLine, join_existing};
 pub(crate) use executions::{Executed, Execution, Place};
 pub(super) use health::CHECK_TIMEOUT;

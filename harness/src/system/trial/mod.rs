@@ -26,7 +26,7 @@ const WARM_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const UNTESTED: &str = "not tested: no request went over TCP to the `port` of a node";
 
 /// The result of a step.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Finding {
     /// The step passed, with what was observed.
     Works(String),

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use labrys_host::{Host, HostError};
+use labrys_host::Host;
 use labrys_nemesis::RunTag;
 use serde::{Deserialize, Serialize};
 
@@ -35,11 +35,10 @@ use crate::agent::{
 use inventory::is_shell_safe;
 use programs::Program;
 use transport::SshTransport;
-use upload::UploadFile;
 
 pub use doctor::examine_machines;
 pub use inventory::{Inventory, Login, Machine};
-pub use upload::Upload;
+pub use upload::{Upload, UploadFile};
 
 /// The subdirectory of a node's directory that receives the files of the system description.
 pub const SYSTEM_DIRECTORY: &str = "system";
@@ -83,7 +82,6 @@ impl SshTestbed {
         upload: Upload<'_>,
         process: Option<&RunningProcess>,
     ) -> Result<SshTestbed> {
-        let files = upload.directory.map(upload::files_below).transpose()?.unwrap_or_default();
         let inventory = inventory.first(count);
         let runs = inventory.directory().join("runs").join(run);
         let nodes = inventory.machines.iter().map(|machine| {
@@ -129,8 +127,11 @@ impl SshTestbed {
             connected.iter().filter_map(|host| host.as_ref().err().cloned()).collect();
         let hosts: Vec<AgentConnection> = connected.into_iter().flatten().collect();
         if problems.is_empty() {
-            let sent =
-                in_parallel(&hosts, |host| send_files(host, &files).map_err(|error| error.to_string()));
+            let sent = in_parallel(&hosts, |host| {
+                upload
+                    .send_files(host, &host.setup().directory.join(SYSTEM_DIRECTORY))
+                    .map_err(|error| error.to_string())
+            });
             problems.extend(sent.into_iter().filter_map(Result::err));
         }
         if !problems.is_empty() {
@@ -211,17 +212,6 @@ fn download_files(host: &AgentConnection, to: &Path, with_data: bool) -> Result<
         let is_inside = file.components().all(|part| matches!(part, std::path::Component::Normal(_)));
         anyhow::ensure!(is_inside, "{} is outside the node's directory", file.display());
         host.download(&directory.join(file), &to.join(file))?;
-    }
-    Ok(())
-}
-
-fn send_files(host: &AgentConnection, files: &[UploadFile]) -> Result<(), HostError> {
-    for file in files {
-        let path = host.setup().directory.join(SYSTEM_DIRECTORY).join(&file.path);
-        host.write_file(&path, &file.content)?;
-        if file.is_executable {
-            host.run("chmod", &["755", "--", &path.to_string_lossy()])?;
-        }
     }
     Ok(())
 }

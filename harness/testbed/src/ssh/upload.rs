@@ -1,97 +1,77 @@
 //! [`Upload`]: the files of the system under test that remote machines need.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
-use walkdir::{DirEntry, WalkDir};
+use labrys_host::{Host, HostError};
 
-/// Size limit of the uploaded directory, which holds the system description (`system.toml`). A larger directory probably contains
-/// unrelated files.
-const MAX_MIB: u64 = 64;
+/// The most paths on one command line. Each has at most 4 KiB, and Linux allows 2 MiB.
+const PATHS_PER_COMMAND: usize = 256;
 
 /// The files to upload to remote machines.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Upload<'a> {
     /// The program that the nodes run. `None` if it is already installed on the machines.
     pub program: Option<&'a Path>,
-    /// A directory whose files the nodes use.
-    pub directory: Option<&'a Path>,
+    /// The files and directories beside the description, by their relative paths. The empty path is the description's directory.
+    pub files: BTreeMap<PathBuf, UploadFile>,
 }
 
-pub(super) struct UploadFile {
-    /// Relative to the directory.
-    pub path: PathBuf,
-    pub content: Vec<u8>,
-    pub is_executable: bool,
+/// A file or a directory.
+#[derive(Clone, Debug)]
+pub struct UploadFile {
+    /// `None` for a directory.
+    pub content: Option<Vec<u8>>,
+    /// Its permission bits.
+    pub mode: u32,
 }
 
-/// Reads all files below `directory`, skipping hidden files and directories. Symlinks to directories are not followed,
-/// because they may form a cycle.
-pub(super) fn files_below(directory: &Path) -> Result<Vec<UploadFile>> {
-    let is_hidden = |entry: &DirEntry| entry.file_name().to_string_lossy().starts_with('.');
-    let is_sent = |entry: &DirEntry| entry.depth() == 0 || !is_hidden(entry);
-    let mut files = Vec::new();
-    let mut left_bytes = MAX_MIB << 20;
-    for entry in WalkDir::new(directory).into_iter().filter_entry(is_sent) {
-        let path = entry?.into_path();
-        if path.is_file() {
-            files.push(read(directory, &path, &mut left_bytes)?);
+impl Upload<'_> {
+    /// Creates the directory `top` on `host`, with the files. It is closed to other users until each file has its mode.
+    pub(super) fn send_files(&self, host: &dyn Host, top: &Path) -> Result<(), HostError> {
+        let Some(own) = self.files.get(Path::new("")) else { return Ok(()) };
+        let top_text = top.to_string_lossy();
+        host.run("mkdir", &["-p", "-m", "700", "--", &top_text])?;
+        let mut by_mode: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+        for (name, file) in self.files.iter().skip(1) {
+            let path = top.join(name);
+            match &file.content {
+                Some(content) => host.write_file(&path, content)?,
+                None => drop(host.run("mkdir", &["-p", "--", &path.to_string_lossy()])?),
+            }
+            by_mode.entry(file.mode).or_default().push(path.to_string_lossy().into_owned());
         }
+        for (mode, paths) in by_mode {
+            let mode = format!("{mode:o}");
+            for paths in paths.chunks(PATHS_PER_COMMAND) {
+                let mut arguments = vec![mode.as_str(), "--"];
+                arguments.extend(paths.iter().map(String::as_str));
+                host.run("chmod", &arguments)?;
+            }
+        }
+        host.run("chmod", &[&format!("{:o}", own.mode), "--", &top_text]).map(drop)
     }
-    Ok(files)
-}
-
-fn read(directory: &Path, path: &Path, left_bytes: &mut u64) -> Result<UploadFile> {
-    use std::os::unix::fs::PermissionsExt;
-    let path_text = || path.display().to_string();
-    let metadata = std::fs::metadata(path).with_context(path_text)?;
-    *left_bytes = left_bytes.checked_sub(metadata.len()).with_context(|| {
-        format!(
-            "{} has more than {MAX_MIB} MiB. The whole directory of a system description is uploaded to remote machines. Put \
-             system.toml into a directory with only the files that it uses",
-            directory.display()
-        )
-    })?;
-    let is_executable = metadata.permissions().mode() & 0o111 != 0;
-    let content = std::fs::read(path).with_context(path_text)?;
-    let relative = path.strip_prefix(directory).unwrap_or(path).to_owned();
-    Ok(UploadFile { path: relative, content, is_executable })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
+    use crate::LocalHost;
 
     #[test]
-    fn hidden_files_are_not_uploaded() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let write = |name: &str, mode: u32| {
-            let path = directory.path().join(name);
-            std::fs::create_dir_all(path.parent().expect("a directory")).expect("made");
-            std::fs::write(&path, name).expect("written");
-            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).expect("set");
+    fn files_and_directories_keep_their_modes() {
+        let node = tempfile::tempdir().unwrap();
+        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), node.path()).unwrap();
+        let modes = [("", 0o755), ("run.sh", 0o750), ("tls", 0o700), ("tls/node.key", 0o600)];
+        let file = |(name, mode): (&str, u32)| {
+            (name.into(), UploadFile { content: name.contains('.').then(Vec::new), mode })
         };
-        for (name, mode) in [("run.sh", 0o755), ("lib/a.py", 0o644), (".git/x", 0o644), ("lib/.b", 0o644)] {
-            write(name, mode);
+        let top = node.path().join("system");
+        Upload { program: None, files: modes.map(file).into() }.send_files(&host, &top).unwrap();
+        for (name, mode) in modes {
+            assert_eq!(top.join(name).metadata().unwrap().mode() & 0o777, mode, "{name}");
         }
-        std::os::unix::fs::symlink(directory.path(), directory.path().join("circle")).expect("a link");
-        let mut files = files_below(directory.path()).expect("read");
-        files.sort_by(|one, other| one.path.cmp(&other.path));
-        let seen: Vec<_> = files
-            .iter()
-            .map(|file| (file.path.display().to_string(), file.content.len(), file.is_executable))
-            .collect();
-        assert_eq!(seen, [("lib/a.py".to_owned(), 8, false), ("run.sh".to_owned(), 6, true)]);
-    }
-
-    #[test]
-    fn an_oversized_directory_is_rejected() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let large = std::fs::File::create(directory.path().join("large")).expect("a file");
-        large.set_len((MAX_MIB << 20) + 1).expect("a sparse file");
-        let problem = files_below(directory.path()).err().map(|error| error.to_string()).unwrap_or_default();
-        assert!(problem.contains("has more than 64 MiB"), "{problem}");
     }
 }

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, invalid};
-use labrys_harness::runner::is_usage;
+use labrys_harness::error::ErrorKind;
 
 const USAGE: u8 = 254;
 const ENVIRONMENT: u8 = 255;
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
         Err(error) => error.print().map(|()| if error.use_stderr() { USAGE } else { 0 }).map_err(Into::into),
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
-        if is_usage(&error) {
+        if ErrorKind::of(&error) == ErrorKind::Usage {
             eprintln!("error: {error}");
             return USAGE;
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use labrys_campaign::{RunResult, detection_times, in_parallel, job_count};
+use labrys_campaign::{RunRequest, RunResult, detection_times, in_parallel, job_count};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, TestOptions, invalid};
 use labrys_seed::Seed;
@@ -194,7 +194,8 @@ fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
     } else {
         TestOptions { name: Some("correct-store".to_owned()), ..TestOptions::default() }
     };
-    Ok(runner().run_recorded(&TestOptions { out: Some(out.to_owned()), ..options }, trial.seed))
+    let request = RunRequest::new(TestOptions { out: Some(out.to_owned()), ..options });
+    Ok(runner().run_quietly(&request.with_seed(trial.seed)))
 }
 
 /// Rejects options that would run nothing, or would write an incomplete table.

@@ -6,7 +6,6 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_campaign::files::write_file;
 use labrys_checker::failure::gist;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::story::{CLIENTS, Step, StepKind, Subject};
@@ -15,6 +14,8 @@ use labrys_simulator::DIRECTORY;
 use labrys_simulator::control::TrapAction;
 use labrys_simulator::probe::{Effect, Frame, Object, Probes};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
+
+use crate::files::write_file;
 
 /// Number of steps before the violation that a run directory lists.
 const LISTED_STEPS: usize = 10_000;

@@ -14,14 +14,11 @@ use anyhow::Result;
 use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_harness::config::{RecordedFailure, TestConfig};
 use labrys_harness::interrupt;
-use labrys_harness::run_directory::RunDirectory;
 
-use crate::shrink::cause::Experiment;
-use crate::shrink::{reseeded, with_faults_of};
-use crate::{RunResult, Runner, child, in_parallel, job_count};
-
-/// The name of the check that a replay of a failure gets if it passes.
-pub const CHECKER: &str = "fixed";
+use crate::result::FIXED;
+use crate::run::{Experiment, Listener, Message};
+use crate::shrink::reseeded;
+use crate::{RunResult, in_parallel, job_count};
 
 /// The greatest accepted probability that a failure which is as frequent as before shows in no variation.
 const SIGNIFICANCE: f64 = 0.001;
@@ -52,9 +49,20 @@ pub fn variations_needed(failed: u64, runs: u64) -> Option<u64> {
 pub struct Before {
     /// The failing run.
     pub config: TestConfig,
+    /// The same, with its faults as a list.
+    pub listed: TestConfig,
     /// The copies of its programs, if it has kept any.
     pub programs: Option<PathBuf>,
 }
+
+/// A variation that has been performed.
+pub struct Variation {
+    pub config: TestConfig,
+    pub result: RunResult,
+}
+
+/// Performs a run.
+type Perform<'a> = &'a (dyn Fn(&TestConfig, &Experiment) -> RunResult + Sync);
 
 /// What the variations have shown. Each case has a sentence with the numbers.
 pub enum Conclusion {
@@ -63,7 +71,7 @@ pub enum Conclusion {
     /// None has failed, but that may be luck.
     Undecided(String),
     /// This one has failed.
-    Failed(String, Box<TestConfig>),
+    Failed(String, Box<Variation>),
 }
 
 impl Conclusion {
@@ -74,15 +82,16 @@ impl Conclusion {
             Conclusion::Undecided(why) => (Validity::Unknown, format!("not shown to be fixed: {why}")),
             Conclusion::Failed(what, _) => (Validity::Unknown, what.clone()),
         };
-        CheckVerdict::new(CHECKER, validity, reason, Vec::new())
+        CheckVerdict::new(FIXED, validity, reason, Vec::new())
     }
 }
 
 /// The variations of a replay that has passed.
 pub struct Variations<'a> {
-    runner: &'a Runner,
+    run: Perform<'a>,
+    listener: Listener<'a>,
     config: &'a TestConfig,
-    replay: &'a RunDirectory,
+    listed: &'a TestConfig,
     failure: &'a mut RecordedFailure,
     runs: u64,
     /// The variations whose faults have met no operation. They show nothing, and others take their places.
@@ -92,31 +101,36 @@ pub struct Variations<'a> {
 }
 
 impl<'a> Variations<'a> {
-    /// Prepares to vary `replay`, a run of `config`.
+    /// Prepares to vary the run of `config`. `listed` is the same, with its faults as a list.
     pub fn new(
-        runner: &'a Runner,
+        run: Perform<'a>,
+        listener: Listener<'a>,
         config: &'a TestConfig,
-        replay: &'a RunDirectory,
+        listed: &'a TestConfig,
         failure: &'a mut RecordedFailure,
     ) -> Variations<'a> {
-        Variations { runner, config, replay, failure, runs: 0, missed: 0, worst: None }
+        Variations { run, listener, config, listed, failure, runs: 0, missed: 0, worst: None }
     }
 
     /// Performs the variations, on all cores. If too little is known about the rate of the failure, measures it with the system `before`.
-    ///
-    /// # Errors
-    /// Fails if the directory of the replay cannot be read or written.
-    pub fn conclude(mut self, before: Option<&Before>) -> Result<Conclusion> {
+    pub fn conclude(mut self, before: impl FnOnce() -> Result<Option<Before>>) -> Conclusion {
         // These are needed in any case, and expose most changes that fix nothing.
-        self.extend_to(FEWEST_VARIATIONS)?;
-        if let Some(before) = before
-            && self.worst.is_none()
-            && self.needed().is_none()
-        {
-            self.measure(before)?;
+        self.extend_to(FEWEST_VARIATIONS);
+        if self.worst.is_none() && self.needed().is_none() {
+            match before() {
+                Ok(Some(before)) => self.measure(&before),
+                Ok(None) => {}
+                Err(error) => {
+                    (self.listener)(Message::Warning(format!("the old system cannot run: {error:#}")))
+                }
+            }
         }
-        self.extend_to(self.needed().unwrap_or(FEWEST_VARIATIONS))?;
-        Ok(self.conclusion())
+        self.extend_to(self.needed().unwrap_or(FEWEST_VARIATIONS));
+        self.conclusion()
+    }
+
+    fn log(&self, line: String) {
+        (self.listener)(Message::Note(line));
     }
 
     fn needed(&self) -> Option<u64> {
@@ -128,12 +142,12 @@ impl<'a> Variations<'a> {
     }
 
     /// Performs further variations, until there are `count` or one is invalid.
-    fn extend_to(&mut self, count: u64) -> Result<()> {
+    fn extend_to(&mut self, count: u64) {
         if self.worst.as_ref().is_some_and(|(_, result)| result.is(Validity::Invalid)) {
-            return Ok(());
+            return;
         }
-        let (same, listed) =
-            (lenient(self.config.clone()), lenient(with_faults_of(self.config, self.replay)?));
+        let same = lenient(self.config.clone());
+        let listed = lenient(self.listed.clone());
         let variation = |number: u64| {
             if number.is_multiple_of(PERIOD) {
                 TestConfig { variation: same.variation.wrapping_add(number as u32 + 1), ..same.clone() }
@@ -149,7 +163,7 @@ impl<'a> Variations<'a> {
                 return ControlFlow::Continue(());
             }
             this.runs += 1;
-            (this.runner.log)(&format!("  now, run {} of {count}: {result}", this.runs));
+            this.log(format!("  now, run {} of {count}: {result}", this.runs));
             if result.is(Validity::Invalid) {
                 this.worst = Some((config, result));
                 return ControlFlow::Break(());
@@ -158,27 +172,31 @@ impl<'a> Variations<'a> {
                 this.worst.get_or_insert((config, result));
             }
             ControlFlow::Continue(())
-        })?;
-        if self.missed > missed { self.extend_to(count) } else { Ok(()) }
+        });
+        if self.missed > missed {
+            self.extend_to(count);
+        }
     }
 
     /// Counts how often the old system fails with other seeds, provided that it still fails with its own.
-    fn measure(&mut self, before: &Before) -> Result<()> {
+    fn measure(&mut self, before: &Before) {
         let experiment = Experiment { programs: before.programs.clone(), ..Experiment::default() };
-        if !self.has_recurred(&self.run(&before.config, &experiment)?) {
-            return Ok(());
+        let replay = (self.run)(&before.config, &experiment);
+        if !self.has_recurred(&replay) {
+            self.log(format!("the old system does not fail as it did: {replay}"));
+            return;
         }
-        (self.runner.log)(&format!(
+        self.log(format!(
             "measuring the old system, until {ENOUGH_FAILURES} runs have failed or {MOST_RUNS_BEFORE} are done"
         ));
         (self.failure.failed, self.failure.runs) = (0, 0);
-        let listed = lenient(with_faults_of(&before.config, self.replay)?);
+        let listed = lenient(before.listed.clone());
         let variation = |number| reseeded(&listed, "reproduction", number + 1);
         self.perform(0..MOST_RUNS_BEFORE, variation, &experiment, |this, _, result| {
             this.failure.runs += 1;
             this.failure.failed += u64::from(this.has_recurred(&result));
             let RecordedFailure { failed, runs, .. } = *this.failure;
-            (this.runner.log)(&format!("  before the change: {failed} of {runs} failed"));
+            this.log(format!("  before the change: {failed} of {runs} failed"));
             if failed < ENOUGH_FAILURES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })
     }
@@ -190,24 +208,19 @@ impl<'a> Variations<'a> {
         variation: impl Fn(u64) -> TestConfig,
         experiment: &Experiment,
         note: impl Fn(&mut Self, TestConfig, RunResult) -> ControlFlow<()>,
-    ) -> Result<()> {
+    ) {
         let jobs = job_count(None, FEWEST_VARIATIONS);
         while !numbers.is_empty() && interrupt::received().is_none() {
             let batch: Vec<TestConfig> = numbers.by_ref().take(jobs as usize).map(&variation).collect();
-            let results = in_parallel(batch.iter(), jobs, |config| self.run(config, experiment));
+            let results = in_parallel(batch.iter(), jobs, |config| (self.run)(config, experiment));
             for (config, result) in batch.into_iter().zip(results) {
-                if interrupt::received().is_some() || note(self, config, result?).is_break() {
-                    return Ok(());
+                // A violation counts even in a run that was interrupted.
+                let counts = interrupt::received().is_none() || result.is(Validity::Invalid);
+                if counts && note(self, config, result).is_break() {
+                    return;
                 }
             }
         }
-        Ok(())
-    }
-
-    fn run(&self, config: &TestConfig, experiment: &Experiment) -> Result<RunResult> {
-        let out = tempfile::tempdir_in(self.replay.path())?;
-        let config = TestConfig { out: out.path().to_owned(), ..config.clone() };
-        child::run(self.runner, &config, None, Some(experiment), None)
     }
 
     fn conclusion(&self) -> Conclusion {
@@ -224,8 +237,10 @@ impl<'a> Variations<'a> {
                 } else {
                     format!("run {} with the same faults has failed in another way", self.runs)
                 };
-                let (name, out) = (self.config.name.clone(), self.config.out.clone());
-                return Conclusion::Failed(what, Box::new(TestConfig { name, out, ..config.clone() }));
+                return Conclusion::Failed(
+                    what,
+                    Box::new(Variation { config: config.clone(), result: result.clone() }),
+                );
             }
             Some((_, result)) => format!("not all of these were valid. The first other one: {result}"),
             None if self.needed().is_some_and(|needed| self.runs >= needed) => {

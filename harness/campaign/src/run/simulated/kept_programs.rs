@@ -6,9 +6,12 @@ use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, ensure};
+use labrys_harness::archive::Extractor;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::system::System;
 use labrys_simulator::Config;
+use tempfile::TempDir;
 use walkdir::WalkDir;
 
 /// The most that the copies of one run take together.
@@ -42,7 +45,8 @@ pub fn keep(
     system: &System,
     run: &RunDirectory,
 ) -> anyhow::Result<()> {
-    let places = places(supervision, system, &run.programs());
+    let copies = tempfile::tempdir_in(run.internal())?;
+    let places = places(supervision, system, copies.path());
     let description = system.directory.join("system.toml").canonicalize().ok();
     let sized = |program: PathBuf| Some((fs::metadata(&program).ok()?.len(), program));
     // Labrys itself and its cache are among the moved files.
@@ -60,10 +64,28 @@ pub fn keep(
             left_bytes -= bytes;
             fs::create_dir_all(copy.with_file_name(""))?;
             fs::copy(&program, &copy)?;
-            run.mask_secrets(&copy)?;
         }
     }
-    Ok(())
+    run.mask_secrets(copies.path())?;
+    let mut archive = tar::Builder::new(Vec::new());
+    archive.sparse(false);
+    archive.append_dir_all("", copies.path())?;
+    crate::files::write_file(&run.programs(), archive.into_inner()?)
+}
+
+/// Unpacks what [`keep`] has written into a new directory in `parent`. The archive is untrusted.
+pub fn unpack(archive: &Path, parent: &Path) -> anyhow::Result<TempDir> {
+    // Each file also takes a header, and a block on the disk.
+    const LIMIT_BYTES: u64 = 8 * MOST_BYTES;
+    const TOO_LARGE: &str = "it is larger than any that Labrys writes";
+    let directory = tempfile::tempdir_in(parent)?;
+    let extract = || {
+        ensure!(archive.metadata()?.len() <= LIMIT_BYTES, TOO_LARGE);
+        Extractor { directory: directory.path(), left_bytes: LIMIT_BYTES, too_large: TOO_LARGE }
+            .write_tar(&fs::read(archive)?)
+    };
+    extract().with_context(|| archive.display().to_string())?;
+    Ok(directory)
 }
 
 /// Returns each copy below `kept`, with the file that has taken its place.

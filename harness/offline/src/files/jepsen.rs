@@ -17,7 +17,7 @@ use labrys_checker::{CheckSpec, ModelId};
 use labrys_history::{File, History, Value, read_start, read_value};
 
 use super::plain_name;
-use crate::commands::check::options::has_levels;
+use crate::arguments::has_levels;
 
 /// The files with a history, the most complete first.
 const HISTORIES: [&str; 2] = ["history.edn", "history.txt"];

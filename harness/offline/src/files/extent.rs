@@ -7,7 +7,7 @@ use labrys_history::{Format, History, Process};
 
 /// The clients, indices and times that a file covers. Used to decide whether it could be part of a larger history.
 pub struct Extent {
-    pub format: Option<Format>,
+    format: Option<Format>,
     /// The path with its digits removed. Rotated logs, and the logs of numbered clients, have the same pattern.
     pattern: String,
     processes: BTreeSet<Process>,

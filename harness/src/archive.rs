@@ -16,7 +16,7 @@ use walkdir::{DirEntry, WalkDir};
 const ENTRY_BYTES: u64 = 4096;
 
 /// Writes the regular files below `directory` as a compressed archive, in a folder called `name`.
-pub(crate) fn write(
+pub fn write(
     directory: &Path,
     name: &str,
     is_wanted: impl FnMut(&DirEntry) -> bool,

@@ -10,8 +10,9 @@ use labrys_checker::{CheckSpec, Context};
 use labrys_history::{Advice, Completion, History, Need, Operation, argument};
 use labrys_sanitize::text;
 
-use super::files::{Found, Origin};
-use super::{budget, command, files_argument, read};
+use crate::arguments::{command, files_argument};
+use crate::files::{Found, Origin};
+use crate::read::{budget, read};
 
 /// The limits on checking a history under every combination of meanings.
 const TRIAL_TIME: Duration = Duration::from_secs(3);

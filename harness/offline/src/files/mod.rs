@@ -37,7 +37,7 @@ pub struct Found {
     pub names: Vec<PathBuf>,
     /// Its parts. A run that ended before it wrote a history has none.
     pub files: Vec<File>,
-    pub origin: Origin,
+    pub(crate) origin: Origin,
 }
 
 /// What wrote a history.
@@ -89,6 +89,7 @@ impl Found {
 /// The histories that the command line names.
 #[derive(Default)]
 pub struct Histories {
+    /// In the order of the paths.
     pub found: Vec<Found>,
     /// The directories with the contents of archives, which are removed when this is dropped.
     extracted: Vec<TempDir>,

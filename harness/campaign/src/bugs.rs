@@ -1,0 +1,104 @@
+//! Reproduces published bugs, each with a control in which the bug must not occur.
+
+use anyhow::{Result, ensure};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestOptions;
+use labrys_harness::system::find_programs;
+use labrys_systems::bugs::{self, Bug};
+use serde::Serialize;
+
+use crate::{RunRequest, RunResult, Runner, Series};
+
+/// Returns the bugs of `system`, by default of all built-in systems but the textbook, or only the one with this `name`.
+pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
+    let systems: Vec<String> = match system {
+        Some(system) => vec![labrys_systems::find(system)?.name],
+        None => labrys_systems::names()
+            .into_iter()
+            .filter(|name| *name != bugs::TEXTBOOK)
+            .map(str::to_owned)
+            .collect(),
+    };
+    let mut selected = Vec::new();
+    for system in systems {
+        selected.extend(bugs::of(&system)?);
+    }
+    selected.retain(|bug| name.is_none_or(|name| name == bug.name));
+    ensure!(!selected.is_empty(), "no such bug. `labrys system bugs --list` lists the bugs");
+    Ok(selected)
+}
+
+/// A bug, and the runs that have tried it.
+#[allow(missing_docs, reason = "see `Bug`")]
+#[derive(Serialize)]
+pub struct Attempt {
+    pub system: String,
+    pub bug: String,
+    pub summary: String,
+    pub report: String,
+    pub control_is: String,
+    pub runs: Vec<RunResult>,
+    pub controls: Vec<RunResult>,
+    pub skipped: Option<String>,
+}
+
+impl Attempt {
+    /// Returns an attempt without runs.
+    pub fn of(bug: &Bug) -> Attempt {
+        Attempt {
+            system: bug.system.clone(),
+            bug: bug.name.clone(),
+            summary: bug.summary.clone(),
+            report: bug.report.clone(),
+            control_is: bug.control_is.clone(),
+            runs: Vec::new(),
+            controls: Vec::new(),
+            skipped: None,
+        }
+    }
+
+    /// Runs `series` for the bug and for its control, with these `overrides`. Skips it if a version is missing, unless `install` is set.
+    pub fn make(
+        bug: &Bug,
+        overrides: &TestOptions,
+        install: bool,
+        series: &Series,
+        runner: &Runner,
+    ) -> Attempt {
+        if let Err(missing) = prepare(bug, install) {
+            (runner.log)(&format!("{} {}: skipped: {missing}", bug.system, bug.name));
+            return Attempt { skipped: Some(missing), ..Attempt::of(bug) };
+        }
+        let run = |is_control: bool| {
+            // A run that should show the bug can stop at its first violation.
+            let overrides = TestOptions { fail_fast: (!is_control).then_some(true), ..overrides.clone() };
+            let kind = if is_control { " control" } else { "" };
+            let log = |run: &RunResult| {
+                (runner.log)(&format!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed))
+            };
+            runner.run_series(&RunRequest::new(overrides.or(bug.options(is_control))), series, log)
+        };
+        Attempt { runs: run(false), controls: run(true), ..Attempt::of(bug) }
+    }
+
+    /// Returns whether each run has found the bug, and each control is valid.
+    pub fn is_as_expected(&self) -> bool {
+        self.skipped.is_none()
+            && self.runs.iter().all(|run| run.is(Validity::Invalid))
+            && self.controls.iter().all(|run| run.is(Validity::Valid))
+    }
+}
+
+/// Checks that the versions for the bug and for its control are installed; with `install`, installs them.
+fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
+    for is_control in [false, true] {
+        let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
+        if install {
+            labrys_systems::install(&system).map_err(|error| error.to_string())?;
+        }
+        let found = labrys_systems::find(&system).map_err(|error| error.to_string())?;
+        let command = found.description.install.as_deref().unwrap_or_default();
+        find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;
+    }
+    Ok(())
+}

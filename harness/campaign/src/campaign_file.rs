@@ -1,0 +1,100 @@
+//! [`CampaignFile`]: a file of options, and the run that it may belong to.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Result;
+use labrys_harness::config::TestOptions;
+use labrys_harness::error::usage;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_reports::story::Story;
+
+use crate::run::{Listener, Message, Original, Purpose, Recording, RunRequest};
+
+/// A file of options. If it lies in the directory of a simulated run, simulated runs of it get that run's paths and variables.
+pub struct CampaignFile {
+    /// Its options. Files that are not here are taken from where that run was made.
+    pub options: TestOptions,
+    run: Option<RunDirectory>,
+    recording: Option<Arc<Recording>>,
+    is_system_elsewhere: bool,
+}
+
+impl CampaignFile {
+    /// Reads a file, which may be a pipe, or lie below a link such as `latest` that is about to move.
+    ///
+    /// # Errors
+    /// A usage error if the file or the run's recording is malformed.
+    pub fn read(path: &Path, listener: Listener<'_>) -> Result<CampaignFile> {
+        let mut options = TestOptions::read(path)?;
+        let run = match path.canonicalize().ok().as_deref().and_then(Path::parent) {
+            Some(parent) if RunDirectory::is_at(parent) => Some(RunDirectory::open(parent).map_err(usage)?),
+            Some(_) | None => None,
+        };
+        let recording = run.as_ref().map(Recording::read).transpose().map_err(usage)?.flatten();
+        let system = options.system.clone();
+        if let Some(recording) = &recording {
+            relocate(&mut options, &recording.directory, listener);
+        }
+        Ok(CampaignFile {
+            is_system_elsewhere: options.system != system,
+            options,
+            run,
+            recording: recording.map(Arc::new),
+        })
+    }
+
+    /// Returns the request for runs that are not replays. `options` are merged from this file and the command line.
+    pub fn request(&self, options: TestOptions) -> RunRequest {
+        RunRequest {
+            recording: self.recording.clone(),
+            ..RunRequest::new(TestOptions { failure: None, ..options })
+        }
+    }
+
+    /// Like [`CampaignFile::request`] for a single run, which is a replay if it keeps the seed and the testbed of a simulated run. `given` are
+    /// the options of the command line.
+    pub fn single_request(&self, options: TestOptions, given: &TestOptions) -> RunRequest {
+        let is_replay = options.capabilities().replays
+            && options.testbed == self.options.testbed
+            && options.seed == self.options.seed;
+        if !is_replay {
+            return self.request(options);
+        }
+        let original = Original {
+            options: self.options.clone(),
+            directory: self.run.as_ref().map(|run| run.path().to_owned()),
+            is_same_test: given.clone().without_system().or(self.options.clone()) == self.options,
+            is_elsewhere: given.system.is_none() && self.is_system_elsewhere,
+        };
+        RunRequest {
+            purpose: Purpose::Replay(Box::new(original)),
+            recording: self.recording.clone(),
+            ..RunRequest::new(options)
+        }
+    }
+
+    /// Returns the story of the run that the file belongs to.
+    pub fn story(&self) -> Option<Story> {
+        crate::runs::read_json(&self.run.as_ref()?.story())
+    }
+}
+
+/// Adapts the options of a run that was made in the directory `origin` to the current one.
+fn relocate(options: &mut TestOptions, origin: &Path, listener: Listener<'_>) {
+    // The output directory of a gate in CI is not the colleague's.
+    if std::env::current_dir().is_ok_and(|here| here != origin) {
+        options.out.take_if(|out| out.is_absolute());
+    }
+    let is_usable = |path: &Path| path.is_file() || path.join(labrys_systems::DESCRIPTION).is_file();
+    for name in options.file_names().filter(|name| !name.is_empty() && !labrys_systems::is_built_in(name)) {
+        let there = origin.join(&name);
+        if !is_usable(Path::new(name)) && is_usable(&there) {
+            listener(Message::Warning(format!(
+                "{name} is not here, so it is taken from {}, where the run was made",
+                origin.display()
+            )));
+            *name = there.to_string_lossy().into_owned();
+        }
+    }
+}

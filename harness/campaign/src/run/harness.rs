@@ -1,0 +1,74 @@
+//! Runs the harness in this process, with its log and its progress.
+
+use std::sync::Mutex;
+
+use anyhow::{Context, Result};
+use labrys_harness::config::TestConfig;
+use labrys_harness::progress::Progress;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::runner::{self, Ran, RunOutcome};
+use labrys_harness::system::System;
+use labrys_sanitize::secrets::MaskingWriter;
+use labrys_testbed::namespaces::TestNamespaces;
+use tokio::sync::watch;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
+
+use super::child::{Message, tell, with_progress};
+
+/// Performs a run. A process can do that once.
+pub(super) fn perform(
+    config: TestConfig,
+    system: System,
+    namespaces: Option<TestNamespaces>,
+    directory: RunDirectory,
+) -> Result<Ran> {
+    start_log(&directory)?;
+    // On virtual time, only one thread runs at a time, so further ones would only cost system calls.
+    let has_virtual_time = config.capabilities().has_virtual_time;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if has_virtual_time {
+        builder.worker_threads(1);
+    }
+    let runtime = builder.enable_all().build()?;
+    let (sender, progress) = watch::channel(Progress::default());
+    // From the main thread, every handoff to another task would be a system call, which makes the interpreter five times slower.
+    let run = runtime
+        .spawn(async move { runner::run(&config, &system, namespaces.as_ref(), &directory, sender).await });
+    let mut warned = 0;
+    let mut report = || {
+        let now = progress.borrow().clone();
+        now.warnings[warned..].iter().cloned().map(Message::Warning).for_each(tell);
+        warned = now.warnings.len();
+        tell(Message::Progress(now.to_string()));
+    };
+    let ran = if has_virtual_time {
+        runtime.block_on(run)
+    } else {
+        with_progress(&mut report, || runtime.block_on(run))
+    };
+    report();
+    // Do not wait for blocked tasks, such as a hung nemesis or an abandoned client.
+    runtime.shutdown_background();
+    ran?.inspect_err(|error| tracing::error!("{error:#}"))
+}
+
+/// Tells the user what a run has noted besides its verdict.
+pub(super) fn tell_remarks(outcome: &RunOutcome) {
+    if let Some(why) = &outcome.stopped_early {
+        tell(Message::Note(format!("labrys: {why}")));
+    }
+    outcome.warnings.iter().cloned().map(Message::Warning).for_each(tell);
+}
+
+fn start_log(directory: &RunDirectory) -> Result<()> {
+    let path = directory.log();
+    let file = std::fs::File::create(&path).with_context(|| path.display().to_string())?;
+    // Parse `RUST_LOG` as `Targets`, because `EnvFilter` would pull in a regex engine.
+    let chosen = std::env::var("RUST_LOG").ok().and_then(|text| text.parse().ok());
+    let targets: Targets = chosen.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    let lines =
+        tracing_subscriber::fmt::layer().with_ansi(false).with_writer(Mutex::new(MaskingWriter(file)));
+    let subscriber = tracing_subscriber::registry().with(lines).with(targets);
+    Ok(subscriber.try_init()?)
+}

@@ -1,0 +1,83 @@
+//! One run, from its [`RunRequest`] to its [`RunResult`].
+//!
+//! Each run has a process of its own, because only a process with one thread can create namespaces. `ARCHITECTURE.md` draws the processes
+//! below it.
+
+pub(crate) mod child;
+mod harness;
+mod request;
+pub(crate) mod simulated;
+
+use std::time::SystemTime;
+
+use anyhow::{Context, Result};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{TestConfig, TestbedKind};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::runner::Ran;
+use labrys_harness::system::System;
+use labrys_testbed::namespaces::TestNamespaces;
+
+use self::child::tell;
+pub use self::child::{Listener, Message};
+pub use self::request::{Continuation, Experiment, Original, Purpose, RunRequest, configure};
+pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
+use crate::RunResult;
+use crate::runs::RecordedRun;
+
+/// The hidden command that calls [`serve`].
+pub const COMMAND: &str = "run-process";
+
+/// Performs the run that [`Runner::run`](crate::Runner::run) has started this process for.
+///
+/// # Errors
+/// Fails only if the result cannot be sent.
+pub fn serve() -> Result<()> {
+    child::serve(|request: RunRequest| {
+        let (config, system) = request.configure()?;
+        let perform = |namespaces| perform(&request, &config, &system, namespaces);
+        match config.testbed {
+            TestbedKind::Netns => child::in_namespaces(&system, |namespaces| perform(Some(namespaces))),
+            TestbedKind::Ssh | TestbedKind::Attached | TestbedKind::Sim => perform(None).map(Some),
+        }
+    })
+}
+
+fn perform(
+    request: &RunRequest,
+    config: &TestConfig,
+    system: &System,
+    namespaces: Option<TestNamespaces>,
+) -> Result<RunResult> {
+    interrupt::install()?;
+    if let Err(error) = labrys_systems::bugs::known(&config.system) {
+        tell(Message::Warning(format!("known bugs will not be recognized: {error}")));
+    }
+    let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
+    directory.write_config(config)?;
+    tell(Message::Note(format!("seed {}  {}", config.seed, directory.path().display())));
+    if config.testbed == TestbedKind::Sim {
+        simulated::perform(request, config, system, &directory)?;
+    } else if let Ran::Checked(outcome) =
+        harness::perform(config.clone(), system.clone(), namespaces, directory.clone())?
+    {
+        harness::tell_remarks(&outcome);
+    }
+    let run = RecordedRun::read(config, &directory)?;
+    if request.experiment().is_none() {
+        unless_invalid(run.verdict.validity, run.write_report().context("the run has no report"), &tell)?;
+    }
+    Ok(run.result())
+}
+
+/// Returns the `result` of some work after a verdict. An error must not hide a violation, so it is then only a warning.
+pub(crate) fn unless_invalid(validity: Validity, result: Result<()>, listener: Listener<'_>) -> Result<()> {
+    match result {
+        Err(error) if validity == Validity::Invalid => {
+            listener(Message::Warning(format!("{error:#}")));
+            Ok(())
+        }
+        result => result,
+    }
+}

@@ -1,0 +1,126 @@
+//! [`RunRequest`]: all that a run is told.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use labrys_checker::failure::FailureId;
+use labrys_harness::config::{ConfigError, TestConfig, TestOptions, invalid};
+use labrys_harness::system::System;
+use labrys_reports::Problem;
+use labrys_seed::Seed;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::Recording;
+
+/// All that a run is told. A child process or a queue worker gets it as JSON, with placeholders for its secrets.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunRequest {
+    /// The options. With `swarm`, their seed chooses the unset ones. With `failure`, a run that passes is valid only if that is fixed.
+    #[serde(serialize_with = "to_toml", deserialize_with = "from_toml")]
+    pub options: TestOptions,
+    /// Why the run is made.
+    pub purpose: Purpose,
+    /// An earlier simulated run, whose paths and variables this one gets if it is simulated too.
+    pub recording: Option<Arc<Recording>>,
+    /// The problems that runs with lower seeds have shown. A simulated run is repeated, for its story, only if it has another one.
+    pub seen: Vec<Problem>,
+}
+
+/// Why a run is made.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub enum Purpose {
+    /// To find violations.
+    #[default]
+    Test,
+    /// To repeat the simulated run that a campaign file describes, perhaps with a changed system.
+    Replay(Box<Original>),
+    /// To learn about another run. It gets no report.
+    Experiment(Experiment),
+    /// To find out whether the system replays at all. The run is repeated, and any difference is an error.
+    Determinism,
+}
+
+/// The run that a replay repeats.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Original {
+    /// Its options, without those of the command line.
+    #[serde(serialize_with = "to_toml", deserialize_with = "from_toml")]
+    pub options: TestOptions,
+    /// The run directory that has the campaign file, if one does.
+    pub directory: Option<PathBuf>,
+    /// Whether the command line changes at most the system. A weaker test would pass without a fix.
+    pub is_same_test: bool,
+    /// Whether the system is not here, and was taken from where the run was made.
+    pub is_elsewhere: bool,
+}
+
+/// What a supervised run does besides being a run. Such a run is repeated only for a story.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Experiment {
+    /// The archive in which an earlier run has kept its programs. They run in place of the present ones.
+    pub programs: Option<PathBuf>,
+    /// Where it leaves the execution of its seed.
+    pub continuation: Option<Continuation>,
+    /// The failure whose story it tells.
+    pub story: Option<FailureId>,
+}
+
+/// How a run goes on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Continuation {
+    /// From when, on the clock of the history.
+    pub at_ns: u64,
+    /// Distinguishes the seeds of continuations. `None` keeps the seed of the run.
+    pub number: Option<u64>,
+    /// The IDs of the faults that go on. All others end, or never begin.
+    pub kept: Vec<u64>,
+}
+
+impl RunRequest {
+    /// Returns the request for an ordinary test.
+    pub fn new(options: TestOptions) -> RunRequest {
+        RunRequest { options, ..RunRequest::default() }
+    }
+
+    /// Returns this request with another seed.
+    pub fn with_seed(mut self, seed: u64) -> RunRequest {
+        self.options.seed = Some(Seed(seed));
+        self
+    }
+
+    /// Returns the request for another run with the same paths and variables.
+    pub(crate) fn related(&self, config: &TestConfig, purpose: Purpose) -> RunRequest {
+        RunRequest { purpose, recording: self.recording.clone(), ..RunRequest::new(config.to_options()) }
+    }
+
+    /// Returns the configuration and the system of the run.
+    pub fn configure(&self) -> Result<(TestConfig, System), ConfigError> {
+        let seed = self.options.seed.ok_or_else(|| invalid("--seed", "this run needs one".to_owned()))?;
+        configure(&self.options, seed)
+    }
+
+    pub(crate) fn is_new(&self, problem: &Problem) -> bool {
+        self.seen.iter().all(|seen| seen.identity() != problem.identity())
+    }
+
+    pub(super) fn experiment(&self) -> Option<&Experiment> {
+        match &self.purpose {
+            Purpose::Experiment(experiment) => Some(experiment),
+            Purpose::Test | Purpose::Replay(_) | Purpose::Determinism => None,
+        }
+    }
+}
+
+/// Returns the configuration and the system of the run with this seed. With `swarm`, the seed also chooses the unset options.
+pub fn configure(options: &TestOptions, seed: Seed) -> Result<(TestConfig, System), ConfigError> {
+    labrys_systems::resolve(TestOptions { seed: Some(seed), ..options.clone() }, seed)
+}
+
+fn to_toml<S: Serializer>(options: &TestOptions, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&options.to_toml())
+}
+
+fn from_toml<'de, D: Deserializer<'de>>(deserializer: D) -> Result<TestOptions, D::Error> {
+    TestOptions::parse(&String::deserialize(deserializer)?, Path::new("the request"))
+        .map_err(serde::de::Error::custom)
+}

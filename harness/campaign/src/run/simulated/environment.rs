@@ -1,0 +1,131 @@
+//! The paths and the variables that the programs of a simulated run see.
+//!
+//! A run must be the same for a colleague. So Labrys, its cache and the current directory appear at fixed paths, and the locale and the time
+//! zone are fixed. The search paths cannot be, so a run records them, and a replay restores them.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use labrys_harness::config::TestConfig;
+use labrys_harness::output;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::system::{System, find_programs, is_our_own};
+use labrys_sanitize::secrets;
+use labrys_simulator::{Config, places};
+
+/// Environment variables, by name.
+pub type Variables = BTreeMap<String, String>;
+
+/// The variables that hold paths. Programs get these and the [`SWITCHES`]. Others, such as `OLDPWD`, would make a run depend on the shell.
+pub const PATHS: [&str; 9] = [
+    "PATH",
+    "HOME",
+    "PYTHONPATH",
+    "PYTHONHOME",
+    "VIRTUAL_ENV",
+    "JAVA_HOME",
+    "CLASSPATH",
+    "NODE_PATH",
+    "LD_LIBRARY_PATH",
+];
+
+/// The starts of the names of the variables that a user may set for a replay, e.g. for more logging.
+const SWITCHES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
+
+const FIXED: [(&str, &str); 2] = [("LANG", "C.UTF-8"), ("TZ", "UTC0")];
+
+/// Returns the programs of the system. A built-in system's own exist only once the run has unpacked them, and the run reports any other
+/// that is missing.
+fn programs(system: &System) -> Vec<PathBuf> {
+    find_programs(system).unwrap_or_default()
+}
+
+/// Returns [`Config::moved`]: Labrys's own programs and its cache.
+pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
+    let fixed = Path::new(places::MOVED);
+    let mut moved = BTreeMap::from([
+        (fixed.join("bin/labrys"), std::env::current_exe()?),
+        (fixed.join("cache/labrys"), std::env::current_dir()?.join(labrys_systems::cache())),
+    ]);
+    for (position, program) in programs(system).iter().enumerate() {
+        // `LABRYS_STORE_BINARY` may have another name.
+        let name = if position == 0 {
+            Some(system.description.program())
+        } else {
+            program.file_name().and_then(|it| it.to_str())
+        };
+        moved.extend(
+            name.filter(|name| is_our_own(name)).map(|name| (fixed.join("bin").join(name), program.clone())),
+        );
+    }
+
+    Ok(moved)
+}
+
+/// Returns [`Config::visible`].
+pub fn visible(
+    supervision: &Config,
+    here: &Path,
+    config: &TestConfig,
+    system: &System,
+    variables: &Variables,
+) -> Vec<PathBuf> {
+    let files =
+        programs(system).into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
+    let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
+    let named = config.command.iter().map(|word| here.join(word)).filter(|path| path.exists());
+    visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));
+    visible.extend([here.join(&system.directory), here.to_owned(), labrys_systems::cache()]);
+    visible.extend(directories(variables).map(|directory| supervision.outside(&directory)));
+    // A program in `bin` usually has its libraries beside that.
+    let libraries = visible
+        .iter()
+        .filter(|path| path.ends_with("bin"))
+        .flat_map(|path| ["lib", "pyvenv.cfg"].map(|name| path.with_file_name(name)));
+    visible.extend(Vec::from_iter(libraries));
+    let canonical = Vec::from_iter(visible.iter().filter_map(|path| path.canonicalize().ok()));
+    visible.retain(|path| path.is_absolute() && path.iter().all(|name| name != ".."));
+    [canonical, visible].concat()
+}
+
+/// Returns [`Config::hidden`]: our output, in which a program would find other files in each run. What the user names stays `visible`.
+pub fn hidden(run: &RunDirectory, here: &Path, system: &System, visible: &[PathBuf]) -> Vec<PathBuf> {
+    let system = here.join(&system.directory).canonicalize();
+    let mut hidden = output::near(run.path(), &[here, system.as_deref().unwrap_or(here)]);
+    hidden.retain(|directory| !visible.iter().any(|path| path.starts_with(directory)));
+    hidden
+}
+
+/// Returns [`Config::environment`]: `variables`, the fixed ones and the secrets.
+pub fn completed(mut variables: Variables) -> Vec<(String, String)> {
+    variables.extend(FIXED.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    variables.insert("XDG_CACHE_HOME".to_owned(), format!("{}/cache", places::MOVED));
+    variables.extend(secrets::environment());
+    variables.into_iter().collect()
+}
+
+/// Returns the variables that programs get from the user, with the paths that they have inside.
+pub fn inherited(here: &Path) -> Variables {
+    let mut environment = BTreeMap::new();
+    for (name, value) in std::env::vars_os() {
+        let (Ok(name), Ok(value)) = (name.into_string(), value.into_string()) else { continue };
+        if PATHS.contains(&name.as_str()) {
+            let paths = value
+                .split(':')
+                .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
+            environment.insert(name, Vec::from_iter(paths).join(":"));
+        } else if SWITCHES.iter().any(|start| name.starts_with(start)) && !name.ends_with("_BINARY") {
+            environment.insert(name, value);
+        }
+    }
+    environment
+}
+
+fn directories(environment: &Variables) -> impl Iterator<Item = PathBuf> {
+    PATHS
+        .iter()
+        .filter_map(|name| environment.get(*name))
+        .flat_map(std::env::split_paths)
+        .filter(|path| path.is_absolute())
+}

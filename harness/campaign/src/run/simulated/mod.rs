@@ -1,0 +1,209 @@
+//! A run in the simulator. If it has a new problem, it is executed again, to show that it replays and to tell its story.
+
+mod environment;
+mod execution;
+mod kept_programs;
+mod recording;
+mod steps;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use labrys_checker::failure::{Failure, FailureId};
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_harness::config::{RecordedFailure, TestConfig};
+use labrys_harness::faults::{note_of_kept, planned};
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::system::System;
+use labrys_harness::{interrupt, only_steps_wall_clocks, runner};
+use labrys_reports::Problem;
+use labrys_reports::story::Subject;
+use labrys_seed::Seed;
+use labrys_simulator::Summary;
+use labrys_simulator::probe::{Branch, Effect, Probes};
+use labrys_simulator::trace::first_difference;
+
+pub(crate) use self::execution::{Execution, explained};
+pub use self::execution::{SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
+use self::recording::Comparison;
+pub use self::recording::Recording;
+use super::child::{Message, tell};
+use super::{Continuation, Purpose, RunRequest, harness, unless_invalid};
+use crate::files::write_file;
+use crate::problems;
+use crate::runs::RecordedRun;
+
+/// A new problem needs a clock step if it shows in none of so many runs with steady clocks.
+const STEADY_RUNS: u32 = 4;
+
+/// Performs a run in `directory`, up to its verdict and its story.
+pub(super) fn perform(
+    request: &RunRequest,
+    config: &TestConfig,
+    system: &System,
+    directory: &RunDirectory,
+) -> Result<()> {
+    let mut first = Execution::new(request, config, system, directory, &tell)?;
+    let experiment = request.experiment().cloned().unwrap_or_default();
+    first.supervision.probes.branch = experiment.continuation.map(|it| branch(it, config.seed));
+    let old_programs =
+        experiment.programs.map(|archive| kept_programs::unpack(&archive, &config.out)).transpose()?;
+    if let Some(old) = &old_programs {
+        first.supervision.probes.substitutes =
+            kept_programs::substitutes(&first.supervision, system, old.path());
+    }
+    let started = Instant::now();
+    let (summary, recorded) = first.perform(&tell)?;
+    tell(Message::Note(format!(
+        "simulated {:.1} s in {:.1} s: {} system calls",
+        summary.elapsed.as_secs_f64(),
+        started.elapsed().as_secs_f64(),
+        summary.calls
+    )));
+    labrys_harness::reached::move_records(directory.path(), &config.out);
+    let outcome = runner::check_later(config, system, directory, recorded)?;
+    harness::tell_remarks(&outcome);
+    let run = Checked { request, config, system, first, summary, verdict: outcome.verdict };
+    if let Purpose::Determinism = request.purpose {
+        return run.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
+    }
+    unless_invalid(run.verdict.validity, run.keep_failure(), &tell)?;
+    // No seed repeats the moment of an interrupt.
+    if interrupt::received().is_some() {
+        return Ok(());
+    }
+    unless_invalid(run.verdict.validity, run.record(experiment.story.as_ref()), &tell)
+}
+
+fn branch(Continuation { at_ns, number, kept }: Continuation, seed: Seed) -> Branch {
+    Branch {
+        at: Duration::from_nanos(at_ns),
+        seed: number.map(|number| seed.fork("continuation").fork_index(at_ns).fork_index(number)),
+        note: note_of_kept(&kept),
+    }
+}
+
+/// A run whose first execution has been checked.
+struct Checked<'a> {
+    request: &'a RunRequest,
+    config: &'a TestConfig,
+    system: &'a System,
+    first: Execution,
+    summary: Summary,
+    verdict: Verdict,
+}
+
+impl Checked<'_> {
+    /// Keeps what is needed to test a fix, if the run has a violation. Its `test.toml` then does that, wherever it is copied to.
+    fn keep_failure(&self) -> Result<()> {
+        let Execution { supervision, directory, .. } = &self.first;
+        let Some(violation) = Failure::all(&self.verdict).into_iter().next() else { return Ok(()) };
+        write_file(&directory.config(), RecordedFailure::of(&violation.id).added_to(&self.config.to_toml()))?;
+        if self.request.experiment().is_some() {
+            return Ok(());
+        }
+        kept_programs::keep(supervision, &self.summary.programs, self.system, directory)
+            .context("the programs of this run could not be kept")
+    }
+
+    /// Writes the run's recording. If the run must be repeated, or the story of a failure is `wanted`, repeats it.
+    fn record(&self, wanted: Option<&FailureId>) -> Result<()> {
+        let Execution { supervision, directory, .. } = &self.first;
+        let mut recording = Recording::of(self.config, supervision, &self.summary, directory)?;
+        write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
+        write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
+        let is_new = self.request.experiment().is_none() && self.has_new_problem()?;
+        let is_invalid = self.verdict.validity == Validity::Invalid;
+        let comparison = self.compare(&recording);
+        let must_repeat = match comparison {
+            // A new line in a log changes the story, although not the run.
+            Some(Comparison::Identical) => is_invalid,
+            Some(Comparison::Unexplained) => true,
+            Some(Comparison::Changed) | None => is_new || wanted.is_some(),
+        };
+        if !must_repeat {
+            return Ok(());
+        }
+        let run = RecordedRun::read(self.config, directory)?;
+        let subject = (is_invalid || wanted.is_some()).then(|| Subject::of(run.inputs(), wanted));
+        let effects = match self.repeat(subject.as_ref().map(steps::probes).unwrap_or_default()) {
+            Ok(effects) => effects,
+            Err(_) if interrupt::received().is_some() => return Ok(()),
+            Err(difference) => {
+                tell(Message::Warning(format!("this run does not replay: {difference:#}")));
+                recording.difference = Some(format!("{difference:#}"));
+                return write_file(&directory.recording(), serde_json::to_vec(&recording)?);
+            }
+        };
+        if comparison != Some(Comparison::Identical) {
+            tell(Message::Note("repeated: the second run was identical".to_owned()));
+        }
+        subject.map_or(Ok(()), |subject| {
+            steps::write_story(directory, &subject, &effects, &self.config.node_names())
+        })
+    }
+
+    /// Compares a replay with the recorded run, if that has the same options, and tells the result.
+    fn compare(&self, recording: &Recording) -> Option<Comparison> {
+        let Purpose::Replay(_) = self.request.purpose else { return None };
+        let earlier =
+            self.request.recording.as_ref().filter(|earlier| earlier.has_options_of(self.config))?;
+        let (comparison, message) = recording.compare(earlier);
+        tell(message);
+        Some(comparison)
+    }
+
+    /// Executes the run again, and returns what the `probes` have watched. Fails unless the execution is identical.
+    fn repeat(&self, probes: Probes) -> Result<Vec<Effect>> {
+        let second = self.first.again(self.config, probes)?;
+        // Its warnings are those of the first.
+        let result = second.perform(&|_| ()).context("the second run has failed");
+        match (first_difference(&self.first.supervision.trace, &second.supervision.trace)?, result) {
+            (None, result) => Ok(result?.0.effects),
+            (Some(difference), Ok(_)) => bail!("{difference}"),
+            (Some(difference), Err(error)) => bail!("{difference}; {error:#}"),
+        }
+    }
+
+    /// Returns the problems that the run is the first of its series to have.
+    fn new_problems(&self) -> Vec<Problem> {
+        let mut problems = problems::of_run(self.config, &self.first.directory);
+        problems.retain(|problem| self.request.is_new(problem));
+        problems
+    }
+
+    /// Returns whether the run has a new problem. Finds out first which problems need its clock steps, unless all have been seen without.
+    fn has_new_problem(&self) -> Result<bool> {
+        if !self.new_problems().is_empty()
+            && only_steps_wall_clocks(self.config, self.system, &planned(self.config)?.schedule)
+            && let Err(error) = self.try_steady_clocks()
+        {
+            tell(Message::Warning(format!(
+                "it is not known whether this run needs its clock steps: {error:#}"
+            )));
+        }
+        Ok(!self.new_problems().is_empty())
+    }
+
+    /// Repeats the run, but the supervisor ignores its clock steps. Unlike a run without those faults, this one keeps all of its timing
+    /// until a program acts on the time of day.
+    fn try_steady_clocks(&self) -> Result<()> {
+        let mut verdicts = Vec::new();
+        for number in 0..STEADY_RUNS {
+            tell(Message::Note("trying the same run with steady clocks".to_owned()));
+            let mut steady =
+                self.first.again(self.config, Probes { has_steady_clocks: true, ..Probes::default() })?;
+            // A program that seeds its random choices with the time may pass by luck.
+            steady.supervision.date += number * Duration::from_secs(61);
+            let (_, recorded) = steady.perform(&|_| ())?;
+            verdicts
+                .push(runner::check_later(self.config, self.system, &steady.directory, recorded)?.verdict);
+            interrupt::check()?;
+            write_file(&self.first.directory.steady_verdicts(), serde_json::to_vec(&verdicts)?)?;
+            if !self.new_problems().iter().any(|problem| problem.needs_clock_step) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

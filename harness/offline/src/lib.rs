@@ -1,0 +1,14 @@
+//! Finds, reads and checks recorded histories, for `labrys check`.
+//!
+//! [`find`] returns the histories in files, directories and archives, and [`Check`] gives each its verdict. This crate prints nothing.
+
+mod advice;
+mod arguments;
+mod check;
+mod files;
+mod read;
+
+pub use arguments::{command, files_argument, has_levels, name_of};
+pub use check::{Check, Checked, possible_parts};
+pub use files::{Extent, Found, Histories, find};
+pub use read::memory_limit_bytes;

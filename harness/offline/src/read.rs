@@ -1,0 +1,58 @@
+//! Reads a history within the limits of its check.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use labrys_checker::{Budget, CheckSpec};
+use labrys_harness::error::ErrorKind;
+use labrys_harness::memory::memory_budget_bytes;
+use labrys_history::{ReadError, ReadOptions, ReadReport, read_joined};
+
+use crate::arguments::name_of;
+use crate::files::Found;
+
+/// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the reading of the file.
+const MIN_READING_TIME: Duration = Duration::from_secs(2);
+
+pub fn budget<'c>(spec: &CheckSpec, clock: &'c (dyn Fn() -> Duration + Sync)) -> Budget<'c> {
+    Budget::unlimited()
+        .with_time_limit(clock, time_limit(spec))
+        .with_memory_limit_bytes(memory_limit_bytes(spec))
+}
+
+fn time_limit(spec: &CheckSpec) -> Duration {
+    spec.time_limit_ms.map_or(Duration::MAX, Duration::from_millis)
+}
+
+/// Returns the memory that reading and checking may take.
+pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
+    spec.memory_limit_mib.map_or_else(memory_budget_bytes, |limit| {
+        usize::try_from(limit.saturating_mul(1 << 20)).unwrap_or(usize::MAX)
+    })
+}
+
+/// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown verdict, as it does when the checker
+/// exceeds one. Any other problem of the file is a [`ReadError`].
+pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
+    let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
+    let (sender, receiver) = mpsc::channel();
+    let (paths, files) = (&found.names, found.files.clone());
+    // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
+    std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
+        let _ = sender.send(read_joined(&files, &options));
+    })?;
+    let unknown = |error: anyhow::Error| ErrorKind::Undecided.wrap(error);
+    match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
+        Ok(Ok(read)) => Ok(read),
+        Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
+        Ok(Err(error)) => Err(error.into()),
+        Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(
+            "{}: the time limit ran out while reading it. Raise --check-time-limit",
+            name_of(paths)
+        ))),
+        Err(mpsc::RecvTimeoutError::Disconnected) => {
+            Err(anyhow!("{}: the reader failed. Please report this bug with the file", name_of(paths)))
+        }
+    }
+}

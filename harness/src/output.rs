@@ -1,0 +1,122 @@
+//! Keeps Labrys's output apart from the user's own files.
+//!
+//! Output usually lies in the user's project. Each directory that Labrys creates for it gets a *mark*: a `.gitignore` that excludes
+//! everything. Git, linters and search tools obey that file, and Labrys recognizes it, so that it neither uploads the directory nor shows
+//! it to simulated programs.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The default of `--out`.
+pub const DEFAULT: &str = "labrys-runs";
+
+const MARK: &str = ".gitignore";
+
+/// What a marked directory is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// The user has named it with `--out`, and may add directories of their own.
+    Tests,
+    /// One or more runs of a test, and nothing else.
+    Runs,
+}
+
+impl Content {
+    fn mark(self) -> &'static str {
+        match self {
+            Content::Tests => "# labrys: tests\n*\n",
+            Content::Runs => "# labrys: runs\n*\n",
+        }
+    }
+
+    fn of(directory: &Path) -> Option<Content> {
+        let file = directory.join(MARK);
+        if directory.is_symlink() || !file.is_file() {
+            return None;
+        }
+        let text = fs::read(file).ok()?;
+        [Content::Tests, Content::Runs].into_iter().find(|content| text == content.mark().as_bytes())
+    }
+}
+
+/// Creates and marks a directory, unless it exists. A directory that exists may be the user's, as with `--out .`.
+pub fn create(directory: &Path, content: Content) -> io::Result<()> {
+    let is_new = !directory.exists();
+    match content {
+        Content::Tests => fs::create_dir_all(directory)?,
+        Content::Runs => labrys_sanitize::fs::create_dir(directory)?,
+    }
+    if is_new || directory.ends_with(DEFAULT) && !directory.join(MARK).exists() {
+        labrys_sanitize::fs::write(&directory.join(MARK), content.mark())?;
+    }
+    Ok(())
+}
+
+/// Marks the new directory of a run, unless its parent is marked.
+pub(crate) fn mark_run(run: &Path) -> io::Result<()> {
+    if run.parent().is_some_and(is_output) { Ok(()) } else { fs::write(run.join(MARK), Content::Runs.mark()) }
+}
+
+/// Returns whether `directory` holds only output.
+pub fn is_output(directory: &Path) -> bool {
+    match Content::of(directory) {
+        Some(Content::Runs) => true,
+        Some(Content::Tests) => {
+            directory.ends_with(DEFAULT) || subdirectories(directory).all(|it| is_output(&it))
+        }
+        None => false,
+    }
+}
+
+/// Returns the outermost directories of output that contain `run`, lie beside it or its parent, or lie right in one of `projects`. All paths
+/// are canonical.
+pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
+    let mut found = BTreeSet::from_iter(run.ancestors().filter(|it| is_output(it)).map(Path::to_owned));
+    for parent in run.ancestors().skip(1).take(2).chain(projects.iter().copied()) {
+        if !found.iter().any(|outer| parent.starts_with(outer)) {
+            found.extend(subdirectories(parent).filter(|it| is_output(it)));
+        }
+    }
+    let mut found = Vec::from_iter(found);
+    found.dedup_by(|inner, outer| inner.starts_with(outer));
+    found
+}
+
+/// A directory that cannot be listed has none that a program could find.
+fn subdirectories(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use labrys_seed::Seed;
+
+    use super::*;
+    use crate::run_directory::RunDirectory;
+
+    #[test]
+    fn no_directory_with_files_of_the_user_counts_as_output() {
+        let project = tempfile::tempdir().unwrap();
+        let project = project.path().canonicalize().unwrap();
+        let run = |out: &str, name: &str| {
+            RunDirectory::create(&project.join(out), name, SystemTime::now(), Seed(1))
+                .unwrap()
+                .path()
+                .to_owned()
+        };
+        assert_eq!(near(&run("build", "db"), &[&project]), [project.join("build")]);
+        fs::create_dir(project.join("build/release")).unwrap();
+        assert_eq!(near(&run("build", "db"), &[&project]), [project.join("build/db")]);
+
+        fs::create_dir(project.join("db")).unwrap();
+        let beside_sources = run(".", "db");
+        run(DEFAULT, "db");
+        assert_eq!(near(&beside_sources, &[&project]), [beside_sources, project.join(DEFAULT)]);
+        assert!(!project.join(MARK).exists() && !project.join("db").join(MARK).exists());
+    }
+}

@@ -1,0 +1,261 @@
+//! Chooses the files beside a description that remote machines get.
+//!
+//! The directory of a description is often a whole project, with keys, notes and earlier runs. An entry of it is uploaded only if the
+//! description, an option or another uploaded file names it. That is a guess about what programs open, so the run lists what it left out.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use labrys_testbed::{Inventory, Upload, UploadFile};
+use regex::bytes::Regex;
+use regex::escape;
+use walkdir::WalkDir;
+
+use super::{System, is_our_own};
+use crate::config::TestConfig;
+use crate::output::is_output;
+
+/// The size limit of an upload, which is held in memory and sent to every machine for every run.
+const MAX_MIB: u64 = 64;
+
+/// The extensions of code that other code names without them, as in `import store`.
+const MODULES: [&str; 14] =
+    ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so"];
+
+/// What Node.js opens without being told.
+const IMPLICIT: [&str; 2] = ["node_modules", "package.json"];
+
+/// Matches a description that gives its whole directory to a program, as in `-cp {system}`, or computes a name in it.
+const WHOLE_DIRECTORY: &str = r#"\{system\}(/?[\s'":;]|/[^\s'"/]*[{*$])"#;
+
+/// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY.
+const PRIVATE_KEY: &str = r"(?m)^(-----BEGIN [A-Z ]*PRIVATE KEY-----\r?$|PuTTY-User-Key-File)";
+
+impl System {
+    /// Returns what remote machines need, given the local path of the nodes' program, and a warning if other files stay behind.
+    pub(crate) fn upload<'a>(
+        &self,
+        config: &TestConfig,
+        program: &'a Path,
+    ) -> Result<(Upload<'a>, Option<String>)> {
+        let program = is_our_own(self.description.program()).then_some(program);
+        if !self.description.needs_description_directory() {
+            return Ok((Upload { program, ..Upload::default() }, None));
+        }
+        let commands = serde_json::to_string(&config.commands)?;
+        let mut words = vec![self.text.as_str(), &commands];
+        words.extend(self.files.iter().map(|(name, _)| *name));
+        words.extend(config.option.iter().map(String::as_str));
+        let selection = Selection::of(&self.directory, words.join("\n") + "\n", &config.hosts)?;
+        let warning = selection.warning();
+        Ok((Upload { program, files: selection.files }, warning))
+    }
+}
+
+struct Selection<'a> {
+    directory: &'a Path,
+    /// The description and the options.
+    given: String,
+    /// The contents of the inventory's keys. A copy under another name opens the machines too.
+    login_keys: Vec<Vec<u8>>,
+    private_key: Regex,
+    files: BTreeMap<PathBuf, UploadFile>,
+    /// The relative paths that nothing has named yet, each with the pattern that would.
+    unnamed: BTreeMap<PathBuf, Regex>,
+    left_bytes: u64,
+}
+
+impl Selection<'_> {
+    fn of<'a>(directory: &'a Path, given: String, inventory: &Inventory) -> Result<Selection<'a>> {
+        let keys = inventory.machines.iter().flat_map(|machine| &machine.key).chain(&inventory.key);
+        let mut selection = Selection {
+            directory,
+            given,
+            // A key that cannot be read cannot be uploaded either, and ssh reports it.
+            login_keys: keys.filter_map(|key| fs::read(key).ok()).collect(),
+            private_key: Regex::new(PRIVATE_KEY)?,
+            files: BTreeMap::new(),
+            unnamed: BTreeMap::new(),
+            left_bytes: MAX_MIB << 20,
+        };
+        selection.add(Path::new(""))?;
+        let is_whole = Regex::new(WHOLE_DIRECTORY)?.is_match(selection.given.as_bytes());
+        for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+            let entry = entry?;
+            let name = PathBuf::from(entry.file_name());
+            if is_excluded(&entry.path()) {
+                continue;
+            }
+            if is_whole || IMPLICIT.iter().any(|implicit| name == Path::new(implicit)) {
+                selection.add_tree(&name)?;
+            } else {
+                selection.unnamed.insert(name.clone(), any_mention(&name)?);
+            }
+        }
+        while let Some(name) = selection.next_named() {
+            selection.unnamed.remove(&name);
+            selection.add_tree(&name)?;
+        }
+        Ok(selection)
+    }
+
+    fn next_named(&self) -> Option<PathBuf> {
+        self.unnamed.iter().find(|(_, mention)| self.has(mention)).map(|(name, _)| name.clone())
+    }
+
+    fn has(&self, mention: &Regex) -> bool {
+        let mut contents = self.files.values().flat_map(|file| &file.content);
+        mention.is_match(self.given.as_bytes()) || contents.any(|content| mention.is_match(content))
+    }
+
+    /// Links to directories are not followed, because they may form a cycle.
+    fn add_tree(&mut self, name: &Path) -> Result<()> {
+        let walk = WalkDir::new(self.directory.join(name)).follow_root_links(false);
+        for entry in walk.into_iter().filter_entry(|entry| !is_excluded(entry.path())) {
+            let entry = entry?;
+            if entry.file_type().is_dir() || entry.path().is_file() {
+                self.add(entry.path().strip_prefix(self.directory)?)
+                    .with_context(|| format!("uploading {}", entry.path().display()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, name: &Path) -> Result<()> {
+        let path = self.directory.join(name);
+        let metadata = fs::metadata(&path)?;
+        let mode = metadata.mode() & 0o777;
+        if metadata.is_dir() {
+            // The agent must be able to remove it.
+            self.files.insert(name.to_owned(), UploadFile { content: None, mode: mode | 0o700 });
+            return Ok(());
+        }
+        self.left_bytes = self.left_bytes.checked_sub(metadata.len()).with_context(|| {
+            format!("the system has more than {MAX_MIB} MiB. Install large files on the machines, and move them away from system.toml")
+        })?;
+        let content = fs::read(&path)?;
+        if self.login_keys.iter().any(|key| key.trim_ascii() == content.trim_ascii()) {
+            return Ok(());
+        }
+        if self.private_key.is_match(&content) {
+            // A node may need a key for TLS. But neither its directory nor a pattern is reason enough.
+            let mention = Regex::new(&word(&name.file_name().unwrap_or_default().to_string_lossy()))?;
+            if !self.has(&mention) {
+                self.unnamed.insert(name.to_owned(), mention);
+                return Ok(());
+            }
+        }
+        self.files.insert(name.to_owned(), UploadFile { content: Some(content), mode });
+        Ok(())
+    }
+
+    fn warning(&self) -> Option<String> {
+        const MAX_LISTED: usize = 12;
+        // Labrys's own configuration and the keys of the inventory are expected to stay.
+        let is_expected = |name: &Path| {
+            let path = self.directory.join(name);
+            let size = path.metadata().map_or(0, |metadata| metadata.len());
+            let is_key =
+                |key: &Vec<u8>| key.len() as u64 == size && fs::read(&path).is_ok_and(|it| it == *key);
+            name.extension().is_some_and(|it| it == "toml" || it == "md")
+                || self.login_keys.iter().any(is_key)
+        };
+        let mut names = Vec::from_iter(
+            self.unnamed.keys().filter(|name| !is_expected(name)).map(|name| name.display().to_string()),
+        );
+        if names.len() > MAX_LISTED {
+            let more = names.drain(MAX_LISTED..).count();
+            names.push(format!("and {more} more"));
+        }
+        (!names.is_empty()).then(|| {
+            format!(
+                "not uploaded: {}. If the nodes need one of these, name it in system.toml, e.g. in a comment",
+                names.join(", ")
+            )
+        })
+    }
+}
+
+fn is_excluded(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) || is_output(path)
+}
+
+/// Returns the pattern of `text` as a whole word.
+fn word(text: &str) -> String {
+    format!(r"(?-u:^|\W){}(?-u:$|\W)", escape(text))
+}
+
+/// Returns the pattern of the ways to refer to a file: by its name, as a module, or by a computed name such as `*.conf` or `$node.conf`.
+fn any_mention(name: &Path) -> Result<Regex> {
+    let name = name.to_string_lossy();
+    let mut patterns = vec![word(&name)];
+    if let Some((stem, extension)) = name.rsplit_once('.') {
+        patterns.push(format!(r#"(?-u:[*}}]|[+,] ?['"]|%[sd]|\$\w+)\.{}(?-u:\b)"#, escape(extension)));
+        if MODULES.contains(&extension) {
+            patterns.extend(stem.split('.').next().map(word));
+        }
+    }
+    Ok(Regex::new(&patterns.join("|"))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::{self, Content};
+
+    fn project() -> tempfile::TempDir {
+        let project = tempfile::tempdir().unwrap();
+        output::create(&project.path().join("results"), Content::Runs).unwrap();
+        let key = |body: &str| format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body}\n");
+        for (name, text) in [
+            ("server.py", "import secrets, store # results, vm.pem, copy"),
+            ("store.py", "open(f'{node}.conf'); load('tls', 'node.key')"),
+            ("n1.conf", ""),
+            ("secrets.txt", ""),
+            (".env", ""),
+            ("results/log", ""),
+            ("vm.pem", &key("login")),
+            ("tls/copy", &key("login")),
+            ("tls/node.key", &key("node")),
+            ("tls/ca.key", &key("authority")),
+        ] {
+            let path = project.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        std::os::unix::fs::symlink(project.path(), project.path().join("tls/circle")).unwrap();
+        project
+    }
+
+    /// Returns the names that are uploaded, and the warning.
+    fn select(project: &Path, description: &str) -> Result<(String, String)> {
+        let inventory = Inventory { key: Some(project.join("vm.pem")), ..Inventory::default() };
+        let selection = Selection::of(project, description.to_owned(), &inventory)?;
+        let names = Vec::from_iter(selection.files.keys().skip(1).map(|name| name.display().to_string()));
+        Ok((names.join(" "), selection.warning().unwrap_or_default()))
+    }
+
+    #[test]
+    fn only_what_is_named_is_uploaded() {
+        let (names, warning) = select(project().path(), "start = ['{system}/server.py']").unwrap();
+        assert_eq!(names, "n1.conf server.py store.py tls tls/node.key");
+        assert!(warning.starts_with("not uploaded: secrets.txt, tls/ca.key. "), "{warning}");
+    }
+
+    #[test]
+    fn a_whole_directory_is_uploaded_without_output_and_other_keys() {
+        let (names, _) = select(project().path(), "start = ['java', '-cp', '{system}']").unwrap();
+        assert_eq!(names, "n1.conf secrets.txt server.py store.py tls tls/node.key");
+    }
+
+    #[test]
+    fn only_files_that_are_needed_count_towards_the_limit() {
+        let project = project();
+        fs::File::create(project.path().join("large")).unwrap().set_len((MAX_MIB << 20) + 1).unwrap();
+        select(project.path(), "server.py").unwrap();
+        assert!(format!("{:#}", select(project.path(), "./large").unwrap_err()).contains("more than 64 MiB"));
+    }
+}
