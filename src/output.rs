@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::Context;
 use labrys_campaign::Message;
 pub use labrys_campaign::files::write_file;
-use labrys_harness::system::trial::Finding;
+use labrys_harness::under_test::trial::Finding;
 use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
 use serde::Serialize;

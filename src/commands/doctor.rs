@@ -34,7 +34,7 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let system = labrys_systems::find(&TestConfig::defaults().system).map_err(Failure::usage)?;
+    let system = labrys_catalog::find(&TestConfig::defaults().system).map_err(Failure::usage)?;
     let report_here =
         |diagnosis: Diagnosis| report(&diagnosis, arguments.json, "labrys test", "this machine");
     if let Some(inventory) = &arguments.hosts {

@@ -10,7 +10,7 @@ use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_nemesis::Fault;
 use labrys_reports::story::Story;
 use labrys_reports::summary;

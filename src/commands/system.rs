@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use labrys_campaign::Message;
 use labrys_campaign::system_check::{CLIENTS_LOG, SystemCheck};
+use labrys_catalog::compose;
 use labrys_harness::config::ConfigError;
-use labrys_harness::system::trial::Finding;
-use labrys_harness::system::{System, find_programs};
+use labrys_harness::under_test::trial::Finding;
+use labrys_harness::under_test::{System, find_programs};
 use labrys_harness::{interrupt, swarm};
-use labrys_systems::compose;
 use serde_json::json;
 
 use super::bugs;
@@ -94,8 +94,8 @@ struct CheckArguments {
 
 fn list(json: bool) -> Outcome {
     let mut listed = Vec::new();
-    for name in labrys_systems::names() {
-        let system = labrys_systems::find(name).map_err(Failure::usage)?;
+    for name in labrys_catalog::names() {
+        let system = labrys_catalog::find(name).map_err(Failure::usage)?;
         // The installation command, if the system is not installed.
         let missing =
             find_programs(&system).err().map(|_| system.description.install.clone().unwrap_or_default());
@@ -118,9 +118,9 @@ pub fn run(arguments: Arguments) -> Outcome {
     match arguments.command {
         Command::List { json } => list(json),
         Command::Bugs(arguments) => bugs::run(&arguments),
-        Command::Show { system } => show(&labrys_systems::find(&system).map_err(Failure::usage)?),
+        Command::Show { system } => show(&labrys_catalog::find(&system).map_err(Failure::usage)?),
         Command::Install { system } => {
-            let program = labrys_systems::install(&system).map_err(|error| match error {
+            let program = labrys_catalog::install(&system).map_err(|error| match error {
                 // The installer failed. Every other error means that the system's name or version is wrong.
                 ConfigError::Install(_) => Failure::environment(error),
                 _ => Failure::usage(error),
@@ -129,7 +129,7 @@ pub fn run(arguments: Arguments) -> Outcome {
             Ok(0)
         }
         Command::Pull { system } => {
-            let system = labrys_systems::find(&system).map_err(Failure::usage)?;
+            let system = labrys_catalog::find(&system).map_err(Failure::usage)?;
             if system.description.images().is_empty() {
                 return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
             }
@@ -195,7 +195,7 @@ fn show(system: &System) -> Outcome {
 }
 
 fn copy(name: &str, directory: &Path) -> Outcome {
-    let files = labrys_systems::files(name).map_err(Failure::usage)?;
+    let files = labrys_catalog::files(name).map_err(Failure::usage)?;
     // The README describes the original system and links into this repository.
     for (file, content) in files.into_iter().filter(|(file, _)| !file.ends_with(".md")) {
         let path = directory.join(file);
@@ -209,7 +209,7 @@ fn copy(name: &str, directory: &Path) -> Outcome {
 fn translate(compose_file: &Path, directory: &Path) -> Outcome {
     let translation = compose::translate(compose_file, directory, &|name| std::env::var(name).ok())
         .map_err(|problem| Failure::usage(anyhow::anyhow!("{}: {problem}", compose_file.display())))?;
-    let path = directory.join(labrys_systems::DESCRIPTION);
+    let path = directory.join(labrys_catalog::DESCRIPTION);
     write_file(&path, &translation.description)?;
     println!("{}\n", path.display());
     translation.roles.iter().for_each(|role| println!("{role}"));

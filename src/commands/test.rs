@@ -76,7 +76,7 @@ impl RunArguments {
         given.command = (!self.words.is_empty()).then(|| self.words.clone());
         let Some(name) = &self.bug else { return Ok(given) };
         let system = given.system.take().unwrap_or_default();
-        let options = given.or(labrys_systems::bugs::find(&system, name)?.options(self.control));
+        let options = given.or(labrys_catalog::bugs::find(&system, name)?.options(self.control));
         Ok(TestOptions { swarm: options.swarm.or(Some(false)), ..options })
     }
 }

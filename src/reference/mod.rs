@@ -12,7 +12,7 @@ use labrys_checker::transactions::sessions::Guarantee;
 use labrys_checker::transactions::{Order, Phenomenon, Shape};
 use labrys_checker::verdict::{Anomaly, Verdict};
 use labrys_harness::config::{TestConfig, TestOptions};
-use labrys_harness::system::Description;
+use labrys_harness::under_test::Description;
 use labrys_testbed::Inventory;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -42,7 +42,7 @@ fn schema_of<T: JsonSchema>() -> Value {
     let mut schema = generator.root_schema_for::<T>().to_value();
     if schema["definitions"].get("ClientKind").is_some() {
         // The harness does not know the protocols.
-        let settings = labrys_systems::settings_schemas(&mut generator)
+        let settings = labrys_catalog::settings_schemas(&mut generator)
             .map(|(name, it)| (name.to_owned(), it.to_value()));
         schema = generator.root_schema_for::<T>().to_value();
         let settings: serde_json::Map<_, _> = settings.into_iter().collect();

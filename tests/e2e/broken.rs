@@ -1,5 +1,5 @@
 //! Broken variations of the example system, on real nodes. None shows a violation, and none may pass. The full table of broken
-//! systems and workloads is in `harness/src/workload/broken.rs`.
+//! systems and workloads is in `harness/run/src/workload/broken.rs`.
 
 use std::fs;
 

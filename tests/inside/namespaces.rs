@@ -202,7 +202,7 @@ fn the_doctor_tests_every_requirement(identity: Identity) -> Result {
 
 /// Runs the doctor's probes twice. If the first pass left anything behind, the second would fail.
 fn examine_twice(namespaces: &TestNamespaces, _: &[String]) -> Result {
-    let system = labrys_systems::find("labrys-store")?;
+    let system = labrys_catalog::find("labrys-store")?;
     let first = examine(Ok(namespaces), Path::new("/tmp"), &system);
     let second = examine(Ok(namespaces), Path::new("/tmp"), &system);
     let statuses = |diagnosis: &Diagnosis| -> Vec<_> {

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::system::{Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered};
+use labrys_harness::under_test::{Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered};
 use labrys_host::{CommandLine, DaemonSpec, Host, NodeCommand, find_libfaketime};
 use labrys_nemesis::{
     DiskKind, Effect, Fault, FaultReport, NemesisClient, Nodes, Programs, ServeConfig, Timeouts, heal,

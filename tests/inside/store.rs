@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::system::{
+use labrys_harness::under_test::{
     Cluster, ClusterSettings, NodeClock, Observation, System, find_program, set_up_and_start,
     wait_until_ready, wait_until_recovered,
 };
@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reference store.
 fn system() -> Result<System> {
-    Ok(labrys_systems::find("labrys-store")?)
+    Ok(labrys_catalog::find("labrys-store")?)
 }
 
 /// Returns why the store cannot be run, if it cannot.

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use labrys_harness::faults::{PlannedFaults, Signals};
-use labrys_harness::system::ClusterSignals;
+use labrys_harness::under_test::ClusterSignals;
 use labrys_nemesis::{Fault, Schedule, Scheduled, Target, Trigger, TriggerEvent};
 use labrys_seed::Seed;
 use labrys_testbed::OBSERVER_ADDRESS;

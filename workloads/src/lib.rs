@@ -1,5 +1,5 @@
 //! Generators, the [`Client`] trait, and workloads. A workload consists of a generator, the operations that a client must support, and
-//! the name of the model that checks the history. Clients for specific systems are in `labrys-systems`.
+//! the name of the model that checks the history. Clients for specific systems are in `labrys-catalog`.
 //!
 //! This crate knows nothing about faults or hosts: nemesis operations are opaque values here.
 //!

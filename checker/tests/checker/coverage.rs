@@ -1,4 +1,4 @@
-//! Tests the account of a run on hand-made histories. `harness/src/workload/broken.rs` tests it with the real workloads.
+//! Tests the account of a run on hand-made histories. `harness/run/src/workload/broken.rs` tests it with the real workloads.
 
 use std::sync::Arc;
 

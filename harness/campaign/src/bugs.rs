@@ -1,10 +1,10 @@
 //! Reproduces published bugs, each with a control in which the bug must not occur.
 
 use anyhow::{Result, ensure};
+use labrys_catalog::bugs::{self, Bug};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::TestOptions;
-use labrys_harness::system::find_programs;
-use labrys_systems::bugs::{self, Bug};
+use labrys_harness::under_test::find_programs;
 use serde::Serialize;
 
 use crate::{RunRequest, RunResult, Runner, Series};
@@ -12,8 +12,8 @@ use crate::{RunRequest, RunResult, Runner, Series};
 /// Returns the bugs of `system`, by default of all built-in systems but the textbook, or only the one with this `name`.
 pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
     let systems: Vec<String> = match system {
-        Some(system) => vec![labrys_systems::find(system)?.name],
-        None => labrys_systems::names()
+        Some(system) => vec![labrys_catalog::find(system)?.name],
+        None => labrys_catalog::names()
             .into_iter()
             .filter(|name| *name != bugs::TEXTBOOK)
             .map(str::to_owned)
@@ -94,9 +94,9 @@ fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
     for is_control in [false, true] {
         let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
         if install {
-            labrys_systems::install(&system).map_err(|error| error.to_string())?;
+            labrys_catalog::install(&system).map_err(|error| error.to_string())?;
         }
-        let found = labrys_systems::find(&system).map_err(|error| error.to_string())?;
+        let found = labrys_catalog::find(&system).map_err(|error| error.to_string())?;
         let command = found.description.install.as_deref().unwrap_or_default();
         find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;
     }

@@ -86,8 +86,8 @@ fn relocate(options: &mut TestOptions, origin: &Path, listener: Listener<'_>) {
     if std::env::current_dir().is_ok_and(|here| here != origin) {
         options.out.take_if(|out| out.is_absolute());
     }
-    let is_usable = |path: &Path| path.is_file() || path.join(labrys_systems::DESCRIPTION).is_file();
-    for name in options.file_names().filter(|name| !name.is_empty() && !labrys_systems::is_built_in(name)) {
+    let is_usable = |path: &Path| path.is_file() || path.join(labrys_catalog::DESCRIPTION).is_file();
+    for name in options.file_names().filter(|name| !name.is_empty() && !labrys_catalog::is_built_in(name)) {
         let there = origin.join(&name);
         if !is_usable(Path::new(name)) && is_usable(&there) {
             listener(Message::Warning(format!(

@@ -1,5 +1,6 @@
 //! Sorts the failures of a run into [`Problem`]s. Nothing here changes a verdict.
 
+use labrys_catalog::bugs::{self, Bug};
 use labrys_checker::Checker as _;
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::invariants::{RECOVERY, RUN_COMPLETED};
@@ -7,7 +8,6 @@ use labrys_checker::verdict::{Anomaly, Validity, Verdict};
 use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::Problem;
-use labrys_systems::bugs::{self, Bug};
 
 use crate::runs::{node_logs, read_json, read_text};
 

@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use labrys_harness::config::{Concurrency, TestOptions, TestbedKind, invalid};
 use labrys_harness::error::usage;
 use labrys_harness::interrupt;
-use labrys_harness::system::trial::Trial;
-use labrys_harness::system::{Cluster, ClusterSettings, System, find_program, find_programs};
+use labrys_harness::under_test::trial::Trial;
+use labrys_harness::under_test::{Cluster, ClusterSettings, System, find_program, find_programs};
 use labrys_harness::workload::Source;
 use labrys_seed::Seed;
 use labrys_testbed::namespaces::TestNamespaces;
@@ -70,7 +70,7 @@ impl SystemCheck {
 
     /// Returns the system and the workload.
     fn find(&self) -> Result<(System, String)> {
-        let system = labrys_systems::find(&self.system)?;
+        let system = labrys_catalog::find(&self.system)?;
         for option in &self.option {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             system.description.check_option(name, value).map_err(|problem| invalid("--option", problem))?;
@@ -122,7 +122,7 @@ pub fn serve() -> Result<()> {
     child::serve(|(check, directory): (SystemCheck, PathBuf)| {
         let (system, workload) = check.find()?;
         child::in_namespaces(&system, |namespaces| {
-            let system = labrys_systems::for_workload(system.unpacked(&directory.join("system"))?, &workload);
+            let system = labrys_catalog::for_workload(system.unpacked(&directory.join("system"))?, &workload);
             let workload = workload.replace("{system}", &system.directory.to_string_lossy());
             check.try_steps(&system, &Source::load(&workload).map_err(usage)?, &namespaces, &directory)
         })

@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use labrys_catalog::reference_store;
 use labrys_harness::config::{
     ConfigError, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind, invalid, is_path,
 };
 use labrys_harness::faults::without_unplanned_faults;
 use labrys_harness::swarm::{self, Machine};
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_nemesis::{ClockChange, DiskFault, Family, Fault, FaultKind};
 use labrys_seed::Seed;
-use labrys_systems::reference_store;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ const MISSING_FAMILIES: [Family; 4] =
 
 /// The store's description, without the random choices that `environment` makes in its own way.
 static STORE: LazyLock<System> = LazyLock::new(|| {
-    let mut store = labrys_systems::find(reference_store::NAME).expect("it is built in");
+    let mut store = labrys_catalog::find(reference_store::NAME).expect("it is built in");
     let options = &mut store.description.options;
     options.get_mut("session-ttl-ms").expect("an option").draw.clear();
     options.get_mut("snapshot-entries").expect("an option").draw.retain(|choice| choice.with.is_empty());

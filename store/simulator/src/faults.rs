@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use labrys_harness::faults::{Action, Signals, describe, operation, step_of};
-use labrys_harness::system::ClusterSignals;
+use labrys_harness::under_test::ClusterSignals;
 use labrys_history::{Draft, EventKind, Process as Actor, Value};
 use labrys_host::{CLIENTS, ProcessIdentity};
 use labrys_nemesis::{
@@ -315,7 +315,7 @@ impl World {
     fn observe_clock(&mut self, node: usize) {
         let node = &self.nodes[node];
         let offset_us = node.clock.offset_us(self.now_ns);
-        let seen = labrys_harness::system::Observation::Clock { node: node.name.clone(), offset_us };
+        let seen = labrys_harness::under_test::Observation::Clock { node: node.name.clone(), offset_us };
         self.record(seen.draft());
     }
 

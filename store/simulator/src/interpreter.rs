@@ -1,12 +1,12 @@
 //! The simulated interpreter. Runs the same generators and client logic as a real run, and records the same events.
 
+use labrys_catalog::reference_store::{Execution, Next, TransactionMode, session_of};
 use labrys_history::{Event as HistoryEvent, EventKind};
 use labrys_seed::Seed;
 use labrys_store::client::logic::{
     Action, ClientLogic, ClientOptions, Event as ClientEvent, Reply, Request, RequestId,
 };
 use labrys_store::machine::SessionId;
-use labrys_systems::reference_store::{Execution, Next, TransactionMode, session_of};
 use labrys_workloads::Outcome;
 use labrys_workloads::generator::{Generator, Invocation, Peek, Thread};
 

@@ -17,20 +17,20 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Parser as _;
+use labrys_catalog::reference_store::{self, client_options, defects, node_flags};
 use labrys_checker::Budget;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{Checks, ConfigError, InboundCut, TestConfig, invalid};
 use labrys_harness::faults::{PlannedFaults, SkippedFaults, announce, planned};
 use labrys_harness::interrupt::{self, Interrupted};
-use labrys_harness::system::Protocol as _;
+use labrys_harness::under_test::Protocol as _;
 use labrys_harness::verdict::check_run;
 use labrys_history::History;
 use labrys_nemesis::InjectedFault;
 use labrys_store::options::{Arguments, resolve};
 use labrys_store::raft::{NodeId, Status};
 use labrys_store::server::ServerOptions;
-use labrys_systems::reference_store::{self, client_options, defects, node_flags};
 use labrys_workloads::Workload;
 use labrys_workloads::generator::{Generator, GeneratorExt, any};
 

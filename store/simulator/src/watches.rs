@@ -1,7 +1,7 @@
 //! Simulated watches. A client polls its node every few milliseconds, whereas a real client receives a stream.
 
+use labrys_catalog::reference_store::{PendingWatch, watch_ended};
 use labrys_store::machine::ChangeBatch;
-use labrys_systems::reference_store::{PendingWatch, watch_ended};
 
 use crate::world::{Event, World};
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_harness::config::{Checks, TestConfig};
-use labrys_harness::system::Observation;
+use labrys_harness::under_test::Observation;
 use labrys_history::{Draft, Event as HistoryEvent};
 use labrys_nemesis::{PowerLoss, Schedule};
 use labrys_seed::Rng;

@@ -7,7 +7,7 @@ use labrys_harness::config::TestConfig;
 use labrys_harness::progress::Progress;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, RunOutcome};
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_sanitize::secrets::MaskingWriter;
 use labrys_testbed::namespaces::TestNamespaces;
 use tokio::sync::watch;

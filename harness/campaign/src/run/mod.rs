@@ -16,7 +16,7 @@ use labrys_harness::config::{TestConfig, TestbedKind};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::Ran;
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
@@ -51,7 +51,7 @@ fn perform(
     namespaces: Option<TestNamespaces>,
 ) -> Result<RunResult> {
     interrupt::install()?;
-    if let Err(error) = labrys_systems::bugs::known(&config.system) {
+    if let Err(error) = labrys_catalog::bugs::known(&config.system) {
         tell(Message::Warning(format!("known bugs will not be recognized: {error}")));
     }
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use labrys_checker::failure::FailureId;
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions, invalid};
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_reports::Problem;
 use labrys_seed::Seed;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -113,7 +113,7 @@ impl RunRequest {
 
 /// Returns the configuration and the system of the run with this seed. With `swarm`, the seed also chooses the unset options.
 pub fn configure(options: &TestOptions, seed: Seed) -> Result<(TestConfig, System), ConfigError> {
-    labrys_systems::resolve(TestOptions { seed: Some(seed), ..options.clone() }, seed)
+    labrys_catalog::resolve(TestOptions { seed: Some(seed), ..options.clone() }, seed)
 }
 
 fn to_toml<S: Serializer>(options: &TestOptions, serializer: S) -> Result<S::Ok, S::Error> {

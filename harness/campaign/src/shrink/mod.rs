@@ -110,7 +110,7 @@ impl Shrunk {
     pub fn to_toml(&self, Rate { failed, runs }: Rate) -> String {
         let campaign = self
             .config
-            .to_campaign(&self.comment(), |options, seed| Ok(labrys_systems::resolve(options, seed)?.0));
+            .to_campaign(&self.comment(), |options, seed| Ok(labrys_catalog::resolve(options, seed)?.0));
         if !self.config.capabilities().replays {
             return campaign;
         }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::bail;
 use bytes::Bytes;
+use labrys_catalog::etcd;
 use labrys_store::api::{TimedRequest, node_client::NodeClient};
 use labrys_store::client::logic::Reply;
 use labrys_store::machine::{Command, Operation, Query, SessionId, WriteId};
 use labrys_store::raft::ReadMode;
 use labrys_store::server::ClientRequest;
-use labrys_systems::etcd;
 use tonic::transport::{Channel, Endpoint};
 
 use super::system::System;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use labrys_harness::system::{
+use labrys_harness::under_test::{
     Cluster as Nodes, ClusterSettings, NodeStatus, System as Described, find_program,
 };
 use labrys_host::Host;
@@ -104,7 +104,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) fn has_etcd() -> bool {
-    labrys_systems::find(System::Etcd.name()).is_ok_and(|etcd| find_program(&etcd).is_ok())
+    labrys_catalog::find(System::Etcd.name()).is_ok_and(|etcd| find_program(&etcd).is_ok())
 }
 
 /// A running cluster; killed when dropped.
@@ -121,7 +121,7 @@ impl Cluster {
     /// Starts the nodes on the first machines of the testbed, with empty directories, and waits for a leader.
     pub async fn start(system: System, machines: &Machines, count: usize) -> anyhow::Result<Cluster> {
         let hosts: Vec<Arc<dyn Host>> = machines.testbed.hosts().into_iter().take(count).collect();
-        let described = labrys_systems::find(system.name())?;
+        let described = labrys_catalog::find(system.name())?;
         let settings = ClusterSettings {
             options: system.options(),
             ..ClusterSettings::new(find_program(&described)?, SEED)

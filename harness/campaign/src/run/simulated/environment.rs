@@ -10,7 +10,7 @@ use anyhow::Result;
 use labrys_harness::config::TestConfig;
 use labrys_harness::output;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::system::{System, find_programs, is_our_own};
+use labrys_harness::under_test::{System, find_programs, is_our_own};
 use labrys_sanitize::secrets;
 use labrys_simulator::{Config, places};
 
@@ -46,7 +46,7 @@ pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
     let fixed = Path::new(places::MOVED);
     let mut moved = BTreeMap::from([
         (fixed.join("bin/labrys"), std::env::current_exe()?),
-        (fixed.join("cache/labrys"), std::env::current_dir()?.join(labrys_systems::cache())),
+        (fixed.join("cache/labrys"), std::env::current_dir()?.join(labrys_catalog::cache())),
     ]);
     for (position, program) in programs(system).iter().enumerate() {
         // `LABRYS_STORE_BINARY` may have another name.
@@ -76,7 +76,7 @@ pub fn visible(
     let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
     let named = config.command.iter().map(|word| here.join(word)).filter(|path| path.exists());
     visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));
-    visible.extend([here.join(&system.directory), here.to_owned(), labrys_systems::cache()]);
+    visible.extend([here.join(&system.directory), here.to_owned(), labrys_catalog::cache()]);
     visible.extend(directories(variables).map(|directory| supervision.outside(&directory)));
     // A program in `bin` usually has its libraries beside that.
     let libraries = visible

@@ -11,7 +11,7 @@ use labrys_harness::error::{Error, ErrorKind};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Ran, Recorded};
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_simulator::probe::Probes;
 use labrys_simulator::trace::time_reached;
 use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
@@ -170,7 +170,7 @@ impl Execution {
     fn with_real_paths(&self, text: &str) -> String {
         text.replace(places::COPY, ".")
             .replace(places::HERE, ".")
-            .replace(&format!("{}/cache/labrys", places::MOVED), &labrys_systems::cache().to_string_lossy())
+            .replace(&format!("{}/cache/labrys", places::MOVED), &labrys_catalog::cache().to_string_lossy())
             .replace(&format!("{DIRECTORY}/"), &format!("{}/", self.directory.path().display()))
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use labrys_harness::archive::Extractor;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_simulator::Config;
 use tempfile::TempDir;
 use walkdir::WalkDir;

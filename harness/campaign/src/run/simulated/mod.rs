@@ -14,7 +14,7 @@ use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{RecordedFailure, TestConfig};
 use labrys_harness::faults::{note_of_kept, planned};
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::system::System;
+use labrys_harness::under_test::System;
 use labrys_harness::{interrupt, only_steps_wall_clocks, runner};
 use labrys_reports::Problem;
 use labrys_reports::story::Subject;

@@ -246,7 +246,7 @@ fn options_crc32c(mut options: TestOptions) -> u32 {
     options.out = None;
     options
         .file_names()
-        .filter(|name| !labrys_systems::is_built_in(name) && Path::new(name).exists())
+        .filter(|name| !labrys_catalog::is_built_in(name) && Path::new(name).exists())
         .for_each(String::clear);
     crc32c::crc32c(options.to_toml().as_bytes())
 }

@@ -1,0 +1,674 @@
+//! Systems that Labrys can test.
+//!
+//! Each system is a directory with a description (`system.toml`) and a `README.md`. The directories are embedded in the binary,
+//! so `labrys test --system NAME` needs no other files. Users describe their own systems the same way: `labrys test --system
+//! ./my-db.toml`.
+//!
+//! The built-in clients are the modules `etcd`, `http`, `redis` and `reference_store`. All but `reference_store` are built
+//! on the module `registers`.
+//!
+//! The harness does not depend on this crate: it sees a system only as data and through the `Protocol` trait.
+
+#![warn(missing_docs)]
+
+pub mod bugs;
+pub mod compose;
+mod drivers;
+pub mod etcd;
+mod http;
+#[cfg(test)]
+mod loopback;
+mod redis;
+pub mod reference_store;
+mod registers;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use include_dir::{Dir, include_dir};
+use labrys_harness::config::{
+    ClockControl, Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind,
+    invalid,
+};
+use labrys_harness::doctor::missing_families;
+use labrys_harness::faults::without_unplanned_faults;
+use labrys_harness::swarm;
+use labrys_harness::under_test::{
+    ClientKind, Description, Protocol, System, Variables, find_program, find_programs,
+};
+use labrys_nemesis::{DiskKind, Family};
+use labrys_seed::Seed;
+use labrys_simulator::places::real_path;
+use labrys_workloads::register;
+
+static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../systems");
+
+/// File name of a system's description.
+pub const DESCRIPTION: &str = "system.toml";
+
+/// File name of the description of one plain node of a system, as a service would use it.
+const ROLE: &str = "role.toml";
+
+/// The description of [`NO_SYSTEM`]: one idle node, on which a command runs.
+const IDLE_NODE: &str = "start = ['sleep', 'infinity']\ndefaults = { nodes = 1, nemesis = ['none'] }";
+
+/// Builds a protocol from a description's settings. The second argument holds a valid sample value for each variable that the settings may
+/// use.
+type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, String>;
+
+/// The built-in client protocols, by name.
+const PROTOCOLS: &[(&str, MakeProtocol)] = &[
+    (etcd::NAME, registers::protocol::<etcd::Etcd>),
+    (http::NAME, registers::protocol::<http::Http>),
+    (redis::NAME, registers::protocol::<redis::Redis>),
+    (reference_store::NAME, reference_store::protocol),
+    (reference_store::sharded::NAME, reference_store::sharded::protocol),
+];
+
+/// Returns the JSON Schemas of the built-in protocols that have settings, by name.
+pub fn settings_schemas(generator: &mut schemars::SchemaGenerator) -> [(&'static str, schemars::Schema); 3] {
+    [
+        (etcd::NAME, generator.subschema_for::<etcd::Etcd>()),
+        (http::NAME, generator.subschema_for::<http::Http>()),
+        (redis::NAME, generator.subschema_for::<redis::Redis>()),
+    ]
+}
+
+/// Returns the names of the built-in systems, sorted.
+pub fn names() -> Vec<&'static str> {
+    let directories = DIRECTORIES
+        .dirs()
+        .filter(|directory| directory.get_file(directory.path().join(DESCRIPTION)).is_some());
+    let mut names: Vec<&str> = directories.filter_map(|directory| directory.path().to_str()).collect();
+    names.sort_unstable();
+    names
+}
+
+/// Returns whether `name` is that of a built-in system or workload.
+pub fn is_built_in(name: &str) -> bool {
+    names().contains(&name) || labrys_workloads::entry(name).is_ok()
+}
+
+/// Loads a built-in system by name, or a description from a file or a directory with a `system.toml`. `NAME@VERSION` selects a
+/// version of a system that was installed with [`install`].
+///
+/// # Errors
+/// The system does not exist or its description is invalid.
+pub fn find(name: &str) -> Result<System, ConfigError> {
+    let Some((base_name, version)) = split_version(name) else { return find_unversioned(name) };
+    let system = find_unversioned(base_name)?;
+    let (program, directory) = program_of(&system, version)?;
+    if !program.exists() {
+        let directory = directory.display();
+        let problem = format!("{name} is not installed in {directory}. Run `labrys system install {name}`");
+        return Err(invalid("--system", problem));
+    }
+    Ok(System { name: name.to_owned(), program: Some(program), ..system })
+}
+
+/// Splits `NAME@VERSION` or `PATH@VERSION`. A path that exists as a whole has no version.
+fn split_version(name: &str) -> Option<(&str, &str)> {
+    let (base, version) = name.rsplit_once('@')?;
+    let is_path = Path::new(base).exists() && !Path::new(name).exists();
+    (is_path || names().contains(&base)).then_some((base, version))
+}
+
+/// Returns the name by which the cache knows a system. Two descriptions in directories of the same name do not share their versions.
+fn name_in_cache(system: &System) -> String {
+    if names().contains(&system.name.as_str()) {
+        return system.name.clone();
+    }
+    let directory = system.directory.canonicalize().unwrap_or_else(|_| system.directory.clone());
+    let directory = real_path(&directory);
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    format!("{name}-{:016x}", Seed(0).fork(&directory.to_string_lossy()).0)
+}
+
+/// Returns the path of the node program in version `version`, and its installation directory.
+fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), ConfigError> {
+    let Some(versions) = &system.description.versions else {
+        let problem = format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
+        return Err(invalid("--system", problem));
+    };
+    labrys_sanitize::fs::check_name(version).map_err(|problem| invalid("--system", problem))?;
+    let directory = cache().join(format!("{}-{version}", name_in_cache(system)));
+    let variables = version_variables(version, &directory);
+    Ok((PathBuf::from(variables.fill(&versions.program)), directory))
+}
+
+/// Returns the cache directory, into which [`install`] puts versions and Python packages.
+pub fn cache() -> PathBuf {
+    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
+    cache.unwrap_or_else(std::env::temp_dir).join("labrys")
+}
+
+fn version_variables(version: &str, directory: &Path) -> Variables {
+    let mut variables = Variables::default();
+    variables.set("version", version);
+    variables.set("directory", directory.to_string_lossy());
+    variables
+}
+
+/// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are already installed. Returns the path of
+/// the node program, or an empty path if all nodes run from container images.
+///
+/// # Errors
+/// An installer failed, or another program that the system needs is missing.
+pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
+    let failed = ConfigError::Install;
+    let versioned = split_version(name);
+    let system = find_unversioned(versioned.map_or(name, |(plain, _)| plain))?;
+    if let Some((_, version)) = versioned {
+        let (program, directory) = program_of(&system, version)?;
+        if let Some(versions) = system.description.versions.as_ref()
+            && !program.exists()
+        {
+            let files = directory.with_file_name(format!("{}-installer", name_in_cache(&system)));
+            let unpacked =
+                system.unpacked(&files).map_err(|error| failed(format!("{}: {error}", files.display())))?;
+            let mut variables = version_variables(version, &directory);
+            variables.set("system", unpacked.directory.to_string_lossy());
+            run(&variables.fill_line(&versions.install)).map_err(failed)?;
+        }
+        if !program.exists() {
+            return Err(failed(format!("the installer of {name} did not create {}", program.display())));
+        }
+    }
+    drivers::install(&system.description).map_err(failed)?;
+    let system = find(name)?;
+    find_programs(&system).and_then(|_| find_program(&system)).map_err(|error| failed(error.to_string()))
+}
+
+/// Runs an installer, whose output goes to the terminal.
+fn run(line: &[String]) -> Result<(), String> {
+    match std::process::Command::new(&line[0]).args(&line[1..]).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("`{}`: {status}", line[0])),
+        Err(error) => Err(format!("`{}`: {error}", line[0])),
+    }
+}
+
+fn find_unversioned(name: &str) -> Result<System, ConfigError> {
+    if name == NO_SYSTEM {
+        return system(name, Description::parse(IDLE_NODE, Path::new(name))?, PathBuf::from("."), Vec::new());
+    }
+    let built_in =
+        DIRECTORIES.get_file(Path::new(name).join(DESCRIPTION)).and_then(|file| file.contents_utf8());
+    if let Some(text) = built_in {
+        let path = Path::new("systems").join(name).join(DESCRIPTION);
+        let is_used = |name: &str| name != DESCRIPTION && !name.ends_with(".md");
+        let files = files(name)?.into_iter().filter(|(name, _)| is_used(name)).collect();
+        return system(name, Description::parse(text, &path)?, PathBuf::from("."), files);
+    }
+    let given = Path::new(name);
+    if !given.exists() {
+        return Err(unknown(name));
+    }
+    let path = if given.is_dir() { given.join(DESCRIPTION) } else { given.to_owned() };
+    let text = std::fs::read_to_string(&path)
+        .map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let absolute = std::path::absolute(directory)
+        .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
+    let description = Description::parse_with(&text, &path, &shipped_roles())?;
+    Ok(System { text, ..system(name, description, absolute, Vec::new())? })
+}
+
+/// Returns the descriptions of the built-in systems that can be a role of another system, by name.
+fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
+    let role = |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
+    names().into_iter().filter_map(role).collect()
+}
+
+/// Returns the names and contents of a built-in system's files.
+pub fn files(name: &str) -> Result<Vec<(&'static str, &'static [u8])>, ConfigError> {
+    if !names().contains(&name) {
+        return Err(unknown(name));
+    }
+    let directory = DIRECTORIES.get_dir(name).ok_or_else(|| unknown(name))?;
+    let file = |file: &'static include_dir::File<'static>| {
+        Some((file.path().file_name()?.to_str()?, file.contents()))
+    };
+    Ok(directory.files().filter_map(file).filter(|(name, _)| *name != ROLE).collect())
+}
+
+fn unknown(name: &str) -> ConfigError {
+    let known = names().join(", ");
+    invalid(
+        "--system",
+        format!("unknown system `{name}`. Use {known}, or the path of a description (docs/systems.md)"),
+    )
+}
+
+fn system(
+    name: &str,
+    mut description: Description,
+    directory: PathBuf,
+    files: Vec<(&'static str, &'static [u8])>,
+) -> Result<System, ConfigError> {
+    // A built-in system has no directory until a run unpacks it, so its paths start with the placeholder `{system}`.
+    description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
+    drivers::require(&mut description, name);
+    let protocol = match &description.client {
+        ClientKind::Program(_) | ClientKind::None => None,
+        ClientKind::Protocol { name: protocol, settings } => {
+            let made = protocol_of(&description, protocol, settings);
+            Some(made.map_err(|problem| invalid("--system", format!("`{name}`: {problem}")))?)
+        }
+    };
+    Ok(System {
+        name: name.to_owned(),
+        description,
+        text: String::new(),
+        directory,
+        files,
+        program: None,
+        protocol,
+    })
+}
+
+/// Builds the built-in protocol `name` with `settings`.
+fn protocol_of(
+    description: &Description,
+    name: &str,
+    settings: &toml::Value,
+) -> Result<Arc<dyn Protocol>, String> {
+    let Some((_, make)) = PROTOCOLS.iter().find(|(known, _)| *known == name) else {
+        let names: Vec<&str> = PROTOCOLS.iter().map(|(name, _)| *name).collect();
+        let names = names.join(", ");
+        return Err(format!("unknown protocol `{name}` in `client`. Use {names}, or a command in brackets"));
+    };
+    let mut defaults = Variables::default();
+    for (option, described) in &description.options {
+        defaults.set(option, described.default.clone().unwrap_or_default());
+    }
+    make(settings, &defaults).map_err(|problem| format!("`client`: {problem}"))
+}
+
+/// Returns `system` with the client that `workload` needs. If the description has an `other-client`, that program replaces the built-in
+/// client for every workload that needs more than register operations.
+pub fn for_workload(mut system: System, workload: &str) -> System {
+    let has_registers = labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
+    let is_other = !has_registers && workload != NO_WORKLOAD;
+    if let Some(command) = system.description.other_client.take_if(|_| is_other) {
+        system.description.client = ClientKind::Program(command);
+        drivers::require(&mut system.description, &system.name);
+    }
+    system
+}
+
+/// Returns the default of `--require-effect` for the user's `--nemesis`: every kind, except those that only `all` selects.
+fn named_kinds(nemesis: &[String]) -> Vec<String> {
+    let names = nemesis.iter().map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
+    if names.clone().any(|name| name == "all") {
+        names.filter(|name| *name != "all").map(str::to_owned).collect()
+    } else {
+        vec!["all".to_owned()]
+    }
+}
+
+/// Returns the system of a run, with the defaults that follow from its name and from a command.
+fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
+    let has_command = |options: &TestOptions| options.command.as_ref().is_some_and(|words| !words.is_empty());
+    if has_command(options) {
+        options.system.get_or_insert_with(|| NO_SYSTEM.to_owned());
+    }
+    let mut system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
+    let is_directory =
+        Path::new(&system.name).is_dir() && !is_built_in(&system.name) || system.name.ends_with(DESCRIPTION);
+    let name = match options.command.iter().flatten().next() {
+        Some(program) if system.name == NO_SYSTEM => PathBuf::from(program),
+        _ if is_directory => real_path(&system.directory.canonicalize().unwrap_or_default()),
+        _ => system.short_name().into(),
+    };
+    let name = name
+        .file_name()
+        .and_then(|name| Some(name.to_str()?.trim_start_matches('.')))
+        .filter(|name| labrys_sanitize::fs::check_name(name).is_ok() && *name != "latest");
+    let defaults = &mut system.description.defaults;
+    defaults.name = defaults.name.take().or(name.map(str::to_owned));
+    if has_command(options) || has_command(defaults) && options.workload.is_none() {
+        let plain = TestConfig::defaults();
+        // Starting a program costs far more than an operation, and the options about keys mean nothing.
+        *defaults = TestOptions {
+            workload: Some(NO_WORKLOAD.to_owned()),
+            rate: Some(if options.capabilities().has_virtual_time { 1.0 } else { 4.0 }),
+            concurrency: Some(Concurrency::Threads(4)),
+            key_count: Some(1),
+            ops_per_key: Some(plain.ops_per_key),
+            unique_values: Some(plain.unique_values),
+            operation_timeout: Some(plain.operation_timeout),
+            model: None,
+            ..defaults.clone()
+        };
+    } else {
+        defaults.command = None;
+    }
+    Ok(system)
+}
+
+/// Resolves `options` into a complete configuration and its system, applying the system's defaults. `fresh_seed` is used if no
+/// seed is given. With `swarm`, options that neither the user nor the system sets are randomized from the seed.
+pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
+    let mut options = options.with_secrets_revealed()?;
+    let system = system_for(&mut options)?;
+    if options.testbed == Some(TestbedKind::Attached) {
+        // An attached cluster has a fixed size, and gets faults only on request.
+        let machines = options.hosts.as_ref().map(|hosts| hosts.machines.len());
+        options.nodes = options.nodes.or(machines);
+        options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
+    }
+    if options.capabilities().has_virtual_time {
+        options.settle_date();
+    }
+    let has_own_kinds = options.nemesis.is_some();
+    let mut options = options.or(system.description.defaults.clone());
+    system.description.register_secrets(&options)?;
+    // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
+    // does not fit into the fault plan is dropped at the end of this function.
+    let randomizes_faults = options.swarm == Some(true) && !has_own_kinds && options.faults.is_none();
+    if options.swarm == Some(true) {
+        let seed = options.seed.unwrap_or(fresh_seed);
+        let missing = missing_families(&system, options.testbed.unwrap_or_default());
+        // A seed must mean the same run wherever it is replayed.
+        let cores = if options.capabilities().replays {
+            2
+        } else {
+            std::thread::available_parallelism().map_or(1, usize::from)
+        };
+        options =
+            swarm::randomize(options, seed, &system.description, swarm::Machine { missing: &missing, cores });
+    }
+    if has_own_kinds && options.faults.as_ref().is_none_or(|faults| faults.0.is_empty()) {
+        options
+            .require_effect
+            .get_or_insert_with(|| named_kinds(options.nemesis.as_deref().unwrap_or_default()));
+    }
+    // Default to the journaled disk: few systems fsync their directories, because common file systems do not require it.
+    let mut defaults = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };
+    // If the system does not read a clock file, clock faults need libfaketime on this machine; on remote machines they change the real
+    // clock. `--nemesis all` alone does not enable libfaketime, because the library has no effect on many programs and breaks the timers
+    // of others.
+    let has_own_clock = system.description.clock_arguments.is_some();
+    let is_local = options.testbed.is_none_or(|testbed| testbed == TestbedKind::Netns);
+    let names = options.nemesis.iter().flatten();
+    let has_clock_faults =
+        names.into_iter().any(|name| labrys_nemesis::FaultKind::name_in(name).starts_with("clock"))
+            || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
+    defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockControl::Libfaketime);
+    if !system.description.supports_register() {
+        defaults.workload = system.description.workloads.first().cloned();
+    }
+    let mut options = options.or(defaults);
+    let workload = options.workload.clone().unwrap_or_else(|| TestConfig::defaults().workload);
+    options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
+    if options.capabilities().replays
+        && let Ok(here) = std::env::current_dir()
+    {
+        options.make_relative_to(&here);
+    }
+    let config = options.resolve(fresh_seed)?;
+    let system = for_workload(system, &config.workload);
+    let names =
+        if config.has_machines() { config.node_names() } else { system.description.node_names(config.nodes) };
+    let config = TestConfig { groups: system.description.groups(&names), ..config };
+    let config = system.with_supported_faults(config)?;
+    system.check(&config)?;
+    Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_harness::faults::planned;
+    use labrys_nemesis::FaultKind;
+
+    use super::*;
+
+    fn of(text: &str) -> Result<System, ConfigError> {
+        let options = TestOptions::parse(text, Path::new("campaign.toml")).expect(text);
+        resolve(options, Seed(1)).map(|(_, system)| system)
+    }
+
+    #[test]
+    fn every_built_in_system_has_a_valid_description_and_a_readme() {
+        assert!(names().contains(&"labrys-store"), "{:?}", names());
+        for name in names() {
+            let system = find(name).unwrap_or_else(|error| panic!("{error}"));
+            assert!(system.description.install.is_some(), "{name}");
+            assert!(
+                DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(),
+                "{name} has no README"
+            );
+        }
+    }
+
+    #[test]
+    fn faults_that_a_system_does_not_support_are_refused_before_anything_is_started() {
+        let at_failpoint = |at: &str, action: &str| {
+            format!(
+                "faults = [{{ at-ms = 1, duration-ms = 1, kind = 'application', target = 'all', \
+                 command = {{ failpoint = {{ at = '{at}', action = '{action}' }} }} }}]"
+            )
+        };
+        assert!(of("option = ['snapshot-entries=50', 'segment-bytes=4096', 'read-mode=lease']").is_ok());
+        for (text, expected) in [
+            ("system = 'oracle'", "--system: unknown system `oracle`. Use "),
+            ("option = ['snapshot-entries=many']", "--option: invalid value 'many'"),
+            ("option = ['snapshots=1']", "--option: unexpected argument '--snapshots'"),
+            ("option = ['data-dir=/']", "--option: `data-dir` is set by labrys test itself"),
+            ("option = ['read-mode=fast']", "--option: `read-mode` cannot be `fast`. Use log, "),
+            ("defect = ['bad-luck']", "--defect: "),
+            (
+                "defect = ['sharded-late-prewrite']",
+                "--defect: `sharded-late-prewrite` is a defect of the sharded",
+            ),
+            ("system = 'etcd'\ndefect = ['bad-luck']", "--defect: `etcd` has no bugs to enable"),
+            (
+                "system = 'etcd'\nworkload = 'kafka'",
+                "--workload: `etcd` does not support `kafka`. Use register",
+            ),
+            (
+                &at_failpoint("lunch", "exit"),
+                "--faults: at: unknown failpoint `lunch`; failpoints: before-intake, ",
+            ),
+            (&at_failpoint("before-step", "sleep"), "--faults: action: `sleep` is not a failpoint action"),
+        ] {
+            let problem = of(text).err().map(|error| error.to_string()).unwrap_or_default();
+            assert!(problem.starts_with(expected), "{text}: {problem}");
+        }
+    }
+
+    #[test]
+    fn isolation_levels_that_a_client_does_not_implement_are_refused() {
+        let resolved = |system: &str, workload: &str, level: &str| {
+            let text = format!("system = '{system}'\nworkload = '{workload}'\nconsistency = '{level}'");
+            let options = TestOptions::parse(&text, Path::new("campaign.toml")).expect(&text);
+            resolve(options, Seed(1)).map(|(config, _)| config.consistency).map_err(|error| error.to_string())
+        };
+        for (system, workload, level) in [
+            ("postgresql", "list-append", "read-committed"),
+            ("postgresql", "rw-register", "repeatable-read"),
+            ("postgresql", "write-skew", "update-serializable"),
+            ("galera", "list-append", "strict-serializable"),
+            ("labrys-store", "bank", "parallel-snapshot-isolation"),
+        ] {
+            let error = resolved(system, workload, level).expect_err(level);
+            let expected = format!(
+                "--consistency: the client of `{system}` does not implement `{level}`. Use snapshot-isolation, "
+            );
+            assert!(error.starts_with(&expected), "{error}");
+        }
+        for (system, workload, level, canonical) in [
+            ("postgresql", "list-append", "strong-session-serializable", "strong-session-serializable"),
+            ("labrys-store", "list-append", "si", "snapshot-isolation"),
+            ("galera", "register", "strict-serializable", "strict-serializable"),
+            ("postgresql", "sessions", "causal", "causal"),
+        ] {
+            assert_eq!(resolved(system, workload, level).as_deref(), Ok(canonical));
+        }
+    }
+
+    #[test]
+    fn nemesis_all_expands_to_the_supported_faults() {
+        let nemesis = |text: &str| {
+            let options = TestOptions::parse(text, Path::new("campaign.toml")).expect(text);
+            resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0.nemesis
+        };
+        assert_eq!(nemesis("nemesis = ['all']"), ["all"]);
+        let of_etcd = nemesis("system = 'etcd'\nnemesis = ['all=3s']");
+        assert!(
+            of_etcd.contains(&"kill=3s".to_owned()) && !of_etcd.contains(&"clock=3s".to_owned()),
+            "{of_etcd:?}"
+        );
+        let by_library = nemesis("system = 'redis'\nnemesis = ['all']\nclock-by = 'libfaketime'");
+        assert!(by_library.contains(&"clock".to_owned()), "{by_library:?}");
+        assert!(of_etcd.contains(&"application=3s".to_owned()), "{of_etcd:?}");
+        assert!(of_etcd.contains(&"membership=3s".to_owned()), "{of_etcd:?}");
+        assert!(!by_library.iter().any(|kind| kind.starts_with("membership")), "{by_library:?}");
+        assert!(!by_library.iter().any(|kind| kind.starts_with("application")), "{by_library:?}");
+        let refused = of("system = 'redis'\nnemesis = ['membership']").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--nemesis: `redis` has no `commands`"));
+        let refused =
+            of("system = 'zookeeper'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `zookeeper` has no commands"));
+    }
+
+    #[test]
+    fn the_files_of_an_image_are_never_copied_from_outside() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let description = "summary = 'a'\nimage = 'db:1'\nport = 1\nclient = ['db-client']";
+        std::fs::write(directory.path().join(DESCRIPTION), description).expect("written");
+        let with =
+            |faults: &str| of(&format!("system = '{}'\n{faults}", directory.path().display())).map(drop);
+        with("nemesis = ['restart-empty']").expect("nothing is copied");
+        let listed =
+            "faults = [{ at-ms = 1, duration-ms = 1, kind = 'restart', target = 'one', data = 'stale' }]";
+        for faults in ["nemesis = ['restart-stale']", "nemesis = ['brief-restart-stale:leader']", listed] {
+            assert!(
+                with(faults).expect_err(faults).to_string().contains("not safe for an image"),
+                "{faults}"
+            );
+        }
+    }
+
+    #[test]
+    fn randomized_options_are_valid_for_every_system() {
+        let run = |system: &str, testbed: TestbedKind, seed: u64| {
+            let options = TestOptions {
+                system: Some(system.to_owned()),
+                testbed: Some(testbed),
+                swarm: Some(true),
+                ..TestOptions::default()
+            };
+            resolve(options, Seed(seed)).unwrap_or_else(|error| panic!("{system}, seed {seed}: {error}"))
+        };
+        for name in names() {
+            let description = find(name).unwrap_or_else(|error| panic!("{error}")).description;
+            for ruled_out in
+                description.options.values().flat_map(|option| &option.draw).flat_map(|one| &one.unless)
+            {
+                let others = [
+                    "inbound-cut-leader",
+                    "inbound-cut-follower",
+                    "inbound-cut-removed",
+                    TestbedKind::Netns.name(),
+                    TestbedKind::Ssh.name(),
+                    TestbedKind::Sim.name(),
+                ];
+                let is_known = others.contains(&ruled_out.as_str()) || ruled_out.parse::<FaultKind>().is_ok();
+                assert!(is_known, "{name}: {ruled_out}");
+            }
+            let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 100 } else { 10 };
+            for seed in 0..seeds {
+                let unplanned =
+                    planned(&run(name, TestbedKind::Netns, seed).0).expect("known kinds").left_out;
+                assert_eq!(unplanned, [], "{name}, seed {seed}");
+            }
+            (0..seeds / 5).for_each(|seed| drop(run(name, TestbedKind::Sim, seed)));
+        }
+    }
+
+    #[test]
+    fn only_workloads_beyond_registers_use_the_other_client_and_need_its_driver() {
+        let of_redis = |workload: &str| {
+            let system = of(&format!("system = 'redis'\nworkload = '{workload}'")).expect(workload);
+            let Description { client, needs, .. } = system.description;
+            (
+                matches!(client, ClientKind::Program(_)),
+                needs.iter().any(|path| path.ends_with("python-packages")),
+            )
+        };
+        assert_eq!(
+            ["register", "sessions", "lock"].map(of_redis),
+            [(false, false), (false, false), (true, true)]
+        );
+    }
+
+    #[test]
+    fn the_workload_files_of_built_in_systems_are_among_their_files() {
+        let mut count = 0;
+        for name in names() {
+            let system = find(name).unwrap_or_else(|error| panic!("{error}"));
+            for workload in system.description.workloads.iter().filter(|name| name.ends_with(".py")) {
+                count += 1;
+                assert!(
+                    system.files.iter().any(|(file, _)| format!("{{system}}/{file}") == *workload),
+                    "{workload}"
+                );
+            }
+        }
+        assert!(count > 0);
+    }
+
+    #[test]
+    fn an_attached_cluster_gets_no_faults_by_default() {
+        let text = "system = 'zookeeper'\ntestbed = 'attached'\nhosts = { faults = true, hosts = { n1 = 'localhost' } }";
+        let resolved = |extra: &str| {
+            let options =
+                TestOptions::parse(&format!("{extra}{text}"), Path::new("campaign.toml")).expect(text);
+            resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0
+        };
+        let config = resolved("");
+        assert_eq!(
+            (config.nodes, config.has_faults().expect("known")),
+            (1, false),
+            "the system's defaults must not apply"
+        );
+        assert!(resolved("nemesis = ['partition']\n").has_faults().expect("known"));
+    }
+
+    #[test]
+    fn a_user_description_is_a_file_or_a_directory() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join(DESCRIPTION);
+        std::fs::write(&file, "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']").expect("written");
+        for path in [&*file, directory.path()] {
+            let system = find(&path.to_string_lossy()).unwrap_or_else(|error| panic!("{error}"));
+            assert_eq!((system.description.port, &*system.directory), (1, directory.path()));
+        }
+        std::fs::write(&file, "summary = 'x'\nport = 1\nclient = 'ftp'\nstart = ['x']").expect("written");
+        let problem = find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(problem.contains("unknown protocol `ftp` in `client`. Use etcd, "), "{problem}");
+    }
+
+    #[test]
+    fn invalid_client_settings_are_refused_up_front() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join(DESCRIPTION);
+        for (client, expected) in [
+            ("'http'", "`client`: missing field `read`"),
+            ("{ http = { read = 'GET /', write = 'PUT' } }", "`client`: `PUT`: "),
+            ("{ redis = { sentinels = 'x' } }", "`client`: unknown field `sentinels`, expected "),
+            ("{ etcd = { reads = 'any' } }", "`client`: unknown variant `any`, expected "),
+            ("{ labrys-store = { x = 1 } }", "`client`: `labrys-store` has no settings"),
+        ] {
+            let text = format!("summary = 'x'\nport = 1\nclient = {client}\nstart = ['x']");
+            std::fs::write(&file, text).expect("written");
+            let problem =
+                find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
+            assert!(problem.contains(expected), "{client}: {problem}");
+        }
+    }
+}

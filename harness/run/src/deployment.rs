@@ -1,0 +1,179 @@
+//! [`Deployment`]: the testbed, the disks and the cluster of a run.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, bail};
+use labrys_host::{LIBFAKETIME_FIX, find_libfaketime};
+use labrys_nemesis::{DiskKind, Family, RunTag, Schedule, Scheduled};
+use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
+use labrys_testbed::namespaces::TestNamespaces;
+use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
+
+use crate::config::{ClockControl, TestConfig, TestbedKind};
+use crate::run_directory::RunDirectory;
+use crate::under_test::{
+    AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_program,
+    find_programs, not_found,
+};
+use crate::workload::Source;
+
+pub(crate) struct Deployment {
+    pub testbed: Testbed,
+    pub run_tag: RunTag,
+    /// Names the files beside the description that the nodes lack, if any.
+    pub upload_warning: Option<String>,
+    /// Fault-injecting disks, if the run needs them.
+    disks: Option<Disks>,
+    pub cluster: Arc<Cluster>,
+}
+
+impl Deployment {
+    pub fn build(
+        config: &TestConfig,
+        system: &System,
+        workload: &Source,
+        schedule: &Schedule,
+        namespaces: Option<&TestNamespaces>,
+        directory: &RunDirectory,
+    ) -> Result<Deployment> {
+        if config.disk == DiskKind::Ext4 && namespaces.is_some_and(TestNamespaces::has_user_namespace) {
+            bail!(
+                "disk = 'ext4': only root can mount an ext4 file system. Run labrys as root, or omit `disk`"
+            );
+        }
+        let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
+        // Also look up the programs of clients and commands, to report a missing one before anything starts.
+        let program: PathBuf = match find_programs(system).and_then(|_| find_program(system)) {
+            // An attached cluster's program need not be installed on this machine.
+            Err(_) if config.testbed == TestbedKind::Attached => system.description.program().into(),
+            found => found?,
+        };
+        std::fs::create_dir_all(directory.nodes())?;
+        let (upload, upload_warning) = if config.testbed == TestbedKind::Ssh {
+            system.upload(config, &program)?
+        } else {
+            Default::default()
+        };
+        let testbed = build_testbed(config, namespaces, directory, &run_tag, upload)?;
+        let set_up = set_up(config, system, workload, schedule, &testbed, program, directory);
+        let (disks, cluster) = set_up.inspect_err(|_| {
+            // Leave nothing behind on remote machines.
+            for problem in testbed.tear_down(&directory.nodes(), false) {
+                tracing::warn!("{problem}");
+            }
+        })?;
+        Ok(Deployment { testbed, run_tag, upload_warning, disks, cluster })
+    }
+
+    /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the testbed kills the nodes anyway.
+    pub async fn tear_down(&mut self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        self.cluster.begin_teardown();
+        // A node may not survive the end of those that started before it.
+        for (node, name) in self.cluster.node_names().into_iter().enumerate().rev() {
+            warnings.extend(
+                self.cluster.tear_down(node).await.err().map(|error| format!("stopping {name}: {error}")),
+            );
+        }
+        let unmounted = self.disks.as_mut().map(|disks| tokio::task::block_in_place(|| disks.stop()));
+        warnings.extend(unmounted.unwrap_or_default().iter().map(|error| format!("unmounting: {error}")));
+        warnings
+    }
+}
+
+/// Builds the testbed that `config` names. Remote machines receive `upload`.
+fn build_testbed(
+    config: &TestConfig,
+    namespaces: Option<&TestNamespaces>,
+    directory: &RunDirectory,
+    run_tag: &RunTag,
+    upload: Upload<'_>,
+) -> Result<Testbed> {
+    let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
+    match config.testbed {
+        TestbedKind::Ssh => Testbed::ssh(&config.hosts, config.nodes, &run, run_tag, upload),
+        TestbedKind::Attached => {
+            let inventory = config.hosts.first(config.nodes);
+            Testbed::attached(&inventory, &directory.nodes(), &run, run_tag, config.has_faults()?)
+        }
+        TestbedKind::Netns => Testbed::netns(namespaces, &config.node_names(), &directory.nodes()),
+        TestbedKind::Sim => Testbed::supervised(&config.node_names(), &directory.nodes()),
+    }
+}
+
+fn running_cluster(config: &TestConfig) -> AttachedCluster {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    AttachedCluster {
+        ports: config.hosts.machines.iter().take(config.nodes).map(Machine::client_port).collect(),
+        seed: config.seed.fork("running-cluster").fork_index(now.as_nanos() as u64),
+    }
+}
+
+/// Mounts the disks that the run's faults need, and configures the cluster.
+fn set_up(
+    config: &TestConfig,
+    system: &System,
+    workload: &Source,
+    schedule: &Schedule,
+    testbed: &Testbed,
+    program: PathBuf,
+    directory: &RunDirectory,
+) -> Result<(Option<Disks>, Arc<Cluster>)> {
+    let has =
+        |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
+    let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
+    // In an attached cluster, the agents on the machines only inject faults. They start no nodes, so no uploaded files are used.
+    let machines = if config.testbed == TestbedKind::Attached { None } else { testbed.machines.as_ref() };
+    let program = machines.and_then(|machines| machines.program.clone()).unwrap_or(program);
+    let settings = ClusterSettings {
+        other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
+        options: config.option.clone(),
+        consistency: config.consistency.clone(),
+        defects: config.defect.clone(),
+        clock: (has(&[Family::Clock]) && !has_virtual_clocks(config, system, schedule))
+            .then(|| node_clock(config.clock_by))
+            .transpose()?,
+        failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
+        disk_faults,
+        observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
+        clients_log: directory.clients_log(),
+        scratch: Some(directory.internal()),
+        has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
+        running: (config.testbed == TestbedKind::Attached).then(|| running_cluster(config)),
+        ..ClusterSettings::new(program, config.seed.fork("store")).for_workload(workload, &system.description)
+    };
+    let start_disks = || {
+        let labrys = machines.map(|machines| machines.labrys.to_string_lossy().into_owned());
+        let program = labrys.map_or_else(disk_program, |labrys| vec![labrys, DISK_PROCESS.to_owned()]);
+        Disks::start(testbed.hosts.clone(), &program, config.disk)
+    };
+    let disks = disk_faults.then(start_disks).transpose()?;
+    Ok((disks, Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?)))
+}
+
+fn node_clock(by: ClockControl) -> Result<NodeClock> {
+    match by {
+        ClockControl::Own => Ok(NodeClock::File),
+        ClockControl::Libfaketime => find_libfaketime().map(NodeClock::Libfaketime).map_err(|places| {
+            not_found("libfaketime", &places, &format!("For clock faults {LIBFAKETIME_FIX}"))
+        }),
+    }
+}
+
+/// Returns whether clock faults act on the clocks of the simulator. A system that reads a clock file gets the same faults as on real nodes,
+/// unless they set a clock back.
+fn has_virtual_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
+    let sets_back = |it: &Scheduled| it.fault.clock_step_ms().is_some_and(i64::is_negative);
+    config.capabilities().has_virtual_time
+        && (system.description.clock_arguments.is_none() || schedule.faults.iter().any(sets_back))
+}
+
+/// Returns whether the simulator steps wall clocks in this run, and changes no other clocks.
+pub fn only_steps_wall_clocks(config: &TestConfig, system: &System, schedule: &Schedule) -> bool {
+    let mut faults = schedule.faults.iter().filter(|it| it.fault.family() == Family::Clock).peekable();
+    has_virtual_clocks(config, system, schedule)
+        && faults.peek().is_some()
+        && faults.all(|it| it.fault.clock_step_ms().is_some())
+}

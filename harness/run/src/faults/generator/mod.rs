@@ -1,0 +1,576 @@
+//! [`PlannedFaults`]: the generator that turns a schedule into nemesis operations.
+
+mod durations;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use labrys_checker::observer::{IDLE_MS, Observation};
+use labrys_history::{Event, EventKind, Process, Value};
+use labrys_nemesis::{Condition, Fault, PointAction, Schedule, Scheduled, Trigger, TriggerEvent};
+use labrys_testbed::process::lock;
+use labrys_workloads::Op;
+use labrys_workloads::generator::{
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, nemesis,
+};
+
+use super::budget::OutageBudget;
+use super::due::DueTimes;
+use crate::under_test::ClusterSignals;
+
+/// The effect of a nemesis operation on its fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Action {
+    /// Undo the fault. Sorts before `Apply`, so that at equal times one fault ends before the next begins.
+    Undo,
+    /// Apply the fault.
+    Apply,
+}
+
+impl Action {
+    /// Returns the name used in the history.
+    pub fn name(self) -> &'static str {
+        match self {
+            Action::Apply => "apply",
+            Action::Undo => "undo",
+        }
+    }
+}
+
+/// Returns the cluster state that triggers depend on.
+pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
+
+/// Returns whether a fault has fired at its I/O point on any node.
+pub(crate) type HasFired = Box<dyn Fn(&Scheduled) -> bool + Send>;
+
+/// Generates an `apply` at each fault's start time and an `undo` after its duration. If the nemesis falls behind, overdue operations
+/// follow in order as soon as it is free. Two settings change this timing: [`PlannedFaults::preserve_spacing`] delays later operations,
+/// and a spent outage budget ends or skips faults.
+///
+/// With several nemesis threads, each fault also keeps its own duration, however slow the steps of the others are: see the module `durations`.
+///
+/// Triggers are polled every 10 ms. A triggered fault is applied when its trigger fires, and undone after its duration, when its `while`
+/// condition stops holding, or at the end of the run. A triggered fault is skipped if the end of the run would shorten it to less than a
+/// second, because so brief a fault would affect no operations.
+///
+/// A fault at an I/O point can stay armed beyond its duration, until it fires.
+///
+/// A failed undo is retried until the run ends, with exponential backoff from 0.5 s.
+pub struct PlannedFaults {
+    steps: VecDeque<(u64, Op)>,
+    all: BTreeMap<u64, Scheduled>,
+    begun: u64,
+    /// The number of undo retries, by fault.
+    retries: BTreeMap<u64, u32>,
+    waiting: Vec<ArmedFault>,
+    /// Active faults with a `while` condition, and their deadlines.
+    held: Vec<(u64, Condition, Scheduled)>,
+    signals: Signals,
+    tally: Arc<Mutex<Tally>>,
+    skipped_faults: SkippedFaults,
+    due_times: DueTimes,
+    checks_at_ns: u64,
+    ends_ns: u64,
+    /// The time of the last planned step, if spacing is preserved.
+    last_step_ns: Option<u64>,
+    /// The start of the faults that close the run.
+    closing_ns: u64,
+    /// Whether the outage budget was spent at the last check.
+    is_suspended: bool,
+    /// Whom to ask for withheld faults, until there are some, and when to ask next.
+    asks: Option<(AskForKept, u64)>,
+    has_fired: Option<HasFired>,
+    /// The faults that may stay armed. For each one that is overdue, when it should have ended and when it was last seen not to have fired.
+    armed: BTreeMap<u64, Option<(u64, u64)>>,
+}
+
+/// Returns the IDs of the only faults that go on, once there is such a list. The others are *withheld*.
+type AskForKept = fn() -> Option<Vec<u64>>;
+
+const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
+
+const POLL_INTERVAL_NS: u64 = 10 * NANOSECONDS_PER_MILLISECOND;
+
+/// A triggered fault is skipped if the end of the run would cut it shorter than this.
+const MIN_DURATION_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
+
+/// A step (an apply or an undo) may start this late without delaying later steps. Some lateness is normal, because several steps may be
+/// planned for the same time and run one after another. Most take less time than this.
+const MAX_LATENESS_NS: u64 = 50 * NANOSECONDS_PER_MILLISECOND;
+
+const ARMED_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
+
+const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
+
+struct ArmedFault {
+    fault: Scheduled,
+    trigger: Trigger,
+    /// The state when the trigger was armed.
+    since: Option<(Tally, ClusterSignals)>,
+}
+
+/// Counts of the events that the generator has seen.
+#[derive(Clone, Debug, Default)]
+struct Tally {
+    completed: u64,
+    not_ok: u64,
+    applied: BTreeSet<u64>,
+    undone: BTreeSet<u64>,
+    /// Completed nemesis operations, successful or not.
+    ended: u64,
+    /// Faults that were applied since the last check, and when.
+    newly_applied: Vec<(u64, u64)>,
+    /// Faults whose undo has failed since the last check.
+    not_undone: Vec<u64>,
+    budget: Option<OutageBudget>,
+}
+
+/// The faults that were not injected: their trigger has not fired, or they were skipped.
+#[derive(Clone, Debug, Default)]
+pub struct SkippedFaults(Arc<Mutex<BTreeMap<u64, Scheduled>>>);
+
+impl SkippedFaults {
+    /// Returns the faults in ID order.
+    pub fn faults(&self) -> Vec<Scheduled> {
+        lock(&self.0).values().cloned().collect()
+    }
+
+    /// Returns the observation that a fault was not injected.
+    pub fn describe(fault: &Scheduled) -> Observation {
+        let waited_for =
+            fault.trigger.as_ref().map_or("earlier faults to end".to_owned(), |trigger| trigger.to_string());
+        Observation::FaultNotInjected { fault: fault.id, kind: fault.fault.family().to_string(), waited_for }
+    }
+}
+
+impl PlannedFaults {
+    /// Creates the generator. Triggers stay armed until `ends_ms`. O(n log n).
+    pub fn new(schedule: &Schedule, ends_ms: u64, signals: Signals) -> PlannedFaults {
+        let mut steps: Vec<(u64, Action, &Scheduled)> = Vec::with_capacity(schedule.faults.len() * 2);
+        for fault in schedule.faults.iter().filter(|fault| fault.trigger.is_none()) {
+            steps.push((fault.at_ms, Action::Apply, fault));
+            steps.push((fault.at_ms.saturating_add(fault.duration_ms), Action::Undo, fault));
+        }
+        steps.sort_by_key(|(at_ms, action, fault)| (*at_ms, *action, fault.id));
+        let operation = |(at_ms, action, fault): (u64, Action, &Scheduled)| {
+            (at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND), operation(action, fault))
+        };
+        let waits = |fault: &Scheduled| {
+            let trigger = fault.trigger.clone()?;
+            Some(ArmedFault { fault: fault.clone(), trigger, since: None })
+        };
+        let waiting: Vec<ArmedFault> = schedule.faults.iter().filter_map(waits).collect();
+        let skipped_faults =
+            waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).collect();
+        PlannedFaults {
+            steps: steps.into_iter().map(operation).collect(),
+            all: schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),
+            begun: 0,
+            retries: BTreeMap::new(),
+            waiting,
+            held: Vec::new(),
+            signals,
+            tally: Arc::default(),
+            skipped_faults: SkippedFaults(Arc::new(Mutex::new(skipped_faults))),
+            due_times: DueTimes::default(),
+            checks_at_ns: 0,
+            ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
+            last_step_ns: None,
+            closing_ns: u64::MAX,
+            is_suspended: false,
+            asks: None,
+            has_fired: None,
+            armed: BTreeMap::new(),
+        }
+    }
+
+    /// Sets whether a late step delays all later ones. If it does not, overdue steps run back to back. A fault may then be undone before
+    /// the cluster notices it, and a sequence of related faults loses the timing that it relies on.
+    ///
+    /// No step is delayed beyond the planned time of the last step, so the end of the run is still free of faults. A fault whose start
+    /// would be delayed that far is skipped, unless it continues a sequence.
+    pub fn preserve_spacing(self, preserves_spacing: bool) -> PlannedFaults {
+        let last_step_ns = if preserves_spacing { self.steps.back().map(|(at_ns, _)| *at_ns) } else { None };
+        PlannedFaults { last_step_ns, ..self }
+    }
+
+    /// Sets from when faults close the run. Those are neither delayed nor skipped, and the others end before them. Call it after
+    /// [`PlannedFaults::preserve_spacing`].
+    pub(crate) fn closing_at(self, closing_ms: Option<u64>) -> PlannedFaults {
+        let Some(closing_ns) = closing_ms.map(|ms| ms * NANOSECONDS_PER_MILLISECOND) else { return self };
+        let last_step_ns = self.steps.iter().map(|(at_ns, _)| *at_ns).rfind(|at_ns| *at_ns < closing_ns);
+        PlannedFaults { closing_ns, last_step_ns, ..self }
+    }
+
+    /// If the next step is late, delays the remaining steps by as much as its lateness exceeds `MAX_LATENESS_NS`. O(steps) if it is late,
+    /// else O(1).
+    fn postpone(&mut self, now_ns: u64) {
+        let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
+        let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else { return };
+        // A list of faults has whole milliseconds.
+        let by_ns = by_ns - by_ns % NANOSECONDS_PER_MILLISECOND;
+        for (at_ns, _) in self.steps.iter_mut().take_while(|(at_ns, _)| *at_ns < last_ns) {
+            *at_ns = at_ns.saturating_add(by_ns).min(last_ns);
+        }
+    }
+
+    /// Sets where to note when each step was due.
+    pub(crate) fn noting(self, due_times: DueTimes) -> PlannedFaults {
+        PlannedFaults { due_times, ..self }
+    }
+
+    /// Sets the outage budget. While it is spent, active faults are undone early and due faults are skipped.
+    pub(crate) fn within(self, budget: Option<OutageBudget>) -> PlannedFaults {
+        lock(&self.tally).budget = budget;
+        self
+    }
+
+    /// Lets each fault at an I/O point stay armed until it fires, or until the last step of a plan, or the end of the run. The steps of a
+    /// sequence and the faults that follow a condition keep their ends.
+    pub(crate) fn waiting_for_points(self, has_fired: HasFired) -> PlannedFaults {
+        let waits = |fault: &&Scheduled| {
+            let has_fixed_end =
+                fault.sequence_at_ms.is_some() || matches!(fault.trigger, Some(Trigger::While(_)));
+            let Fault::IoPoint { action, .. } = fault.fault else {
+                return !has_fixed_end && matches!(fault.fault, Fault::Message { .. });
+            };
+            // A corruption does not wait for its point, and a delay hits no process.
+            !has_fixed_end && (action.kills() || action == PointAction::Error)
+        };
+        let armed = self.all.values().filter(waits).map(|fault| (fault.id, None)).collect();
+        PlannedFaults { has_fired: Some(has_fired), armed, ..self }
+    }
+
+    /// Puts off the undo that is due, if its fault is still armed. Once an overdue fault has fired on one node, the others get a third of
+    /// its duration to reach the point too. Returns `None` if nothing was put off.
+    fn keep_armed(&mut self, now_ns: u64) -> Option<()> {
+        let (has_fired, last_ns) = (self.has_fired.as_ref()?, self.last_step_ns.unwrap_or(self.ends_ns));
+        let (_, due) = self.steps.front().filter(|(at_ns, _)| *at_ns <= now_ns)?;
+        let (id, _) = step_of(&due.value).filter(|(_, action)| *action == Action::Undo)?;
+        let idle_ns = self.armed.remove(&id)?;
+        let (fault, is_idle) = (&self.all[&id], !has_fired(&self.all[&id]));
+        let idle_ns =
+            if is_idle { Some((idle_ns.map_or(now_ns, |(from_ns, _)| from_ns), now_ns)) } else { idle_ns };
+        let (from_ns, until_ns) = idle_ns?;
+        let idle_ms =
+            [from_ns, until_ns].map(|at_ns| Value::Int((at_ns / NANOSECONDS_PER_MILLISECOND).cast_signed()));
+        let undo = operation_with(Action::Undo, fault, Some((IDLE_MS, Value::vector(idle_ms.to_vec()))));
+        let rest_ns = if is_idle { ARMED_POLL_INTERVAL_NS } else { duration_ns(fault) / 3 };
+        if is_idle && now_ns < last_ns {
+            self.armed.insert(id, idle_ns);
+        }
+        self.steps.pop_front();
+        self.plan(now_ns.saturating_add(rest_ns).min(last_ns).max(now_ns), undo);
+        Some(())
+    }
+
+    /// Sets whom to ask for withheld faults: every 10 ms, and before each fault begins.
+    pub(crate) fn asking(self, ask: Option<AskForKept>) -> PlannedFaults {
+        PlannedFaults { asks: ask.map(|ask| (ask, 0)), ..self }
+    }
+
+    /// Skips or ends the faults that are withheld. Returns when to ask again.
+    fn check_withheld(&mut self, now_ns: u64) -> Option<u64> {
+        let (ask, asks_at_ns) = self.asks?;
+        if now_ns < asks_at_ns && self.due(now_ns).is_none() {
+            return Some(asks_at_ns);
+        }
+        let Some(kept) = ask() else {
+            // These times include those of the budget, so a run wakes equally often with a plan and with a list.
+            let next_ns = (now_ns + 1).next_multiple_of(POLL_INTERVAL_NS);
+            self.asks = Some((ask, next_ns));
+            return Some(next_ns);
+        };
+        let is_withheld = |id: u64| !kept.contains(&id);
+        self.asks = None;
+        let to_apply =
+            |(_, op): &(u64, Op)| step_of(&op.value).filter(|(_, action)| *action == Action::Apply);
+        let skipped: BTreeSet<u64> =
+            self.steps.iter().filter_map(to_apply).map(|(id, _)| id).filter(|id| is_withheld(*id)).collect();
+        lock(&self.skipped_faults.0).extend(skipped.iter().map(|id| (*id, self.all[id].clone())));
+        self.armed.retain(|id, _| !is_withheld(*id));
+        self.waiting.retain(|waiting| !is_withheld(waiting.fault.id));
+        self.held.retain(|(.., fault)| !skipped.contains(&fault.id));
+        self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| !skipped.contains(&id)));
+        for (ends_ns, ..) in self.held.iter_mut().filter(|(.., fault)| is_withheld(fault.id)) {
+            *ends_ns = now_ns;
+        }
+        self.end_now(now_ns, is_withheld);
+        None
+    }
+
+    /// Moves the steps of the chosen faults to the present.
+    fn end_now(&mut self, now_ns: u64, is_chosen: impl Fn(u64) -> bool) {
+        for (at_ns, op) in &mut self.steps {
+            if step_of(&op.value).is_some_and(|(id, _)| is_chosen(id)) {
+                *at_ns = now_ns.min(*at_ns);
+            }
+        }
+        // The sort must be stable: undoing a membership change may depend on an earlier partition having ended.
+        self.steps.make_contiguous().sort_by_key(|(at_ns, _)| *at_ns);
+    }
+
+    /// Suspends or resumes faults according to the budget. Returns when to check again.
+    fn check_budget(&mut self, now_ns: u64) -> Option<u64> {
+        let budget = lock(&self.tally).budget?;
+        let was_suspended =
+            std::mem::replace(&mut self.is_suspended, now_ns < self.closing_ns && budget.is_spent(now_ns));
+        if self.is_suspended && !was_suspended {
+            let steps = self.steps.iter().filter_map(|(_, op)| step_of(&op.value));
+            let later: BTreeSet<u64> =
+                steps.filter(|(_, action)| *action == Action::Apply).map(|(id, _)| id).collect();
+            self.end_now(now_ns, |id| !later.contains(&id));
+        }
+        Some(OutageBudget::next_second_ns(now_ns))
+    }
+
+    fn skip(&mut self, now_ns: u64) {
+        while let Some(fault) = self.due(now_ns).filter(|fault| self.is_skipped(fault, now_ns)).cloned() {
+            self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| id != fault.id));
+            lock(&self.skipped_faults.0).insert(fault.id, fault);
+        }
+    }
+
+    /// A sequence that is merely late is completed, because its first steps test little without the others.
+    fn is_skipped(&self, fault: &Scheduled, now_ns: u64) -> bool {
+        let is_in_sequence =
+            |id: &u64| self.all.get(id).is_some_and(|it| it.sequence_at_ms == fault.sequence_at_ms);
+        let has_begun =
+            || fault.sequence_at_ms.is_some() && lock(&self.tally).applied.iter().any(is_in_sequence);
+        let is_closing = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND) >= self.closing_ns;
+        let is_too_late = !is_closing && self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
+        fault.trigger.is_none() && (self.is_suspended || (is_too_late && !has_begun()))
+    }
+
+    /// Returns the next step's fault, if that step is an `apply` that is due.
+    fn due(&self, now_ns: u64) -> Option<&Scheduled> {
+        let (_, op) = self.steps.front().filter(|(at_ns, _)| *at_ns <= now_ns)?;
+        let (id, action) = step_of(&op.value)?;
+        if action == Action::Apply { self.all.get(&id) } else { None }
+    }
+
+    /// Returns a live view of the faults that have not been injected.
+    pub fn skipped_faults(&self) -> SkippedFaults {
+        self.skipped_faults.clone()
+    }
+
+    /// Restricts the generator to the nemesis thread, while it still observes the events of all threads.
+    pub fn boxed(self) -> BoxGenerator {
+        let tally = Arc::clone(&self.tally);
+        Tallying { inner: nemesis(self), tally }.boxed()
+    }
+
+    fn is_watching(&self) -> bool {
+        !self.waiting.is_empty() || !self.held.is_empty()
+    }
+
+    /// Schedules the faults whose trigger has fired, and the undo of each `while` fault whose condition no longer holds or whose duration
+    /// is over.
+    fn check_triggers(&mut self, now_ns: u64) {
+        if !self.is_watching() || now_ns < self.checks_at_ns {
+            return;
+        }
+        self.checks_at_ns = now_ns.saturating_add(POLL_INTERVAL_NS);
+        let (tally, signals) = (lock(&self.tally).clone(), (self.signals)());
+        let left_ns = self.ends_ns.saturating_sub(now_ns);
+        for mut waiting in std::mem::take(&mut self.waiting) {
+            let at_ns = waiting.fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND);
+            if left_ns < MIN_DURATION_NS.min(duration_ns(&waiting.fault)) {
+                // Too late: the fault stays listed as not injected.
+            } else if now_ns >= at_ns && has_fired(&mut waiting, &tally, &signals) {
+                self.begin(now_ns, waiting);
+            } else {
+                self.waiting.push(waiting);
+            }
+        }
+        for (ends_ns, condition, fault) in std::mem::take(&mut self.held) {
+            if now_ns >= ends_ns || holds(&condition, &signals) == Some(false) {
+                self.plan(now_ns, operation(Action::Undo, &fault));
+            } else {
+                self.held.push((ends_ns, condition, fault));
+            }
+        }
+    }
+
+    fn begin(&mut self, now_ns: u64, ArmedFault { fault, trigger, .. }: ArmedFault) {
+        lock(&self.skipped_faults.0).remove(&fault.id);
+        self.plan(now_ns, operation(Action::Apply, &fault));
+        let ends_ns = now_ns.saturating_add(duration_ns(&fault)).min(self.ends_ns);
+        match trigger {
+            Trigger::After(_) => self.plan(ends_ns, operation(Action::Undo, &fault)),
+            Trigger::While(condition) => self.held.push((ends_ns, condition, fault)),
+        }
+    }
+
+    fn retry_failed_undos(&mut self, now_ns: u64) {
+        let not_undone = std::mem::take(&mut lock(&self.tally).not_undone);
+        for id in not_undone {
+            let Some(fault) = self.all.get(&id) else { continue };
+            let op = operation(Action::Undo, fault);
+            let tried = self.retries.entry(id).or_default();
+            let again_ns = now_ns.saturating_add(RETRY_AFTER_NS << (*tried).min(8));
+            *tried += 1;
+            // After the end of the run, `heal` undoes whatever is left.
+            if again_ns < self.ends_ns {
+                self.plan(again_ns, op);
+            }
+        }
+    }
+
+    /// Inserts a step after those planned for the same time.
+    fn plan(&mut self, at_ns: u64, op: Op) {
+        let position = self.steps.partition_point(|(planned_ns, _)| *planned_ns <= at_ns);
+        self.steps.insert(position, (at_ns, op));
+    }
+}
+
+fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) -> bool {
+    let (before, then) = &*waiting.since.get_or_insert_with(|| (tally.clone(), signals.clone()));
+    let has_recurred = |name: &str| {
+        let count = |signals: &ClusterSignals| signals.states.get(name).map_or(0, |state| state.count);
+        count(signals) > count(then)
+    };
+    match waiting.trigger {
+        Trigger::While(ref condition) => {
+            holds(condition, signals).unwrap_or_else(|| has_recurred(&condition.to_string()))
+        }
+        Trigger::After(TriggerEvent::State(ref name)) => has_recurred(name),
+        // Compare terms, not nodes: a leader may only have been unreachable for a while.
+        Trigger::After(TriggerEvent::NewLeader) => signals.newest_term_led > then.newest_term_led,
+        Trigger::After(TriggerEvent::OperationsFailed(count)) => tally.not_ok - before.not_ok >= count,
+        Trigger::After(TriggerEvent::OperationsCompleted(count)) => {
+            tally.completed - before.completed >= count
+        }
+        Trigger::After(TriggerEvent::FaultApplied(fault)) => tally.applied.contains(&fault),
+        Trigger::After(TriggerEvent::FaultUndone(fault)) => tally.undone.contains(&fault),
+    }
+}
+
+/// Returns whether `condition` holds now. Returns `None` for a state that is recognized by a log line, because the log shows only when it
+/// begins. A state in the system's description takes precedence over a built-in condition of the same name.
+fn holds(condition: &Condition, signals: &ClusterSignals) -> Option<bool> {
+    match (signals.states.get(&condition.to_string()), condition) {
+        (Some(state), _) => state.holds,
+        (None, Condition::SnapshotInFlight) => Some(signals.snapshot_in_flight),
+        (None, Condition::NoLeader) => Some(signals.leader.is_none()),
+        (None, Condition::State(_)) => Some(false),
+    }
+}
+
+fn duration_ns(fault: &Scheduled) -> u64 {
+    fault.duration_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND)
+}
+
+/// Returns the nemesis operation that performs `action` on `fault`.
+pub fn operation(action: Action, fault: &Scheduled) -> Op {
+    operation_with(action, fault, None)
+}
+
+fn operation_with(action: Action, fault: &Scheduled, field: Option<(&'static str, Value)>) -> Op {
+    let fields = [
+        ("fault", Value::Int(i64::try_from(fault.id).unwrap_or(i64::MAX))),
+        ("action", Value::from(action.name())),
+        ("phase", Value::from("invoke")),
+    ];
+    Op::new(fault.fault.family().to_string(), Value::fields(fields.into_iter().chain(field)))
+}
+
+/// Parses the fault ID and the action from the value of a nemesis operation.
+pub fn step_of(value: &Value) -> Option<(u64, Action)> {
+    let id = u64::try_from(value.get("fault")?.as_int()?).ok()?;
+    let word = value.get("action")?.as_text()?;
+    [Action::Undo, Action::Apply].into_iter().find(|action| action.name() == word).map(|action| (id, action))
+}
+
+impl Generator for PlannedFaults {
+    fn peek(&mut self, context: &Context<'_>) -> Peek {
+        self.check_triggers(context.time_ns);
+        let wakes_ns = [self.check_budget(context.time_ns), self.check_withheld(context.time_ns)];
+        // Early undos and retries are scheduled from the current time, so they must not be postponed.
+        let is_concurrent = context.threads().nemesis_count() > 1;
+        if is_concurrent && !self.is_suspended {
+            self.keep_durations(context);
+        } else if context.any_free() && !self.is_suspended {
+            self.postpone(context.time_ns);
+        }
+        lock(&self.tally).newly_applied.clear();
+        self.retry_failed_undos(context.time_ns);
+        self.skip(context.time_ns);
+        while self.keep_armed(context.time_ns).is_some() {
+            self.skip(context.time_ns);
+        }
+        let next_check_ns = self.is_watching().then_some(self.checks_at_ns);
+        let next_step_ns =
+            self.next_step(context).map(|at| wakes_ns.into_iter().flatten().fold(self.steps[at].0, u64::min));
+        match (next_step_ns, next_check_ns) {
+            (None, None) if self.begun == lock(&self.tally).ended => Peek::Exhausted,
+            // The operation in flight may fail and need a retry.
+            (None, None) => Peek::Pending,
+            _ if !context.any_free() => Peek::Pending,
+            (step_ns, poll_ns) => {
+                let at_ns = step_ns.into_iter().chain(poll_ns).min().unwrap_or(context.time_ns);
+                Peek::At(at_ns.max(context.time_ns))
+            }
+        }
+    }
+
+    fn take(&mut self, context: &Context<'_>) -> Invocation {
+        let step = self.next_step(context).and_then(|position| self.steps.remove(position));
+        let (due_ns, op) = step.expect("take follows a successful peek");
+        self.due_times.note(&op.value, due_ns / NANOSECONDS_PER_MILLISECOND);
+        let thread =
+            durations::free_nemeses(context).next().expect("a step is chosen only if a thread is free");
+        self.begun += 1;
+        Invocation { thread, process: context.process(thread), op }
+    }
+}
+
+/// Counts the completions of all threads, which the nemesis-only inner generator does not see.
+struct Tallying<G> {
+    inner: G,
+    tally: Arc<Mutex<Tally>>,
+}
+
+impl<G: Generator> Generator for Tallying<G> {
+    fn peek(&mut self, context: &Context<'_>) -> Peek {
+        self.inner.peek(context)
+    }
+
+    fn take(&mut self, context: &Context<'_>) -> Invocation {
+        self.inner.take(context)
+    }
+
+    fn update(&mut self, context: &Context<'_>, event: &Event) {
+        lock(&self.tally).count(event, context.time_ns);
+        self.inner.update(context, event);
+    }
+}
+
+impl Tally {
+    fn count(&mut self, event: &Event, now_ns: u64) {
+        if let Process::Client(_) = event.process {
+            self.completed += 1;
+            self.not_ok += u64::from(event.kind != EventKind::Ok);
+            if let Some(budget) = self.budget.as_mut()
+                && event.kind == EventKind::Ok
+            {
+                budget.record_success(now_ns);
+            }
+            return;
+        }
+        let Some((id, action)) = step_of(&event.value) else { return };
+        self.ended += 1;
+        match (action, event.error()) {
+            (Action::Apply, None) => {
+                self.applied.insert(id);
+                self.newly_applied.push((id, now_ns));
+            }
+            (Action::Undo, None) => drop(self.undone.insert(id)),
+            (Action::Undo, Some(_)) => self.not_undone.push(id),
+            (Action::Apply, Some(_)) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

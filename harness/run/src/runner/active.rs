@@ -1,0 +1,376 @@
+//! [`ActiveRun`]: the clients, the nemesis and the history of a run, and what each phase does with them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result};
+use labrys_checker::observer::Observation;
+use labrys_checker::verdict::Validity;
+use labrys_history::{MonotonicClock, Recorder};
+use labrys_nemesis::Plan;
+use labrys_programs::Session;
+use labrys_simulator::control::{self, Request};
+use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
+use labrys_workloads::{Workload, WorkloadOptions};
+use tokio::task::JoinHandle;
+
+use crate::config::{InboundCut, TestConfig};
+use crate::deployment::Deployment;
+use crate::fail_fast::{self, FailFast};
+use crate::faults::{FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis};
+use crate::interpreter::{
+    Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
+};
+use crate::interrupt;
+use crate::liveness::liveness;
+use crate::memory::memory_budget_bytes;
+use crate::progress::Phase;
+use crate::run_directory::RunDirectory;
+use crate::under_test::{Cluster, Readiness, Unhealthy, wait_until_recovered, wait_until_stable};
+use crate::workload::{Commands, Generators, Source, after, ensure_healthy};
+
+/// Minimum timeout of the final reads once the system has recovered. The usual timeout is short, so that clients do not stall during
+/// faults. Final reads need longer: they can be large, and all clients start them at once. If they time out, the verdict is unknown.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The function that `register` replaces by writes if the clients lack it.
+pub(super) const COMPARE_AND_SET: &str = "cas";
+
+const OBSERVE_EVERY: Duration = Duration::from_millis(100);
+
+/// What is decided before the first node starts.
+#[derive(Clone, Copy)]
+pub(super) struct Test<'a> {
+    pub config: &'a TestConfig,
+    pub workload: &'a Source,
+    pub plan: &'a Plan,
+    pub directory: &'a RunDirectory,
+}
+
+/// The components of a running test.
+pub(super) struct ActiveRun {
+    recorder: Arc<Recorder>,
+    pub fail_fast: Option<Arc<FailFast>>,
+    pub interpreter: Interpreter,
+    generator: BoxGenerator,
+    /// The process that runs the workload, if the workload is a file rather than built in.
+    session: Option<Session>,
+    skipped_faults: SkippedFaults,
+    again: BoxGenerator,
+    pub old_keys: BoxGenerator,
+    final_generator: BoxGenerator,
+    /// The task that records observations, and the token that stops it.
+    observer: Option<(JoinHandle<Result<()>>, Stop)>,
+    pub faults: Option<FaultDriver>,
+    commands: Option<Arc<Commands>>,
+}
+
+impl ActiveRun {
+    pub fn start(
+        test: Test<'_>,
+        deployment: &Deployment,
+        commands: Option<Arc<Commands>>,
+        stop: &Stop,
+    ) -> Result<ActiveRun> {
+        let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory } = test;
+        let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
+        let options = WorkloadOptions {
+            compare_and_set,
+            reads_after_outages: true,
+            nodes: deployment.cluster.client_nodes().len(),
+            ..config.workload_options()
+        };
+        let Generators { setup, workload: Workload { generator, again, old_keys, final_generator }, session } =
+            workload.start(&options, stop)?;
+        let model = config.checked_by();
+        let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
+        let (clock, is_supervised) = (MonotonicClock::start(), config.capabilities().has_virtual_time);
+        if is_supervised {
+            control::request(&Request::Origin).context("telling the supervisor when the history begins")?;
+        }
+        let recorder = Arc::new(Recorder::create(directory.history(), clock)?);
+        // Reports use this to place the nodes' logs on the history's clock.
+        let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+        let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
+        recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+        commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
+        let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
+        let driver: Arc<dyn NemesisDriver> = match &faults {
+            Some(driver) => Arc::new(driver.clone()),
+            None => Arc::new(NoNemesis),
+        };
+        let limits = fail_fast::Limits {
+            time_limit: config.check_time_limit,
+            memory_limit_bytes: memory_budget_bytes() / 2,
+        };
+        let fail_fast = (config.fail_fast && FailFast::supports(model))
+            .then(|| FailFast::start(recorder.clone(), model, limits, stop.clone()))
+            .transpose()?;
+        let sink: Arc<dyn EventSink> = match &fail_fast {
+            Some(checker) => checker.clone(),
+            None => recorder.clone(),
+        };
+        let end = Stop::new();
+        let observer = tokio::spawn(observe(
+            Arc::clone(&deployment.cluster),
+            faults.clone(),
+            Arc::clone(&sink),
+            end.clone(),
+        ));
+        let components = Components {
+            clients: deployment.cluster.clients(),
+            nemesis: driver,
+            sink,
+            clock: Arc::new(clock),
+        };
+        let interpreter_config = InterpreterConfig {
+            client_threads: config.threads(),
+            nodes: deployment
+                .cluster
+                .client_nodes()
+                .into_iter()
+                .map(|(name, address)| (name.into(), address))
+                .collect(),
+            operation_timeout: config.operation_timeout,
+            seed: config.seed.fork("interpreter"),
+        };
+        let (cluster, disks) = (Arc::clone(&deployment.cluster), Arc::clone(&deployment.cluster));
+        let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
+        let steps = PlannedFaults::new(schedule, ends_ms, Arc::new(move || cluster.signals()))
+            // Preserving the spacing can skip faults, which is acceptable only for planned ones.
+            .preserve_spacing(config.faults.0.is_empty())
+            .closing_at(plan.closing_ms())
+            .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
+            .noting(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
+            .within(OutageBudget::of(config))
+            .asking(is_supervised.then_some(kept_faults));
+        let skipped_faults = steps.skipped_faults();
+        Ok(ActiveRun {
+            recorder,
+            fail_fast,
+            interpreter: Interpreter::new(&interpreter_config, components),
+            generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
+            session,
+            skipped_faults,
+            again,
+            old_keys,
+            final_generator,
+            observer: Some((observer, end)),
+            faults,
+            commands,
+        })
+    }
+
+    pub fn record(&self, observation: Observation) -> Result<()> {
+        self.recorder.record(observation.draft())?;
+        Ok(())
+    }
+
+    pub async fn run_clients(&mut self, stop: &Stop) -> Result<()> {
+        let driven = async {
+            let Some(commands) = &self.commands else { return Ok(None) };
+            stop.unless_requested(Arc::clone(commands).drive()).await
+        };
+        tokio::try_join!(self.interpreter.run(&mut self.generator, stop), driven)?;
+        ensure_healthy(self.session.as_ref())?;
+        self.faults.as_ref().and_then(FaultDriver::failure).map_or(Ok(()), Err)
+    }
+
+    pub fn record_skipped_faults(&self) -> Result<()> {
+        self.skipped_faults.faults().iter().try_for_each(|fault| self.record(SkippedFaults::describe(fault)))
+    }
+
+    /// Reports data that the run's disk faults could not reach. If a node has no other data, they tested nothing there.
+    pub fn record_unprotected_data(&self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
+        match cluster.has_disk_faults().then(|| cluster.unprotected_data()).flatten() {
+            Some(found) if found.is_all_data => {
+                self.record(Observation::finding("data-in-volumes", Validity::Unknown, &found.message))?;
+            }
+            found => warnings.extend(found.map(|found| found.message)),
+        }
+        Ok(())
+    }
+
+    /// Ends the online check. If it stopped the run, records and returns the reason.
+    pub fn end_fail_fast(&mut self, warnings: &mut Vec<String>) -> Result<Option<String>> {
+        let outcome = self.fail_fast.take().map(|checker| tokio::task::block_in_place(|| checker.finish()));
+        let violation = match outcome {
+            None | Some(fail_fast::OnlineOutcome::Fine) => return Ok(None),
+            Some(fail_fast::OnlineOutcome::GaveUp(reason)) => {
+                warnings.push(format!("--fail-fast stopped checking, and the run continued: {reason}"));
+                return Ok(None);
+            }
+            Some(fail_fast::OnlineOutcome::Violated(violation)) => violation,
+        };
+        let key = violation.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
+        let why = format!("stopped at the first violation: event {}{key}", violation.prefix_end);
+        self.record(Observation::StoppedEarly { what: why.clone(), event: Some(violation.prefix_end) })?;
+        Ok(Some(why))
+    }
+
+    /// If the process was interrupted, records that and returns the message.
+    pub fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
+        let Some(interrupted) = interrupt::received() else { return Ok(None) };
+        let (seconds, limit) = (ran_for.as_secs_f64(), humantime::format_duration(time_limit));
+        // The supervisor passes on every signal as SIGTERM.
+        let interrupted =
+            if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
+        let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
+        self.record(Observation::StoppedEarly { what: reason.clone(), event: None })?;
+        Ok(Some(reason))
+    }
+
+    /// Undoes all active faults. Undos that failed earlier become warnings.
+    fn heal(&self, config: &TestConfig, warnings: &mut Vec<String>) -> Result<Readiness> {
+        let Some(faults) = &self.faults else { return Ok(Ok(())) };
+        warnings.extend(faults.undo_errors());
+        tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
+    }
+
+    /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the wait took, and the nemesis's error,
+    /// if any.
+    async fn heal_and_wait(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+        warnings: &mut Vec<String>,
+    ) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
+        let healed = self.heal(config, warnings);
+        let recovering = Instant::now();
+        let health = match &healed {
+            Ok(Err(missing)) => Err(missing.clone()),
+            _ => readiness(wait_until_recovered(cluster, config.recovery_timeout).await)?,
+        };
+        Ok((health, recovering.elapsed(), healed.err()))
+    }
+
+    /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns whether the system
+    /// recovered, and the nemesis's error, if any.
+    pub async fn recover(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+        stop: &Stop,
+        enter: &(dyn Fn(Phase) + Sync),
+        warnings: &mut Vec<String>,
+    ) -> Result<(bool, Option<anyhow::Error>)> {
+        let (mut health, after, mut nemesis_error) = self.heal_and_wait(cluster, config, warnings).await?;
+        if config.inbound_cut != InboundCut::None
+            && health.is_ok()
+            && nemesis_error.is_none()
+            && !stop.is_requested()
+        {
+            enter(Phase::CheckingLiveness);
+            let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
+            (health, _, nemesis_error) = self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
+            match seen {
+                // If a node has exited in the meantime, the others may have had no majority, so the liveness result is dropped.
+                Ok(Some(seen)) if health.is_ok() => self.record(seen)?,
+                Ok(_) => {}
+                Err(error) => nemesis_error = Some(error),
+            }
+        }
+        if health.is_ok() && !stop.is_requested() {
+            health = readiness(wait_until_stable(cluster, config.recovery_timeout).await)?;
+        }
+        let has_recovered = health.is_ok();
+        self.record(Observation::recovery(after.as_millis() as u64, health.err()))?;
+        Ok((has_recovered, nemesis_error))
+    }
+
+    /// Runs the workload again, and returns whether the system serves. It may do so without a node that has crashed for good, and that
+    /// crash must not hide what the others have lost.
+    pub async fn run_again(&mut self, has_recovered: bool, cluster: &Cluster, stop: &Stop) -> Result<bool> {
+        if !has_recovered && !cluster.is_half_alive().await? {
+            return Ok(false);
+        }
+        let [successes_before, ..] = self.interpreter.counters().now();
+        self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
+        self.interpreter.run(&mut self.again, stop).await?;
+        let [successes, ..] = self.interpreter.counters().now();
+        Ok(has_recovered || successes > successes_before || self.session.is_some())
+    }
+
+    /// Performs the final reads.
+    pub async fn run_final_reads(&mut self, serves: bool, has_recovered: bool, stop: &Stop) -> Result<()> {
+        let mut reads = std::mem::replace(&mut self.final_generator, from_iter([]).boxed());
+        // The run cannot be valid any more, so it does not wait long. The nodes that do answer may still show lost writes.
+        if !serves || stop.is_requested() {
+            reads = reads.patience(FINAL_READ_TIMEOUT).boxed();
+        }
+        self.record(Observation::FinalReads { is_custom: self.session.is_some() })?;
+        // Signals do not cancel the final reads, without which lost writes would go unnoticed.
+        self.interpreter.run(&mut reads, &Stop::new()).await?;
+        if let Some(commands) = &self.commands
+            && has_recovered
+        {
+            stop.unless_requested(commands.finish()).await?;
+        }
+        if let Some(why) = self.session.as_ref().and_then(Session::incomplete_final_phase) {
+            self.record(Observation::FinalPhaseAbandoned(why.to_owned()))?;
+        }
+        ensure_healthy(self.session.as_ref())
+    }
+
+    /// Records the last observations of the live nodes, and stops the observer and the nemesis.
+    pub async fn stop_observing(&mut self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
+        if let Some((observer, end)) = self.observer.take() {
+            end.request();
+            observer.await??;
+        }
+        for observation in cluster.final_observations().await? {
+            self.record(observation)?;
+        }
+        if let Some(faults) = &self.faults {
+            // Only a warning: undo failures were already reported, and the kernel removes any remaining faults along with the namespaces.
+            let finished = tokio::task::block_in_place(|| faults.finish());
+            warnings.extend(finished.err().map(|error| format!("{error:#}")));
+        }
+        Ok(())
+    }
+
+    /// Records how the nodes exited, and closes the history. Call it after teardown.
+    pub async fn close(&mut self, cluster: &Cluster) -> Result<()> {
+        for observation in cluster.closing_observations().await? {
+            self.record(observation)?;
+        }
+        // The request fails on real nodes.
+        if let Some(features) = labrys_simulator::control::missing().ok().filter(|all| !all.is_empty()) {
+            self.record(Observation::NotSimulated(features))?;
+        }
+        self.record(Observation::RunEnded)?;
+        self.recorder.finish()?;
+        Ok(())
+    }
+}
+
+/// Separates a wait that the system has failed, whose inner error says what is missing, from other errors.
+fn readiness(waited: Result<()>) -> Result<Readiness> {
+    match waited {
+        // Keep only the first line of the error. The rest quotes the node's log, which the exit event already contains.
+        Err(error) if error.is::<Unhealthy>() => {
+            Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
+        }
+        other => other.map(Ok),
+    }
+}
+
+async fn observe(
+    cluster: Arc<Cluster>,
+    faults: Option<FaultDriver>,
+    sink: Arc<dyn EventSink>,
+    end: Stop,
+) -> Result<()> {
+    let mut ticker = tokio::time::interval(OBSERVE_EVERY);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = end.requested() => return Ok(()),
+            _ = ticker.tick() => {}
+        }
+        cluster.follow_policies(faults.iter().flat_map(FaultDriver::held_down).collect()).await?;
+        for observation in cluster.observe().await? {
+            sink.record(observation.draft())?;
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! From the recorded history of a run to its verdict.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail};
+use labrys_checker::invariants::environment_exit;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::{Budget, Checker};
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_programs::Model;
+use labrys_testbed::remove_data;
+use serde::{Deserialize, Serialize};
+
+use crate::config::TestConfig;
+use crate::memory::memory_budget_bytes;
+use crate::run_directory::RunDirectory;
+use crate::under_test::System;
+use crate::verdict::check_run_with;
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct RunOutcome {
+    /// The verdict, also stored in the run directory.
+    pub verdict: Verdict,
+    /// Why the run was stopped before its time limit: a signal, or `--fail-fast`.
+    pub stopped_early: Option<String>,
+    /// Problems that do not affect the verdict, such as a failed teardown.
+    pub warnings: Vec<String>,
+}
+
+/// A run whose history is complete, but has not been checked.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Recorded {
+    pub(super) stopped_early: Option<String>,
+    pub(super) warnings: Vec<String>,
+    /// Why faults could not be undone.
+    pub(super) nemesis_error: Option<String>,
+}
+
+/// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes its verdict.
+pub fn check_later(
+    config: &TestConfig,
+    system: &System,
+    directory: &RunDirectory,
+    recorded: Recorded,
+) -> Result<RunOutcome> {
+    let system =
+        system.unpacked(&directory.system()).with_context(|| directory.system().display().to_string())?;
+    let Model { name, checkers } =
+        Model::load(&config.checked_by().replace("{system}", &system.directory.to_string_lossy()))?;
+    let outcome = conclude(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)?;
+    if outcome.verdict.validity == Validity::Valid {
+        config.node_names().iter().for_each(|node| remove_data(&directory.nodes().join(node)));
+    }
+    Ok(outcome)
+}
+
+/// Checks the history, and writes the verdict.
+pub(super) fn conclude(
+    config: &TestConfig,
+    own_checkers: &[Arc<dyn Checker>],
+    directory: &RunDirectory,
+    recorded: Recorded,
+) -> Result<RunOutcome> {
+    let Recorded { stopped_early, mut warnings, nemesis_error } = recorded;
+    let history = read_history(directory.history(), &ReadOptions::default())?.history;
+    let verdict = check_within_limits(config, own_checkers, &history)?;
+    directory.write_verdict(&verdict)?;
+    // A violation stands even if the environment killed a node.
+    if verdict.validity != Validity::Invalid
+        && let Some(reason) = environment_exit(&history)
+    {
+        bail!(reason);
+    }
+    match nemesis_error {
+        Some(error) if verdict.validity != Validity::Invalid => bail!(error),
+        // A violation stands even if faults could not be undone.
+        error => warnings.extend(error),
+    }
+    Ok(RunOutcome { verdict, stopped_early, warnings })
+}
+
+/// Checks the history on disk. This also works for a run that was killed before its own check.
+pub fn check_recorded_run(
+    config: &TestConfig,
+    own_checkers: &[Arc<dyn Checker>],
+    directory: &RunDirectory,
+) -> Result<Verdict> {
+    let history = read_history(directory.history(), &ReadOptions::default())?.history;
+    check_within_limits(config, own_checkers, &history)
+}
+
+fn check_within_limits(
+    config: &TestConfig,
+    own_checkers: &[Arc<dyn Checker>],
+    history: &History,
+) -> Result<Verdict> {
+    let started = Instant::now();
+    let clock = || started.elapsed();
+    let budget = Budget::unlimited()
+        .with_time_limit(&clock, config.check_time_limit)
+        .with_memory_limit_bytes(memory_budget_bytes());
+    check_run_with(config, own_checkers, history, budget)
+}

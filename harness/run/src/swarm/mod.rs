@@ -1,0 +1,607 @@
+//! Swarm testing: randomizes every unset option from the seed, within what the system supports.
+//!
+//! Each run gets a random subset of fault families, and its own cluster size, clients and system options. Many such
+//! runs cover more than the same number of runs with one configuration, even one that enables everything, because one
+//! feature can mask the bugs of another (Groce et al., *Swarm Testing*, ISSTA 2012). The probabilities are in
+//! [`tables`].
+//!
+//! [`randomize`] is a pure function. Each option has its own random stream, so setting one option changes
+//! only those that depend on it.
+
+pub mod tables;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use labrys_checker::transactions::consistency::Level;
+use labrys_nemesis::{DiskKind, Family, FaultKind, MINIMUM_INTERVAL_MS, Window};
+use labrys_seed::{Rng, Seed};
+use labrys_workloads::{lease, lock, register, watch};
+use rand::Rng as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+
+use crate::config::{
+    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestConfig, TestOptions, TestbedKind,
+    is_path, is_valid_consistency, merge_options, tolerated_families,
+};
+use crate::faults::planned;
+use crate::under_test::{Choice, ClientKind, Description};
+
+/// Command-line names of the options that the swarm sets, and of those whose defaults depend on them.
+pub const DRAWN: &[&str] = &[
+    "nodes",
+    "time-limit",
+    "workload",
+    "consistency",
+    "concurrency",
+    "key-count",
+    "ops-per-key",
+    "unique-values",
+    "rate",
+    "operation-timeout",
+    "nemesis",
+    "nemesis-interval",
+    "failover-time",
+    "fault-free",
+    "fault-free-every",
+    "outage-budget",
+    "inbound-cut",
+    "option",
+];
+
+/// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block, the values of most options occur in
+/// proportion to their probabilities (stratified sampling).
+pub const SEEDS_PER_BLOCK: u64 = 10;
+
+/// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions then fails, and the verdict is unknown.
+const COMPACTING: [&str; 2] = ["all", "application"];
+
+/// What the testbed's machine offers.
+#[derive(Clone, Copy, Debug)]
+pub struct Machine<'a> {
+    /// The fault families that it does not support.
+    pub missing: &'a [Family],
+    /// The number of CPU cores for the clients.
+    pub cores: usize,
+}
+
+/// Returns `given` with its unset options randomized from `seed`.
+pub fn randomize(
+    given: TestOptions,
+    seed: Seed,
+    description: &Description,
+    machine: Machine<'_>,
+) -> TestOptions {
+    let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
+    let drawn = swarm.options();
+    given.or(drawn)
+}
+
+/// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
+pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
+    let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
+    let is_default_level = config.consistency == Level::default().name();
+    let is_longer = config.time_limit > tables::TIME_LIMIT_BOUNDS.0;
+    let has_inbound_cut = config.inbound_cut != InboundCut::None;
+    let flags = [
+        ("nodes", given.nodes.is_none(), config.nodes.to_string()),
+        ("time-limit", given.time_limit.is_none() && is_longer, duration(config.time_limit)),
+        ("workload", given.workload.is_none(), config.workload.clone()),
+        ("consistency", given.consistency.is_none() && !is_default_level, config.consistency.clone()),
+        ("concurrency", given.concurrency.is_none(), config.concurrency.to_string()),
+        ("key-count", given.key_count.is_none(), config.key_count.to_string()),
+        ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
+        ("unique-values", given.unique_values.is_none() && config.unique_values, "true".to_owned()),
+        ("rate", given.rate.is_none(), config.rate.to_string()),
+        ("operation-timeout", given.operation_timeout.is_none(), duration(config.operation_timeout)),
+        ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
+        ("inbound-cut", given.inbound_cut.is_none() && has_inbound_cut, config.inbound_cut.name().to_owned()),
+    ];
+    let options = config.option.iter().map(|option| ("option", !is_given(given, option), option.clone()));
+    let drawn = flags.into_iter().chain(options).filter(|(_, is_drawn, _)| *is_drawn);
+    let quoted = |value: String| if value.contains(' ') { format!("'{value}'") } else { value };
+    drawn.map(|(name, _, value)| format!("--{name} {}", quoted(value))).collect::<Vec<_>>().join(" ")
+}
+
+/// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most two phrases, one
+/// for workloads and one for faults. A phrase is omitted if the user chose the workload or the faults.
+pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
+    let workloads = description.workloads.iter().filter(|name| {
+        given.workload.is_none()
+            && weight_of(name, description) > 0
+            && runs.iter().all(|run| Path::new(&run.workload).file_name() != Path::new(name).file_name())
+    });
+    let faults = runs.iter().filter_map(|run| planned(run).ok()).flat_map(|plan| plan.schedule.faults);
+    let covered: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
+    let is_planned = given.nemesis.is_none() && given.faults.is_none();
+    let offered: BTreeSet<Family> =
+        tables::UNIVERSAL_FAMILIES.iter().chain(&description.faults).copied().collect();
+    let families =
+        if is_planned { offered.difference(&covered).map(Family::to_string).collect() } else { Vec::new() };
+    let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families)];
+    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+    lists.map(|(what, names)| format!("{what} {}", names.join(", "))).collect()
+}
+
+/// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the rotation has room for all workloads.
+fn weight_of(workload: &str, description: &Description) -> u32 {
+    /// The longest rotation in which any ten consecutive runs include every workload of weight 2.
+    const LONGEST_ROTATION: u32 = 19;
+    let weight = |name: &str| labrys_workloads::entry(name).map_or(1, |entry| entry.weight);
+    let rotation: u32 = description.workloads.iter().map(|name| weight(name).max(1)).sum();
+    weight(workload).max(u32::from(rotation <= LONGEST_ROTATION))
+}
+
+/// Returns whether the user set the system option named in `option` (`NAME=VALUE`).
+fn is_given(given: &TestOptions, option: &str) -> bool {
+    let name = |option: &str| option.split('=').next().unwrap_or_default().to_owned();
+    given.option.iter().flatten().any(|other| name(other) == name(option))
+}
+
+/// Returns the name by which a description's `unless` refers to this liveness check.
+fn liveness_check(inbound_cut: InboundCut) -> &'static str {
+    match inbound_cut {
+        InboundCut::None => "",
+        InboundCut::Leader => "inbound-cut-leader",
+        InboundCut::Follower => "inbound-cut-follower",
+        InboundCut::Removed => "inbound-cut-removed",
+    }
+}
+
+/// Picks a choice with probability proportional to its weight.
+fn weighted<T: Copy>(choices: &[(u32, T)], rng: &mut Rng) -> T {
+    match choices.choose_weighted(rng, |(weight, _)| *weight) {
+        Ok((_, choice)) => *choice,
+        Err(error) => unreachable!("every table has a row with a weight: {error}"),
+    }
+}
+
+/// Weighted round robin: consecutive turns take each choice as often as its weight, evenly spaced. Returns `None` if
+/// all weights are 0.
+fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
+    let of_choice = |&(weight, choice): &(u32, T)| {
+        (0..weight).map(move |time| ((u64::from(time) << 32) / u64::from(weight), choice))
+    };
+    let mut round: Vec<(u64, T)> = choices.iter().flat_map(of_choice).collect();
+    round.sort_by_key(|(position, _)| *position);
+    Some(round[turn.checked_rem(round.len() as u64)? as usize].1)
+}
+
+struct Swarm<'a> {
+    seed: Seed,
+    /// The run's seed, as a number.
+    turn: u64,
+    given: &'a TestOptions,
+    description: &'a Description,
+    machine: Machine<'a>,
+}
+
+impl<'a> Swarm<'a> {
+    fn options(&self) -> TestOptions {
+        let nodes = self.nodes();
+        let (threads, keys) = self.clients(nodes);
+        let workload = self.given.workload.clone().or_else(|| self.workload());
+        let (option, excluded) = self.system_options();
+        // Explicit faults replace planned ones.
+        let is_planned = self.given.nemesis.is_none() && self.given.faults.is_none();
+        let inbound_cut = self
+            .given
+            .inbound_cut
+            .or_else(|| if is_planned { self.inbound_cut(nodes, &excluded) } else { None });
+        let failover_time = self.failover_time(&option);
+        let rates = if self.has_own_service_workload() {
+            tables::SERVICE_RATES
+        } else if self.testbed().capabilities().has_virtual_time {
+            tables::RATES_SIMULATED
+        } else {
+            tables::RATES
+        };
+        let time_limit = self.time_limit(failover_time);
+        TestOptions {
+            nodes: Some(nodes),
+            time_limit,
+            consistency: self.consistency(workload.as_deref()),
+            concurrency: Some(Concurrency::Threads(threads)),
+            key_count: Some(keys),
+            ops_per_key: Some(match workload.as_deref() {
+                Some(lease::NAME) => tables::OPS_PER_LEASE,
+                Some(register::NAME) => self.pick("ops-per-key", tables::OPS_PER_REGISTER),
+                _ => self.pick("ops-per-key", tables::OPS_PER_KEY),
+            }),
+            unique_values: Some(self.pick("unique-values", tables::UNIQUE_VALUES)),
+            rate: Some(self.pick("rate", rates)),
+            operation_timeout: Some(self.operation_timeout(failover_time)),
+            nemesis: is_planned.then(|| {
+                self.nemesis(nodes, workload.as_deref(), excluded, self.given.time_limit.or(time_limit))
+            }),
+            workload,
+            inbound_cut,
+            nemesis_interval: Some(Duration::ZERO),
+            failover_time: Some(failover_time),
+            // An explicit interval fixes how often faults occur, so no outage budget applies.
+            outage_budget: (!self.has_interval()).then_some(if self.description.is_service() {
+                tables::SERVICE_OUTAGE_BUDGET
+            } else {
+                tables::OUTAGE_BUDGET
+            }),
+            option: Some(option),
+            ..TestOptions::default()
+        }
+    }
+
+    /// Returns whether the system is a service whose workload is the user's own, and so has no keys to contend for.
+    fn has_own_service_workload(&self) -> bool {
+        self.description.is_service()
+            && self.given.workload.clone().or_else(|| self.workload()).is_some_and(|name| is_path(&name))
+    }
+
+    fn rng(&self, name: &str) -> Rng {
+        self.seed.fork(name).rng()
+    }
+
+    /// Returns a random number below `count`. The range is divided into one equal part per seed of a block, and each seed samples from a
+    /// different part. The parts are assigned in a different random order for each `name`. This is Latin hypercube sampling (McKay,
+    /// Beckman and Conover, Technometrics 21(2), 1979).
+    ///
+    /// Ten runs therefore contain each value in proportion to its probability. With independent samples, a value with
+    /// probability 1/3 would occur at most once in 10% of blocks.
+    fn stratified(&self, name: &str, count: u64) -> u64 {
+        let rng = &mut Seed(self.turn / SEEDS_PER_BLOCK).fork("swarm block").fork(name).rng();
+        let mut strata: Vec<u64> = (0..SEEDS_PER_BLOCK).collect();
+        strata.shuffle(rng);
+        let position = strata[(self.turn % SEEDS_PER_BLOCK) as usize];
+        (position * count + rng.random_range(0..count.max(1))) / SEEDS_PER_BLOCK
+    }
+
+    fn pick<T: Copy>(&self, name: &str, choices: &[(u32, T)]) -> T {
+        let each = |&(weight, choice): &(u32, T)| std::iter::repeat_n(choice, weight as usize);
+        let tickets: Vec<T> = choices.iter().flat_map(each).collect();
+        tickets[self.stratified(name, tickets.len() as u64) as usize]
+    }
+
+    fn testbed(&self) -> TestbedKind {
+        self.given.testbed.unwrap_or_default()
+    }
+
+    /// Returns whether the user set an interval, for all fault kinds or for one.
+    fn has_interval(&self) -> bool {
+        let mut kinds = self.given.nemesis.iter().flatten();
+        self.given.nemesis_interval.is_some_and(|interval| !interval.is_zero())
+            || kinds.any(|kind| kind.contains('='))
+    }
+
+    /// Returns the cluster size: one node per machine if there is an inventory.
+    fn nodes(&self) -> usize {
+        let machines = self.given.hosts.as_ref().map(|hosts| hosts.machines.len());
+        let machines = machines.filter(|count| *count > 0);
+        self.given.nodes.or(machines).unwrap_or_else(|| self.pick("nodes", tables::NODES))
+    }
+
+    /// Returns the numbers of client threads and keys. If the threads are limited, there are fewer keys, so that each keeps its share.
+    fn clients(&self, nodes: usize) -> (usize, usize) {
+        let serving = self.description.client_node_count(nodes);
+        let for_each_node = |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
+        let (least, drawn) =
+            (for_each_node(2), for_each_node(self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE)));
+        let keys = self.pick("key-count", tables::KEYS);
+        if let Some(concurrency) = self.given.concurrency {
+            let threads = concurrency.threads(nodes);
+            let keys = self.given.key_count.unwrap_or(keys.min(threads / MIN_THREADS_FOR_TWO_WRITERS).max(1));
+            return (threads, keys.min(threads));
+        }
+        if self.has_own_service_workload() && self.given.key_count.is_none() {
+            return (tables::SERVICE_THREADS.max(serving), 1);
+        }
+        let has_programs = matches!(self.description.client, ClientKind::Program(_))
+            || self.description.other_client.is_some();
+        let limit = if has_programs { self.machine.cores * tables::PROGRAMS_PER_CORE } else { usize::MAX };
+        let keys = self.given.key_count.unwrap_or(keys.min(limit / least).max(1));
+        let per_key = if keys.saturating_mul(drawn) <= limit { drawn } else { least };
+        (keys.saturating_mul(per_key), keys)
+    }
+
+    /// Picks a workload by round robin over consecutive seeds. Most bugs show under only one workload, and ten
+    /// independent samples would miss a given one a third of the time.
+    fn workload(&self) -> Option<String> {
+        let may_compact = self.may_compact() && self.description.workloads.len() > 1;
+        let names = self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
+        let choices: Vec<(u32, &String)> =
+            names.map(|name| (weight_of(name, self.description), name)).collect();
+        in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
+    }
+
+    /// Returns whether the user's faults can compact old revisions.
+    fn may_compact(&self) -> bool {
+        let planned = self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&kind_name(entry)));
+        let listed = self.given.faults.iter().any(|faults| faults.families().contains(&Family::Application));
+        planned || listed
+    }
+
+    /// Picks one of the system's isolation levels or session guarantees, if the workload has any.
+    fn consistency(&self, workload: Option<&str>) -> Option<String> {
+        let workload = labrys_workloads::entry(workload?).ok()?;
+        let has_levels = workload.checked_by.has_levels();
+        let offered = self.description.consistency.iter();
+        let levels: Vec<&String> =
+            offered.filter(|level| has_levels && is_valid_consistency(workload.name, level)).collect();
+        levels.choose(&mut self.rng("consistency")).map(|level| (*level).clone())
+    }
+
+    /// Returns the failover time under the given and the randomized system options.
+    fn failover_time(&self, drawn: &[String]) -> Duration {
+        let options = [self.given.option.clone().unwrap_or_default(), drawn.to_vec()].concat();
+        let described = || self.description.failover(&options).unwrap_or(tables::FAILOVER_TIME);
+        self.given.failover_time.unwrap_or_else(described)
+    }
+
+    /// Returns a time limit that allows several failovers. A run with explicit faults gets the same limit, because it may be replaying
+    /// the schedule of a randomized run. Returns `None` for a run without faults.
+    fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
+        let has_list = self.given.faults.as_ref().is_some_and(|faults| !faults.families().is_empty());
+        let plans_no_faults =
+            self.given.nemesis.as_ref().is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
+        let (shortest, longest) = tables::TIME_LIMIT_BOUNDS;
+        let time_limit = failover_time.saturating_mul(tables::TIME_LIMIT).clamp(shortest, longest);
+        (!plans_no_faults || has_list).then_some(time_limit)
+    }
+
+    fn operation_timeout(&self, failover_time: Duration) -> Duration {
+        let times = self.pick("operation-timeout", tables::OPERATION_TIMEOUTS);
+        let (shortest, longest) = tables::OPERATION_TIMEOUT_BOUNDS;
+        failover_time.saturating_mul(times).clamp(shortest, longest)
+    }
+
+    /// Picks a liveness check that the system should pass with its options.
+    fn inbound_cut(&self, nodes: usize, excluded: &BTreeSet<&str>) -> Option<InboundCut> {
+        let is_possible =
+            self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Network);
+        let mut cuts = tables::INBOUND_CUTS.to_vec();
+        cuts.retain(|(_, cut)| is_possible && !excluded.contains(liveness_check(*cut)));
+        let can_remove = self.has_family(Family::Membership) && self.has_kind(InboundCut::REMOVAL, nodes);
+        cuts.retain(|(_, cut)| can_remove || *cut != InboundCut::Removed);
+        (!cuts.is_empty()).then(|| self.pick("inbound-cut", &cuts))
+    }
+
+    /// Picks fault kinds: random ones, and those that the run's workload and the system's roles call for.
+    fn nemesis(
+        &self,
+        nodes: usize,
+        workload: Option<&str>,
+        mut excluded: BTreeSet<&str>,
+        time_limit: Option<Duration>,
+    ) -> Vec<String> {
+        if workload == Some(watch::NAME) {
+            excluded.extend(COMPACTING);
+        }
+        let is_possible = |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
+        let has_leases = workload == Some(lease::NAME);
+        let may_be_long = nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
+        let mut kinds = if let Some(time_limit) = time_limit
+            && may_be_long
+            && self.has_family(Family::Partition)
+            && is_possible("partition:one")
+            && self.pick("long partition", tables::ONLY_A_LONG_PARTITION)
+        {
+            vec![format!("partition:one={}ms", (time_limit / 2).as_millis().max(MINIMUM_INTERVAL_MS.into()))]
+        } else if has_leases
+            && self.given.require_effect.is_none()
+            && self.pick("kinds for leases", tables::ONLY_KINDS_FOR_LEASES)
+            && tables::KINDS_FOR_LEASES.iter().all(|name| is_possible(name))
+        {
+            tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect()
+        } else {
+            let mut kinds = self.random_kinds(nodes, is_possible);
+            kinds.extend(self.final_kinds(is_possible));
+            let conditional =
+                self.conditional_kinds(workload).filter(|name| !excluded.contains(kind_name(name)));
+            kinds.extend(conditional.map(str::to_owned));
+            kinds
+        };
+        let mut further: Vec<(Family, String)> = Vec::new();
+        if (has_leases || workload == Some(lock::NAME)) && !self.has_own_clock() {
+            further.extend(tables::CLOCK_KINDS_FOR_TTLS.map(|name| (Family::Clock, name.to_owned())));
+        }
+        // The other kinds go for leaders and the largest groups, and so may never hit a gateway or a coordinator.
+        if self.description.roles.len() > 1 {
+            further.extend(self.description.roles.keys().map(|role| {
+                let family = self.pick(&format!("kind for {role}"), tables::KINDS_FOR_ROLES);
+                (family, format!("{family}:one of {role}"))
+            }));
+        }
+        for (family, name) in further {
+            if self.has_family(family) && is_possible(&name) && !kinds.contains(&name) {
+                kinds.push(name);
+            }
+        }
+        self.add_message_kinds(&mut kinds);
+        if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
+    }
+
+    /// Picks the kinds that do not depend on the families which the description lists.
+    fn conditional_kinds(&self, workload: Option<&str>) -> impl Iterator<Item = &'static str> {
+        let testbed = self.testbed().capabilities();
+        let steps_clocks =
+            testbed.has_virtual_time && !self.description.relies_on_clocks && !self.has_own_clock();
+        let upgrades = self.description.upgrade_to.is_some() && testbed.is_local;
+        let may_have_jobs = self.description.is_service() && workload != Some(register::NAME);
+        let steps = if may_have_jobs { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
+        let upgrade = (upgrades && self.pick("upgrade", tables::UPGRADES)).then_some("upgrade");
+        let step = if steps_clocks { self.pick("clock-step", steps) } else { &[] };
+        step.iter().copied().chain(upgrade)
+    }
+
+    /// Picks how the run closes: with damage to the disks, as far as the system tolerates that, and then a restart.
+    fn final_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
+        if !self.description.has_data_directory() || !self.pick("closing", tables::CLOSES_WITH_RESTART) {
+            return Vec::new();
+        }
+        let one_of = |table: &[(u32, &str)]| {
+            let family = |name: &str| name.parse::<FaultKind>().ok()?.family();
+            let mut kinds = table.to_vec();
+            kinds.retain(|(_, name)| is_possible(name) && family(name).is_some_and(|it| self.has_family(it)));
+            (!kinds.is_empty()).then(|| self.pick(table[0].1, &kinds).to_owned())
+        };
+        [tables::FINAL_DAMAGE, tables::FINAL_RESTARTS].into_iter().filter_map(one_of).collect()
+    }
+
+    fn add_message_kinds(&self, kinds: &mut Vec<String>) {
+        let (is_favoured, is_service) =
+            (self.pick("messages", tables::FAVOURS_MESSAGES), self.description.is_service());
+        if !self.testbed().capabilities().sees_messages
+            || self.description.roles.len() < 2
+            || !(is_favoured || is_service)
+        {
+            return;
+        }
+        if is_favoured && is_service && self.given.require_effect.is_none() {
+            kinds.clear();
+        }
+        kinds.extend(tables::MESSAGE_KINDS.map(str::to_owned));
+    }
+
+    /// Picks fault kinds from a random subset of the families.
+    fn random_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
+        let points =
+            tables::POINT_KINDS.iter().filter(|(family, name)| self.has_family(*family) && is_possible(name));
+        let points: Vec<String> = points.map(|(_, name)| (*name).to_owned()).collect();
+        if nodes == 1
+            && !points.is_empty()
+            && self.given.require_effect.is_none()
+            && self.pick("points", tables::ONLY_IO_POINTS)
+        {
+            // The node may turn out to write no file.
+            return [points, vec!["brief-pause".to_owned()]].concat();
+        }
+        let mut offered = Vec::new();
+        for &(family, percent, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
+            let is_drawn = self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
+            let mut kinds = kinds.to_vec();
+            kinds.retain(|(_, name)| self.has_family(family) && is_possible(name));
+            let is_chosen = self.is_required(family) || is_drawn;
+            offered.extend((!kinds.is_empty()).then(|| (is_chosen, self.some_of(family, kinds))));
+        }
+        let has_chosen = offered.iter().any(|(is_chosen, _)| *is_chosen);
+        let chosen = offered.into_iter().filter(|(is_chosen, _)| *is_chosen || !has_chosen);
+        chosen.flat_map(|(_, kinds)| kinds).collect()
+    }
+
+    /// Returns whether the nodes keep files on disks that can inject faults.
+    fn has_disks(&self) -> bool {
+        self.description.has_data_directory()
+            && self.given.disk != Some(DiskKind::Ext4)
+            && !self.machine.missing.contains(&Family::Disk)
+    }
+
+    fn has_own_clock(&self) -> bool {
+        self.description.clock_arguments.is_some()
+    }
+
+    fn is_required(&self, family: Family) -> bool {
+        self.given.require_effect.iter().flatten().any(|name| name.starts_with(&family.to_string()))
+    }
+
+    fn has_family(&self, family: Family) -> bool {
+        let is_on_real_disks = self.given.disk == Some(DiskKind::Ext4);
+        let has_real_clocks = self.given.hosts.as_ref().is_some_and(|hosts| hosts.real_clock);
+        let is_supported = match family {
+            Family::Disk | Family::PowerCut => !is_on_real_disks,
+            Family::Clock => !has_real_clocks,
+            _ => true,
+        };
+        let is_tolerated =
+            tables::UNIVERSAL_FAMILIES.contains(&family) || self.description.faults.contains(&family);
+        is_supported && is_tolerated && !self.machine.missing.contains(&family)
+    }
+
+    /// Returns whether this fault kind is possible on this testbed with this many nodes.
+    fn has_kind(&self, name: &str, nodes: usize) -> bool {
+        let Ok(kind) = name.parse::<FaultKind>() else { return false };
+        let is_supported = match self.testbed() {
+            TestbedKind::Ssh | TestbedKind::Attached => kind.is_supported_by_agents(),
+            TestbedKind::Sim => kind.can_be_simulated(),
+            TestbedKind::Netns => true,
+        };
+        let has_failpoints =
+            self.description.commands.as_ref().is_some_and(|commands| commands.get("failpoints").is_some());
+        // Under libfaketime, a change of the clock's rate breaks the timers of many runtimes, whereas a jump is harmless.
+        let is_clock_supported = if self.has_own_clock() {
+            !kind.needs_libfaketime()
+        } else {
+            tables::CLOCK_KINDS_FOR_TTLS.contains(&kind.name())
+        };
+        let window = Window { node_count: nodes, duration_ms: 1_000 };
+        is_supported
+            && (kind.family() != Some(Family::Clock) || is_clock_supported)
+            // It drops only data packets. That needs a kernel module, which is probed together with those for network faults.
+            && (kind.name() != "membership-partitioned" || self.has_family(Family::Network))
+            && (kind.family() != Some(Family::Disk) || self.has_disks())
+            && (has_failpoints || kind.name() != "application-failpoint")
+            && !kind.generate(&mut Seed(0).rng(), window).is_empty()
+    }
+
+    fn some_of(&self, family: Family, mut kinds: Vec<(u32, &str)>) -> Vec<String> {
+        let mut rng = self.rng(&format!("kinds of {family}"));
+        let how_many = weighted(tables::KINDS_PER_ROW, &mut rng).min(kinds.len());
+        let mut chosen = Vec::new();
+        for _ in 0..how_many {
+            let name = weighted(&kinds, &mut rng);
+            kinds.retain(|(_, other)| *other != name);
+            chosen.push(name.to_owned());
+        }
+        chosen
+    }
+
+    /// Returns the features of the run that the user chose: fault kinds, the liveness check and the testbed. They have the names that
+    /// `unless` uses in a description.
+    fn features(&self) -> BTreeSet<&str> {
+        let mut names: BTreeSet<&str> =
+            self.given.nemesis.iter().flatten().map(|entry| kind_name(entry)).collect();
+        if names.contains("all") {
+            names.extend(tolerated_families().map(|name| -> &str { name }));
+        }
+        // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts as choosing `clock-jump`.
+        names.extend((self.given.clock_by == Some(ClockControl::Libfaketime)).then_some("clock-jump"));
+        names.extend(self.given.inbound_cut.map(liveness_check));
+        names.insert(self.testbed().name());
+        names
+    }
+
+    /// Picks a value for each system option that has a `draw` list. Also returns the features that must not be combined with the picked
+    /// values or with those that the user set.
+    fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
+        let (given, run) = (self.given.option.clone().unwrap_or_default(), self.features());
+        let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
+        let is_allowed = |choice: &&Choice| {
+            // An explicit fault list is not inspected here, so if there is one, any value with an `unless` is ruled out.
+            let is_known = self.given.faults.is_none() || choice.unless.is_empty();
+            is_known
+                && !choice.unless.iter().any(|name| run.contains(name.as_str()))
+                && choice.with.iter().all(is_possible)
+        };
+        let (mut needed, mut drawn, mut excluded) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for (name, option) in &self.description.options {
+            let choices: Vec<&Choice> = option.draw.iter().filter(is_allowed).collect();
+            // An attached cluster is already configured.
+            let is_free = !is_given(self.given, name) && self.testbed() != TestbedKind::Attached;
+            let index = self.stratified(&format!("option {name}"), choices.len() as u64);
+            let chosen = if is_free { choices.get(index as usize).copied() } else { None };
+            let of_user =
+                option.draw.iter().filter(|choice| given.contains(&format!("{name}={}", choice.value)));
+            excluded.extend(of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str));
+            if let Some(choice) = chosen {
+                drawn.push(format!("{name}={}", choice.value));
+                needed.extend(choice.with.iter().cloned());
+            }
+        }
+        (merge_options(Some(needed), Some(drawn)).unwrap_or_default(), excluded)
+    }
+}
+
+/// Strips the prefix, the target and the interval from a fault kind.
+fn kind_name(name: &str) -> &str {
+    FaultKind::name_in(name)
+}
+
+#[cfg(test)]
+mod tests;

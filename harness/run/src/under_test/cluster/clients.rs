@@ -1,0 +1,191 @@
+//! The clients of a cluster.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use async_trait::async_trait;
+use labrys_programs::PYTHON_PACKAGE;
+use labrys_workloads::clients::program::{ProgramCommand, Programs};
+use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
+use tokio::task::JoinSet;
+
+use super::commands::search_path;
+use super::{Cluster, Readiness};
+use crate::config::invalid;
+use crate::under_test::{ClientKind, ClusterSettings, Endpoints, Observation, System, Variables, oracles};
+
+impl Cluster {
+    /// Returns whether the clients lack a function although the description's `lacks` does not say so.
+    pub(crate) fn lacks_unannounced(&self, f: &str) -> bool {
+        !self.clients().offers(f) && self.system.description.lacks.iter().all(|lacking| lacking != f)
+    }
+
+    /// Returns clients that share no programs or connections with the others.
+    pub(crate) fn new_clients(&self) -> Result<Arc<dyn ClientFactory>> {
+        clients_of(&self.system, &self.endpoints, &self.settings)
+    }
+
+    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the workload's probe,
+    /// an operation that is not recorded. Does nothing if the workload has no probe.
+    ///
+    /// Programs start a few at a time, so this can be slow. If the call is cancelled, the programs that have already responded keep
+    /// running.
+    pub async fn start_clients(&self, threads: usize, timeout: Duration) {
+        let (ClientKind::Program(_), Some(probe)) = (&self.system.description.client, &self.settings.probe)
+        else {
+            return;
+        };
+        let mut started = JoinSet::new();
+        for thread in 0..threads {
+            let (clients, node, probe) =
+                (self.clients(), thread % self.endpoints.addresses.len(), probe.clone());
+            started.spawn(async move {
+                let mut client = clients.open(0, node).await.ok()?;
+                client.invoke(&probe, timeout).await;
+                Some(client)
+            });
+        }
+        // Hold every client until all have started, so that none is reused.
+        started.join_all().await;
+    }
+
+    /// Returns the variable with which a workload's program makes its assertions count like those of a client.
+    pub(crate) fn workload_environment(&self) -> std::io::Result<Vec<(&'static str, PathBuf)>> {
+        let Some(directory) = assertions_directory(&self.settings) else { return Ok(Vec::new()) };
+        std::fs::create_dir_all(&directory)?;
+        Ok(vec![(oracles::ASSERTIONS_VARIABLE, directory.join("workload.jsonl"))])
+    }
+
+    /// Returns what the assertions of the client programs have found.
+    pub(super) fn assertions_of_clients(&self) -> std::io::Result<Vec<Observation>> {
+        let Some(directory) = assertions_directory(&self.settings).filter(|it| it.exists()) else {
+            return Ok(Vec::new());
+        };
+        let mut files = std::fs::read_dir(&directory)?
+            .map(|entry| Ok(entry?.path()))
+            .collect::<std::io::Result<Vec<_>>>()?;
+        files.sort();
+        if files.is_empty() {
+            std::fs::remove_dir(directory)?;
+        }
+        let mut found = Vec::new();
+        for file in files {
+            found.extend(oracles::assertions("a client", &String::from_utf8_lossy(&std::fs::read(file)?)));
+        }
+        Ok(found)
+    }
+
+    /// Performs the probe through each node.
+    pub(super) async fn probe_each_node(&self, probe: &Op, timeout: Duration) -> Readiness {
+        for (node, (name, address)) in self.client_nodes().iter().enumerate() {
+            let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
+            match client.invoke(probe, timeout).await.without_fields() {
+                outcome @ (Outcome::Fail { .. } | Outcome::Info { .. }) if !outcome.is_answer() => {
+                    let is_program = matches!(self.system.description.client, ClientKind::Program(_));
+                    let log =
+                        if is_program { ". The client's standard error is in nodes/clients.log" } else { "" };
+                    return Err(format!(
+                        "a {} through {name} ({address}) ended with {outcome}{log}",
+                        probe.f
+                    ));
+                }
+                _ => client.close().await,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the directory for the output of the clients' Antithesis SDKs.
+fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {
+    Some(settings.scratch.as_ref()?.join("client-assertions"))
+}
+
+/// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case the run is killed before removing it.
+pub(crate) fn python_directory(scratch: &Path) -> PathBuf {
+    scratch.join(".python")
+}
+
+/// Writes the Python package `labrys`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
+pub(super) fn python_path(settings: &ClusterSettings) -> Result<Option<OsString>> {
+    let Some(directory) = settings.scratch.as_deref().map(python_directory) else { return Ok(None) };
+    let package = directory.join("labrys");
+    // A command may be importing it.
+    if !package.exists() {
+        std::fs::create_dir_all(&package)?;
+        PYTHON_PACKAGE.iter().try_for_each(|(name, source)| std::fs::write(package.join(name), source))?;
+    }
+    let inherited = std::env::var_os("PYTHONPATH").filter(|path| !path.is_empty());
+    // `PYTHONPATH` cannot name a directory with a colon. Only a client that imports the package then fails.
+    Ok(std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory])).ok())
+}
+
+/// Clients without the functions that their description says they lack.
+struct Lacking {
+    clients: Arc<dyn ClientFactory>,
+    functions: Vec<String>,
+}
+
+#[async_trait]
+impl ClientFactory for Lacking {
+    async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
+        self.clients.open(process, node).await
+    }
+
+    fn offers(&self, f: &str) -> bool {
+        self.functions.iter().all(|lacking| lacking != f) && self.clients.offers(f)
+    }
+
+    fn retried_writes(&self) -> Option<u64> {
+        self.clients.retried_writes()
+    }
+}
+
+/// Returns the client factory: the protocol's, or one that starts the user's program.
+pub(super) fn clients_of(
+    system: &System,
+    endpoints: &Endpoints,
+    settings: &ClusterSettings,
+) -> Result<Arc<dyn ClientFactory>> {
+    let clients = described_clients(system, endpoints, settings)?;
+    Ok(Arc::new(Lacking { clients, functions: system.description.lacks.clone() }))
+}
+
+fn described_clients(
+    system: &System,
+    endpoints: &Endpoints,
+    settings: &ClusterSettings,
+) -> Result<Arc<dyn ClientFactory>> {
+    match (&system.description.client, &system.protocol) {
+        (ClientKind::Program(command), _) => {
+            let of_node = |(address, variables): (&String, &Variables)| {
+                // Clients run on this machine, so they use the local copy of the description's files.
+                let mut variables = variables.clone();
+                variables.set("system", system.directory.to_string_lossy());
+                variables.set_words(&system.description.words);
+                ProgramCommand { address: address.clone(), command: variables.fill_line(command) }
+            };
+            let commands = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
+            let mut programs =
+                Programs::new(commands, system.directory.clone(), settings.clients_log.clone());
+            programs.environment.extend(search_path(&system.description).map(|path| ("PATH", path.into())));
+            programs.environment.push((crate::under_test::node::NO_BYTECODE, "1".into()));
+            programs.environment.extend(python_path(settings)?.map(|path| ("PYTHONPATH", path)));
+            programs.own_file =
+                assertions_directory(settings).map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
+            programs.echoes_arguments = !settings.has_own_workload;
+            Ok(Arc::new(programs))
+        }
+        // Never opened: such a system runs only without a workload.
+        (ClientKind::None, _) => {
+            Ok(Arc::new(Programs::new(Vec::new(), system.directory.clone(), settings.clients_log.clone())))
+        }
+        (ClientKind::Protocol { .. }, Some(protocol)) => Ok(protocol.clients(endpoints)?),
+        (ClientKind::Protocol { name, .. }, None) => {
+            Err(invalid("client", format!("unknown protocol `{name}`")).into())
+        }
+    }
+}

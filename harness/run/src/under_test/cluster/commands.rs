@@ -1,0 +1,230 @@
+//! Runs the commands of a system description.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use async_trait::async_trait;
+use labrys_host::{Host, HostError};
+
+use super::Cluster;
+use super::health::CHECK_TIMEOUT;
+use crate::under_test::{Description, NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy};
+
+/// Timeout for the commands that prepare a node.
+pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and runs the remaining arguments.
+const START: &str = "cd \"$1\" 2> /dev/null; PATH=\"$2$PATH\"; shift 2; exec \"$@\"";
+
+/// What Python and Node.js say about a missing script. A general "no such file" may refer to a file that the node has not written yet.
+const MISSING_SCRIPT: [&str; 2] = ["can't open file", "Cannot find module"];
+
+/// A description's command, expanded for one node.
+#[derive(Clone)]
+pub(in crate::under_test) struct CommandLine {
+    pub words: Vec<String>,
+    pub directory: String,
+    /// Directories to prepend to `PATH`, each followed by a colon.
+    pub programs: String,
+}
+
+impl Cluster {
+    /// Expands a command for `node`. Like clients, it runs in the description's directory.
+    pub(super) fn line(&self, node: usize, line: &[String]) -> CommandLine {
+        let directories = join_existing(&self.system.description.program_directories);
+        let variables = &self.variables[node];
+        CommandLine {
+            words: variables.fill_line(line),
+            directory: variables.fill("{system}"),
+            programs: if directories.is_empty() { directories } else { directories + ":" },
+        }
+    }
+
+    /// Expands a question for `node`.
+    pub(super) fn asker(&self, node: usize, question: &Question) -> Asker {
+        let fill =
+            |request: &Request| Request { send: self.variables[node].fill(&request.send), ..request.clone() };
+        match question {
+            Question::Command(line) => {
+                Asker::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line))
+            }
+            Question::Requests(requests) => Asker::Requests {
+                address: self.addresses[node].clone(),
+                from: self.settings.observer_address,
+                requests: requests.iter().map(fill).collect(),
+            },
+        }
+    }
+
+    /// Runs commands that set up `node`, in order. Each may take as long as `within`.
+    pub(super) async fn run_all(&self, node: usize, lines: Vec<CommandLine>, within: Duration) -> Result<()> {
+        for line in lines {
+            let first_line = line.words.join(" ").lines().next().unwrap_or_default().to_owned();
+            let _step = self.begin_step(format!("running `{first_line}` on {}", self.node_names()[node]));
+            self.blocking(move |processes| Ok(line.run(processes.nodes[node].host.as_ref(), within)?))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Expands a `prepare` command. Like the daemon, it runs in the node's directory.
+    pub(super) fn preparing_line(&self, node: usize, line: &[String]) -> CommandLine {
+        let directory = self.variables[node].fill("{directory}");
+        CommandLine { directory, ..self.line(node, line) }
+    }
+}
+
+impl CommandLine {
+    /// Runs the command to completion. An error message quotes the command without the shell wrapper.
+    pub fn run(&self, host: &dyn Host, within: Duration) -> Result<(), HostError> {
+        self.output(host, within).map(drop)
+    }
+
+    /// Like [`CommandLine::run`], and returns what the command has printed.
+    pub fn output(&self, host: &dyn Host, within: Duration) -> Result<String, HostError> {
+        let start = ["-c", START, "sh", &self.directory, &self.programs];
+        let args: Vec<&str> = start.into_iter().chain(self.words.iter().map(String::as_str)).collect();
+        match host.run_within(within, "sh", &args) {
+            Err(HostError::Command { host, detail, exit_code, .. }) => {
+                Err(HostError::Command { host, command: self.words.join(" "), detail, exit_code })
+            }
+            other => other,
+        }
+    }
+}
+
+/// Returns whether the command's program is missing, so that retrying is pointless.
+pub(super) fn is_missing(error: &HostError) -> bool {
+    let HostError::Command { detail, exit_code, .. } = error else { return false };
+    matches!(exit_code, Some(126 | 127)) || MISSING_SCRIPT.iter().any(|words| detail.contains(words))
+}
+
+/// A [`Question`], expanded for one node.
+#[derive(Clone)]
+pub(super) enum Asker {
+    Command(Arc<dyn Host>, CommandLine),
+    Requests { address: String, from: Option<IpAddr>, requests: Vec<Request> },
+}
+
+impl Asker {
+    /// Returns the answer. Fails if the program of a command is missing.
+    pub async fn ask(self, within: Duration) -> Result<Readiness> {
+        match self {
+            Asker::Command(host, line) => {
+                match tokio::task::spawn_blocking(move || line.run(host.as_ref(), within)).await? {
+                    Err(error) if is_missing(&error) => {
+                        Err(Unhealthy(format!("{error}. Change this command in the description")).into())
+                    }
+                    outcome => Ok(outcome.map_err(|error| error.to_string())),
+                }
+            }
+            Asker::Requests { address, from, requests } => {
+                for request in requests {
+                    let outcome = tokio::time::timeout(within, request.perform(&address, from)).await;
+                    if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("no reply"))) {
+                        let sent = request.send.lines().next().unwrap_or_default();
+                        return Ok(Err(format!("the node at {address} was asked `{sent}`: {error}")));
+                    }
+                }
+                Ok(Ok(()))
+            }
+        }
+    }
+}
+
+/// The status of a node according to `leads`.
+pub(super) struct Leads {
+    pub asker: Asker,
+    pub last: Option<(Instant, NodeStatus)>,
+    /// The duration of its fastest run so far, which tells a slow command from one that hangs.
+    pub fastest: Option<Duration>,
+}
+
+/// Commands cost more than protocol requests, so their result is cached for this long.
+const CACHE_TTL: Duration = Duration::from_millis(500);
+
+const FIRST_LEADS_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[async_trait]
+impl StatusSource for Leads {
+    async fn status(&mut self, _digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
+        if let Some((at, status)) = &self.last
+            && at.elapsed() < CACHE_TTL
+        {
+            return Ok(status.clone());
+        }
+        // On a busy machine, a script's interpreter may not even start within the protocol timeout.
+        let patience = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
+        let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(patience), Instant::now());
+        let leads = matches!(self.asker.clone().ask(limit).await, Ok(Ok(())));
+        self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
+        // A leader that is paused has not stepped down.
+        if !leads && began.elapsed() >= limit && self.last.as_ref().is_some_and(|(_, last)| last.leads()) {
+            return Err("`leads` has timed out".to_owned());
+        }
+        let status = NodeStatus { member: 1, leader: leads.then_some(1), ..NodeStatus::default() };
+        self.last = Some((Instant::now(), status.clone()));
+        Ok(status)
+    }
+}
+
+/// Returns `PATH` for a program on this machine, if the description adds directories to it.
+pub(super) fn search_path(description: &Description) -> Option<String> {
+    let directories = join_existing(&description.program_directories);
+    (!directories.is_empty()).then(|| format!("{directories}:{}", std::env::var("PATH").unwrap_or_default()))
+}
+
+/// Joins the directories that exist, in the format of `PATH`.
+pub(crate) fn join_existing(directories: &[PathBuf]) -> String {
+    let existing = directories.iter().filter(|directory| directory.is_dir());
+    existing.map(|directory| directory.to_string_lossy().into_owned()).collect::<Vec<_>>().join(":")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labrys_testbed::LocalHost;
+
+    #[tokio::test]
+    async fn a_leader_that_hangs_has_not_stepped_down() {
+        let root = tempfile::tempdir().expect("a directory");
+        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
+        let host = Arc::new(host);
+        let asker = |script: &str| {
+            let words = ["sh", "-c", script].map(str::to_owned).into();
+            Asker::Command(
+                host.clone(),
+                CommandLine { words, directory: "/".to_owned(), programs: String::new() },
+            )
+        };
+        let leader = NodeStatus { member: 1, leader: Some(1), ..NodeStatus::default() };
+        let (last, fastest) = (Some((Instant::now() - CACHE_TTL, leader)), Some(Duration::ZERO));
+        let mut source = Leads { asker: asker("exec sleep 999"), last, fastest };
+        assert!(source.status(None, Duration::ZERO).await.is_err());
+        source.asker = asker("exit 1");
+        assert!(!source.status(None, Duration::from_secs(60)).await.expect("an answer").leads());
+    }
+
+    #[test]
+    fn a_command_runs_in_its_directory_and_errors_hide_the_wrapper() {
+        let root = tempfile::tempdir().expect("a directory");
+        let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
+        let run = |words: &[&str], directory: &str| {
+            let words = words.iter().map(|word| (*word).to_owned()).collect();
+            let line = CommandLine { words, directory: directory.to_owned(), programs: String::new() };
+            line.run(&host, Duration::from_secs(60))
+        };
+        std::fs::write(root.path().join("client"), "").expect("written");
+        let existing = root.path().to_string_lossy();
+        run(&["test", "-f", "client"], &existing).expect("it is there");
+        run(&["true"], "/nowhere").expect("another machine may not have the directory");
+        let not_yet = run(&["cat", "pid"], &existing).expect_err("no such file");
+        assert!(!is_missing(&not_yet), "{not_yet}");
+        let missing = run(&["my-db-ctl", "--ready"], &existing).expect_err("no such program");
+        assert!(is_missing(&missing), "{missing}");
+        assert!(missing.to_string().starts_with("n1: `my-db-ctl --ready` failed: "), "{missing}");
+    }
+}

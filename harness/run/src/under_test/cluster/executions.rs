@@ -1,0 +1,278 @@
+//! Commands that run to their end beside the nodes: the jobs of the description, and the commands of a workload.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use labrys_checker::invariants::names_failed_test;
+use labrys_host::{CLIENTS, DaemonSpec, Host};
+use labrys_testbed::image::{Image, Launcher};
+use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
+use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
+
+use super::Cluster;
+use super::clients::python_path;
+use super::commands::{PREPARE_TIMEOUT, search_path};
+use crate::config::invalid;
+use crate::under_test::image::ImageNode;
+use crate::under_test::node::{environment, shared_directory};
+use crate::under_test::processes::last_lines;
+use crate::under_test::{NodeProcess, Observation, RestartPolicy, Role, oracles};
+
+/// The variable that names the directory in which our recorders leave a copy of each history.
+const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
+
+/// A directory that may have commands.
+pub(crate) struct Place {
+    /// See [`Execution::node`].
+    pub node: Option<usize>,
+    /// Its path there.
+    pub path: PathBuf,
+    /// Its path on this machine.
+    pub content: PathBuf,
+}
+
+/// One execution of a command of the workload.
+pub(crate) struct Execution {
+    /// Counts the executions of a run.
+    pub number: usize,
+    pub words: Vec<String>,
+    /// The node on which it runs, and in whose image; `None` for the clients' machine.
+    pub node: Option<usize>,
+    pub working_directory: PathBuf,
+    pub within: Duration,
+    /// The file for its standard output, if that is not to go into its log.
+    pub stdout: Option<PathBuf>,
+}
+
+/// What an [`Execution`] has left.
+pub(crate) struct Executed {
+    /// `None` if it was cut off.
+    pub exit_code: Option<i32>,
+    pub output: String,
+    /// The end of its output, after the earlier lines that name a failed test.
+    pub log: Vec<String>,
+    /// The file with all of that, in the run directory.
+    pub log_file: String,
+    /// What its assertions add to earlier ones.
+    pub assertions: Vec<Observation>,
+    /// The histories that it has recorded.
+    pub histories: Vec<PathBuf>,
+}
+
+impl Cluster {
+    /// Returns a host on the clients' machine, with a directory beside those of the nodes.
+    fn beside_nodes(&self, name: &str) -> Result<(Arc<dyn Host>, PathBuf)> {
+        let directory = self.processes.nodes[0].directory.with_file_name(name);
+        Ok((Arc::new(LocalHost::of_this_machine(name, HARNESS_ADDRESS.into(), &directory)?), directory))
+    }
+
+    /// Creates and returns `{shared}`. A container can put setuid files there, so it is closed to other users.
+    pub(crate) fn shared_directory(&self) -> Result<PathBuf> {
+        let directory = shared_directory(&self.processes.nodes[0].directory);
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&directory)
+            .with_context(|| directory.display().to_string())?;
+        Ok(directory)
+    }
+
+    /// Runs a job. One with a restart policy is tried again, for as long as `within`. Blocks.
+    pub(in crate::under_test) fn run_job(&self, name: &str, job: &Role, within: Duration) -> Result<()> {
+        let ((host, directory), description) =
+            (self.beside_nodes(name)?, self.system.description.of_role(job));
+        let (restart, data_directory, log) =
+            (description.restart, directory.join("data"), directory.join("job.log"));
+        fs::create_dir_all(&data_directory)?;
+        let mut variables = self.variables[0].clone();
+        variables.set("directory", directory.to_string_lossy());
+        variables.set("data", data_directory.to_string_lossy());
+        let (mut words, mut environment) =
+            (variables.fill_line(&description.start), environment(&description, &directory, &variables));
+        if let Some(image) = description.image.clone() {
+            let (host_name, images, environment) =
+                (name.to_owned(), vec![(Launcher::Start, image)], std::mem::take(&mut environment));
+            let process = NodeProcess {
+                host: Arc::clone(&host),
+                directory,
+                data_directory,
+                spec: DaemonSpec::default(),
+                restart,
+            };
+            ImageNode { description, variables, host_name, environment, images }.install(&process)?;
+            words.insert(0, Launcher::Start.path(name).to_string_lossy().into_owned());
+        }
+        let began = Instant::now();
+        loop {
+            let mut command = self.command(&words, &environment, &self.system.directory, &log)?;
+            let code = exit_code(&mut command, host.as_ref(), PREPARE_TIMEOUT);
+            let how = match code.with_context(|| format!("the job `{name}`"))? {
+                Some(0) => return Ok(()),
+                Some(code) => format!("exited with code {code}"),
+                None => "did not end".to_owned(),
+            };
+            if restart == RestartPolicy::No || began.elapsed() >= within {
+                bail!(
+                    "the job `{name}` {how}. Last lines of {}:\n    {}",
+                    log.display(),
+                    last_lines(&fs::read(&log)?).join("\n    ")
+                );
+            }
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    /// Runs a command of the workload. It gets the description's `environment`, and the variables of each node that serves clients in turn.
+    /// Blocks.
+    pub(crate) fn execute(&self, execution: &Execution) -> Result<Executed> {
+        let Execution { number, node, .. } = *execution;
+        let (host, directory) = match node.map(|node| &self.processes.nodes[node]) {
+            Some(process) => (Arc::clone(&process.host), process.directory.clone()),
+            None => self.beside_nodes(CLIENTS)?,
+        };
+        let output = directory.join(format!("command-{number}"));
+        fs::create_dir(&output)?;
+        let variables = &self.endpoints.variables[number % self.endpoints.variables.len()];
+        let (mut words, mut environment) = (
+            variables.fill_line(&execution.words),
+            environment(&self.system.description, &output, variables),
+        );
+        if node.is_some_and(|node| self.members[node].description.image.is_some()) {
+            words.insert(0, Launcher::Exec.path(host.name()).to_string_lossy().into_owned());
+            environment.retain(|(_, value)| Path::new(value).starts_with(&output));
+        } else if let Some(path) = python_path(&self.settings)? {
+            environment.insert(0, ("PYTHONPATH".to_owned(), path.to_string_lossy().into_owned()));
+        }
+        environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
+        let log = output.with_extension("log");
+        let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
+        if let Some(file) = &execution.stdout {
+            command.stdout(create_replacing(file)?);
+        }
+        let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
+        let text = fs::read(&log)?;
+        // Reports show each log, so only a command that has failed keeps one of its own.
+        if exit_code == Some(0) {
+            File::options()
+                .create(true)
+                .append(true)
+                .open(directory.join("commands.log"))?
+                .write_all(&text)?;
+            fs::remove_file(&log)?;
+        }
+        let (assertions, histories) = results_in(&output).with_context(|| output.display().to_string())?;
+        let name = if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
+        let log_file = format!("nodes/{}/{name}.log", host.name());
+        let (output, end) = (String::from_utf8_lossy(&text).into_owned(), last_lines(&text));
+        let failed = output.lines().filter(|line| names_failed_test(line)).map(str::to_owned);
+        let log = [failed.filter(|line| !end.contains(line)).collect(), end].concat();
+        Ok(Executed { exit_code, output, log, log_file, assertions: self.deduplicate(assertions), histories })
+    }
+
+    /// Returns the command that executes the first of `words` in `directory`, with its output in `log`. No other program interprets them.
+    fn command(
+        &self,
+        words: &[String],
+        environment: &[(String, String)],
+        directory: &Path,
+        log: &Path,
+    ) -> Result<Command> {
+        let [program, arguments @ ..] = words else {
+            bail!(invalid("command", "it is empty. Name a program".to_owned()))
+        };
+        let log = create_replacing(log)?;
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(directory).env("PWD", directory);
+        command.envs(search_path(&self.system.description).map(|path| ("PATH", path)));
+        command.envs(environment.iter().cloned());
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        Ok(command)
+    }
+
+    /// Returns the directories that the nodes' containers have at `path`, or have mounted right below it.
+    pub(crate) fn places_in_images(&self, path: &Path) -> Result<Vec<Place>> {
+        let mut places = Vec::new();
+        for (node, member) in self.members.iter().enumerate() {
+            let Some(image) = &member.description.image else { continue };
+            let place = |path: &Path, content| Place { node: Some(node), path: path.to_owned(), content };
+            let mut content = Image::open(image, &self.system.directory)?.root.join(path.strip_prefix("/")?);
+            for (target, source) in &member.description.container.mounts {
+                let source = self.system.directory.join(source);
+                if let Ok(rest) = path.strip_prefix(target) {
+                    content = source.join(rest);
+                } else if Path::new(target).parent() == Some(path) {
+                    places.push(place(target.as_ref(), source));
+                }
+            }
+            places.push(place(path, content));
+        }
+        places.retain(|place| place.content.is_dir());
+        Ok(places)
+    }
+
+    /// Returns whether some node has reported Antithesis's `setup_complete`, or none is the user's own. Blocks.
+    pub(crate) fn is_setup_complete(&self) -> Result<bool> {
+        let roles = &self.system.description.roles;
+        let outputs: Result<String> =
+            (0..self.members.len()).map(|node| self.processes.sdk_output(node)).collect();
+        Ok(outputs?.contains("\"antithesis_setup\"")
+            || !roles.is_empty() && roles.values().all(|role| role.system.is_some()))
+    }
+}
+
+/// Creates an empty file. A link that a container has put at `path` is not followed.
+fn create_replacing(path: &Path) -> Result<File> {
+    let file = File::options().write(true).create(true).truncate(true).custom_flags(O_NOFOLLOW).open(path);
+    file.with_context(|| path.display().to_string())
+}
+
+/// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if it was cut off.
+fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result<Option<i32>> {
+    let error = match host.execute(command, within) {
+        Ok(status) => return Ok(status.code().or(status.signal().map(|signal| 128 + signal))),
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(None),
+        Err(error) => error,
+    };
+    let program = command.get_program().to_string_lossy();
+    let mut problem = format!("cannot run `{program}`: {error}");
+    if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) {
+        bail!(problem);
+    }
+    if program.contains([' ', '=']) {
+        problem += ". No shell reads the command: give the program and each argument as separate words, or use `sh -c`";
+    }
+    bail!(invalid("command", problem))
+}
+
+/// Returns the assertions in a command's `output` directory, and moves its histories to where a container cannot replace them.
+fn results_in(output: &Path) -> Result<(Vec<Observation>, Vec<PathBuf>)> {
+    let (mut assertions, mut histories) = (Vec::new(), Vec::new());
+    let mut files = fs::read_dir(output)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "jsonl"));
+    files.sort();
+    for file in files {
+        let mut content = Vec::new();
+        File::options()
+            .read(true)
+            .custom_flags(O_NOFOLLOW | O_NONBLOCK)
+            .open(&file)?
+            .read_to_end(&mut content)?;
+        if file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-")) {
+            let history = output.with_extension(format!("history-{}.jsonl", histories.len() + 1));
+            fs::write(&history, content).and_then(|()| fs::remove_file(file))?;
+            histories.push(history);
+        } else {
+            assertions.extend(oracles::assertions("a command", &String::from_utf8_lossy(&content)));
+        }
+    }
+    // This fails unless it is empty.
+    let _ = fs::remove_dir(output);
+    Ok((assertions, histories))
+}

@@ -1,0 +1,407 @@
+//! Node health: direct checks, and the state that the [`Watcher`] collects in the background.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use labrys_testbed::process::lock;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+use super::Cluster;
+use super::commands::Leads;
+use crate::under_test::oracles::Circumstances;
+use crate::under_test::roles::Member;
+use crate::under_test::states::{self, Follower, StateSignal};
+use crate::under_test::watcher::{self, Watcher};
+use crate::under_test::{NodeStatus, Observation, Processes, StatusSource, agreement};
+
+/// Least timeout for a status request.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Least timeout for a health-check command or a first operation.
+pub(in crate::under_test) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The cluster state that fault triggers depend on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterSignals {
+    /// The leader with the highest term, and that term.
+    pub leader: Option<(String, u64)>,
+    /// The highest term known to have had a leader, or 0. With several groups, the sum over them.
+    pub newest_term_led: u64,
+    /// Whether a follower needs entries that the leader has compacted.
+    pub snapshot_in_flight: bool,
+    /// The states that the description names.
+    pub states: BTreeMap<String, StateSignal>,
+}
+
+/// The result of a condition that is polled until it holds. The error says what is still missing.
+pub type Readiness = Result<(), String>;
+
+impl Cluster {
+    /// Checks whether the cluster is ready for clients. Fails if it never will be, because a daemon has exited. `timeout` limits each
+    /// command and operation.
+    pub async fn readiness(&self, timeout: Duration) -> Result<Readiness> {
+        if let Err(looping) = self.stays_up().await? {
+            return Ok(Err(looping));
+        }
+        match self.groups_agree(agreement::is_ready, timeout).await {
+            Ok(()) => self.serves(timeout).await,
+            not_yet => Ok(not_yet),
+        }
+    }
+
+    /// Checks whether the cluster has recovered from the faults: all nodes are alive, agree on the leader and have caught up. If the
+    /// protocol has no status request, the nodes only have to be ready and, if there is a `leads` command, to have one leader per group.
+    /// This says nothing about correctness. Fails like [`Cluster::readiness`].
+    pub async fn recovery(&self, timeout: Duration) -> Result<Readiness> {
+        self.blocking(Processes::restart_after_faults).await?;
+        if let Err(looping) = self.stays_up().await? {
+            return Ok(Err(looping));
+        }
+        if let Err(missing) = self.groups_agree(agreement::has_recovered, timeout).await {
+            return Ok(Err(missing));
+        }
+        match self.serves(timeout).await? {
+            Ok(()) => self.has_one_leader(timeout).await,
+            Err(missing) => {
+                let leaders = self.primaries();
+                Ok(Err(if leaders.len() > self.group_ranges().len() {
+                    format!("{} all claim to lead, and {missing}", leaders.join(", "))
+                } else {
+                    missing
+                }))
+            }
+        }
+    }
+
+    /// Returns whether at least half of the nodes are running.
+    pub(crate) async fn is_half_alive(&self) -> Result<bool> {
+        let is_half_alive = |processes: &Processes| {
+            let daemons: Vec<_> =
+                (0..processes.nodes.len()).map(|node| processes.live_daemon(node)).collect::<Result<_>>()?;
+            Ok(2 * daemons.iter().flatten().count() >= daemons.len())
+        };
+        Ok(self.is_attached || self.blocking(is_half_alive).await?)
+    }
+
+    /// Checks a condition on the statuses of each group that has them.
+    async fn groups_agree(
+        &self,
+        agree: fn(&[Result<NodeStatus, String>], &[String]) -> Readiness,
+        timeout: Duration,
+    ) -> Readiness {
+        for group in self.group_ranges() {
+            if let Some(replies) = self.status_of(group.clone(), None, timeout).await {
+                agree(&replies, &self.node_names()[group])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the nodes of each group. A cluster without roles is one group.
+    pub(super) fn group_ranges(&self) -> Vec<Range<usize>> {
+        let sizes = self.members.chunk_by(|a, b| a.group == b.group).map(<[Member]>::len);
+        sizes.scan(0, |start, size| Some(std::mem::replace(start, *start + size)..*start)).collect()
+    }
+
+    /// Returns the nodes that last claimed to be the leader, highest term first. Does not block.
+    pub fn primaries(&self) -> Vec<String> {
+        let watcher = lock(&self.watcher);
+        watcher.as_ref().map_or_else(Vec::new, |watcher| watcher.primaries(&self.node_names()))
+    }
+
+    /// Returns the last known cluster state. Does not block.
+    pub fn signals(&self) -> ClusterSignals {
+        let watcher = lock(&self.watcher);
+        watcher.as_ref().map_or_else(ClusterSignals::default, |watcher| watcher.signals(&self.node_names()))
+    }
+
+    /// Returns the observations since the last call. The first call starts polling in the background. An unresponsive
+    /// node is not an error.
+    pub async fn observe(&self) -> Result<Vec<Observation>> {
+        let seen = self.with_watcher(|watcher| watcher.take_observations())?;
+        Ok(self.deduplicate(seen))
+    }
+
+    /// Like `observe`, plus every node's digest at a common index. Call it at the end of the run, while the nodes are
+    /// alive.
+    pub async fn final_observations(&self) -> Result<Vec<Observation>> {
+        let mut found = Vec::new();
+        for group in self.group_ranges() {
+            found.extend(self.final_digests(group).await);
+        }
+        found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
+        Ok(self.deduplicate(found))
+    }
+
+    /// Like `observe`, plus the findings in the complete logs and the final exits, which reveal crashes during
+    /// shutdown. Call it after teardown.
+    pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
+        let protocol = self.system.protocol.clone();
+        let (patterns, has_disk_faults) = (self.system.description.logs.clone(), self.settings.disk_faults);
+        let (followed, state_patterns) = (self.with_watcher(Watcher::followed), self.state_patterns());
+        let pending = self.blocking(move |processes| {
+            let exits_of = |node: usize| {
+                let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
+                let circumstances = Circumstances {
+                    crashes: processes.logs_of_crashes(node)?,
+                    has_disk_faults,
+                    had_disk_errors: !processes.processes_hit_by_disk(node, false)?.is_empty(),
+                };
+                let mut findings =
+                    protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
+                let age_ms =
+                    |line| followed[node].first_seen(line).map_or(0, |at| at.elapsed().as_millis() as u64);
+                findings.extend(patterns.scan(name, &log, &circumstances, age_ms)?);
+                let log = String::from_utf8_lossy(&log);
+                // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
+                let mut counts: BTreeMap<&String, u64> =
+                    followed[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
+                for (state, pattern) in &state_patterns {
+                    counts.insert(state, states::count_matches(pattern, &log));
+                }
+                for (state, count) in counts {
+                    findings.push(Observation::State { node: name.to_owned(), name: state.clone(), count });
+                }
+                findings.extend(processes.assertions(node)?);
+                Ok((findings, watcher::exits_with_log(processes, node)?))
+            };
+            (0..processes.nodes.len()).map(exits_of).collect::<Result<Vec<_>>>()
+        });
+        let mut found = self.assertions_of_clients().context("reading the assertions of the clients")?;
+        for (node, (from_log, exits)) in pending.await?.into_iter().enumerate() {
+            found.extend(from_log);
+            self.with_watcher(|watcher| watcher.record_exits(node, exits));
+        }
+        found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
+        Ok(self.deduplicate(found))
+    }
+
+    /// Returns how often the nodes together reached each state, and the hashes of their distinct log statements. Call it after
+    /// [`Cluster::closing_observations`].
+    pub(crate) async fn reached(&self) -> Result<(BTreeMap<String, u64>, BTreeSet<u64>)> {
+        let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+        for observation in lock(&self.reported).iter() {
+            if let Observation::State { name, count, .. } = observation {
+                *counts.entry(name.clone()).or_default() += count;
+            }
+        }
+        let statements = self.blocking(|processes| {
+            let mut statements = BTreeSet::new();
+            for node in 0..processes.nodes.len() {
+                statements.extend(states::statements(&String::from_utf8_lossy(&processes.log(node)?)));
+            }
+            Ok(statements)
+        });
+        Ok((counts, statements.await?))
+    }
+
+    fn state_patterns(&self) -> Vec<(String, regex::Regex)> {
+        self.system
+            .description
+            .states
+            .iter()
+            .filter_map(|(name, state)| Some((name.clone(), state.pattern()?)))
+            .collect()
+    }
+
+    fn follower(&self, node: usize) -> Follower {
+        let states = self.system.description.states.iter();
+        let commands =
+            states.filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
+        Follower::new(self.state_patterns(), commands.collect())
+    }
+
+    pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
+        // Whether all nodes stay up matters only at the end of the wait.
+        let _ = self.stays_up().await?;
+        // A node without a port only has to be running.
+        for address in self.addresses[nodes].iter().filter(|address| !address.ends_with(":0")) {
+            match tokio::time::timeout(STATUS_TIMEOUT, TcpStream::connect(address)).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => return Ok(Err(format!("{address}: {error}"))),
+                Err(_) => return Ok(Err(format!("{address} did not respond"))),
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Checks that the `ready` command succeeds on `node`. If there is no such command, checks that the node accepts connections.
+    pub(crate) async fn is_up(&self, node: usize, timeout: Duration) -> Result<Readiness> {
+        let _ = self.stays_up().await?;
+        match &self.members[node].description.ready {
+            Some(ready) => self.asker(node, ready).ask(timeout).await,
+            None => self.accepts_connections(node..node + 1).await,
+        }
+    }
+
+    /// Checks that every node without a status is up, and that those without a `ready` command answer the workload's probe if they
+    /// have clients.
+    async fn serves(&self, timeout: Duration) -> Result<Readiness> {
+        let is_probed = |member: &Member| {
+            member.serves_clients && member.description.ready.is_none() && self.settings.probe.is_some()
+        };
+        let without_status = (0..self.members.len()).filter(|node| self.protocol_source(*node).is_none());
+        let (probed, others): (Vec<usize>, Vec<usize>) =
+            without_status.partition(|node| is_probed(&self.members[*node]));
+        for node in others {
+            if let Err(missing) = self.is_up(node, timeout).await? {
+                return Ok(Err(missing));
+            }
+        }
+        Ok(match self.settings.probe.as_ref() {
+            Some(probe) if !probed.is_empty() => self.probe_each_node(probe, timeout).await,
+            _ => Ok(()),
+        })
+    }
+
+    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a partition, it may succeed on two for
+    /// a while, until the deposed leader notices its replacement.
+    async fn has_one_leader(&self, timeout: Duration) -> Result<Readiness> {
+        let (names, nodes) = (self.node_names(), Vec::from_iter(self.members.iter().enumerate()));
+        for group in nodes.chunk_by(|(_, a), (_, b)| a.group == b.group) {
+            let Member { description, group: name, .. } = group[0].1;
+            let has_status = self.protocol_source(group[0].0).is_some();
+            if has_status {
+                continue;
+            }
+            let Some(leads) = description.leads.as_ref() else { continue };
+            let mut leaders = Vec::new();
+            for &(node, _) in group {
+                if self.asker(node, leads).ask(timeout).await?.is_ok() {
+                    leaders.push(names[node].as_str());
+                }
+            }
+            let of_group = if name.is_empty() { String::new() } else { format!(" of {name}") };
+            match leaders.len() {
+                1 => {}
+                0 => return Ok(Err(format!("no node is the leader{of_group}"))),
+                _ => {
+                    return Ok(Err(format!(
+                        "{} are leaders{of_group} at the same time",
+                        leaders.join(" and ")
+                    )));
+                }
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    fn with_watcher<T>(&self, ask: impl FnOnce(&Watcher) -> T) -> T {
+        let mut watcher = lock(&self.watcher);
+        ask(watcher.get_or_insert_with(|| {
+            let sources = (0..self.addresses.len()).map(|node| self.source(node)).collect();
+            let mut watcher = Watcher::start(
+                &self.processes,
+                &self.node_names(),
+                self.group_ranges(),
+                sources,
+                self.settings.clock.is_some(),
+            );
+            (0..self.addresses.len())
+                .for_each(|node| watcher.follow(&self.processes, node, self.follower(node)));
+            watcher
+        }))
+    }
+
+    /// Returns the node's status source, if it has one.
+    fn source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
+        self.protocol_source(node).or_else(|| {
+            let asker = self.asker(node, self.members[node].description.leads.as_ref()?);
+            Some(Box::new(Leads { asker, last: None, fastest: None }))
+        })
+    }
+
+    fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
+        let protocol =
+            self.system.protocol.as_ref().filter(|protocol| protocol.has_status(&self.members[node].role))?;
+        protocol.status(&self.addresses[node], self.settings.observer_address)
+    }
+
+    /// Requests a fresh status from `nodes` in parallel, on new connections. Returns `None` if the protocol has no status for
+    /// them.
+    async fn status_of(
+        &self,
+        nodes: Range<usize>,
+        digest_at: Option<u64>,
+        check_timeout: Duration,
+    ) -> Option<Vec<Result<NodeStatus, String>>> {
+        let (mut requests, timeout) = (JoinSet::new(), STATUS_TIMEOUT.max(check_timeout / 4));
+        for (position, node) in nodes.clone().enumerate() {
+            let mut source = self.protocol_source(node)?;
+            requests.spawn(async move { (position, source.status(digest_at, timeout).await) });
+        }
+        let mut replies = vec![Err("not asked".to_owned()); nodes.len()];
+        while let Some(joined) = requests.join_next().await {
+            if let Ok((position, reply)) = joined {
+                replies[position] = reply;
+            }
+        }
+        Some(replies)
+    }
+
+    /// Fails if a node has crashed for good. Restarts those with a policy, and checks that they have stopped exiting.
+    async fn stays_up(&self) -> Result<Readiness> {
+        self.blocking(|processes| {
+            let mut readiness = Ok(());
+            for node in 0..processes.nodes.len() {
+                processes.ensure_not_crashed(node)?;
+                readiness = readiness.and(processes.follow_policy(node)?);
+            }
+            Ok(readiness)
+        })
+        .await
+    }
+
+    /// Restarts the nodes that have exited and have a policy, except for those that a fault keeps down.
+    pub(crate) async fn follow_policies(&self, held_down: Vec<String>) -> Result<()> {
+        let is_free = |node: &usize| {
+            self.processes.nodes[*node].spec.may_exit && !held_down.contains(&self.node_names()[*node])
+        };
+        let free = Vec::from_iter((0..self.members.len()).filter(is_free));
+        if free.is_empty() {
+            return Ok(());
+        }
+        self.blocking(move |processes| {
+            free.into_iter().try_for_each(|node| processes.follow_policy(node).map(drop))
+        })
+        .await
+    }
+
+    /// Removes observations that were already reported. Exits are always kept, because two different exits can look identical. The
+    /// watcher already reports each exit only once. The first call also reports the groups.
+    pub(super) fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
+        let mut reported = lock(&self.reported);
+        let is_new = |observation: &Observation| {
+            // A clock offset may recur, and a node may become the leader again.
+            matches!(
+                observation,
+                Observation::Exit { .. }
+                    | Observation::Clock { .. }
+                    | Observation::Primary { .. }
+                    | Observation::Role { .. }
+            ) || reported.insert(observation.clone())
+        };
+        let groups = self
+            .groups()
+            .into_iter()
+            .map(|group| Observation::Group { name: group.name, nodes: group.nodes });
+        groups.chain(observations).filter(is_new).collect()
+    }
+
+    /// Returns the digests of all responsive nodes of a group at the highest index that they have all applied.
+    async fn final_digests(&self, group: Range<usize>) -> Vec<Observation> {
+        let replies = self.status_of(group.clone(), None, CHECK_TIMEOUT).await.unwrap_or_default();
+        let Some(index) = replies.into_iter().flatten().map(|status| status.applied).min() else {
+            return Vec::new();
+        };
+        let replies = self.status_of(group.clone(), Some(index), CHECK_TIMEOUT).await.unwrap_or_default();
+        let digests = replies
+            .into_iter()
+            .zip(self.node_names().into_iter().skip(group.start))
+            .filter_map(|(reply, name)| Some(watcher::digest(&name, index, reply.ok()?.digest?)));
+        digests.collect()
+    }
+}

@@ -1,0 +1,93 @@
+//! The host names of a cluster, and its nodes that run images.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use labrys_testbed::image::{Launcher, OwnMounts, files_outside_volumes, publish_host_names};
+
+use super::Cluster;
+use crate::under_test::image::ImageNode;
+use crate::under_test::node::{environment, has_two_versions};
+
+/// Files that a container has written outside of its volumes, where disk faults and power cuts do not reach.
+#[derive(Clone, Debug)]
+pub(crate) struct UnprotectedData {
+    /// Names the node and one of the files, and says what to change.
+    pub message: String,
+    /// Whether the node's volumes are empty.
+    pub is_all_data: bool,
+}
+
+impl Cluster {
+    /// Returns the host names of a node; the first is the one that it calls itself by.
+    fn host_names(&self, node: usize) -> Vec<String> {
+        let mut names = self.variables[node].fill_line(&self.members[node].description.host_names);
+        names.push(self.processes.nodes[node].host.name().to_owned());
+        names
+    }
+
+    /// Makes the nodes' host names resolve, if the description has any, or has images.
+    pub(crate) fn publish_host_names(&self) -> Result<()> {
+        if !self.system.description.needs_namespaces() {
+            return Ok(());
+        }
+        let nodes = self.processes.nodes.iter().enumerate();
+        let names: Vec<_> =
+            nodes.map(|(node, process)| (process.host.address(), self.host_names(node))).collect();
+        for name in names.iter().flat_map(|(_, names)| names) {
+            let is_valid = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+            ensure!(is_valid && !name.is_empty(), "`host-names`: `{name}` is not a host name");
+        }
+        publish_host_names(OwnMounts::of_this_process()?, &names)
+    }
+
+    /// Returns what it takes to install the node's image, if it has one.
+    pub(super) fn image_node(&self, node: usize) -> Option<ImageNode> {
+        let (member, variables) = (&self.members[node], &self.variables[node]);
+        let image = member.description.image.clone()?;
+        let mut images = vec![(Launcher::Start, image.clone()), (Launcher::Exec, image)];
+        if has_two_versions(&self.system, member, &self.settings) {
+            images.extend(
+                member.description.upgrade_to.clone().map(|other| (Launcher::StartOtherVersion, other)),
+            );
+        }
+        let directory = &self.processes.nodes[node].directory;
+        Some(ImageNode {
+            description: member.description.clone(),
+            variables: variables.clone(),
+            host_name: self.host_names(node).swap_remove(0),
+            environment: environment(&member.description, directory, variables),
+            images,
+        })
+    }
+
+    /// Returns whether the run has disk faults or power cuts.
+    pub(crate) fn has_disk_faults(&self) -> bool {
+        self.settings.disk_faults
+    }
+
+    /// Looks for data outside of the volumes. Prefers a node that has no other data.
+    pub(crate) fn unprotected_data(&self) -> Option<UnprotectedData> {
+        let of_node = |process: &crate::under_test::NodeProcess| {
+            let (name, files) = (process.host.name(), files_outside_volumes(process.host.name()));
+            let message = format!(
+                "{name} wrote {} outside of its volumes, where disk faults and power cuts do not reach. Add the directory to \
+                 `container.volumes`",
+                files.first()?.display()
+            );
+            Some(UnprotectedData { message, is_all_data: !has_files(&process.data_directory) })
+        };
+        let with_images = self
+            .processes
+            .nodes
+            .iter()
+            .zip(&self.members)
+            .filter(|(_, member)| member.description.image.is_some());
+        with_images.filter_map(|(process, _)| of_node(process)).min_by_key(|found| !found.is_all_data)
+    }
+}
+
+fn has_files(directory: &Path) -> bool {
+    let mut entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
+}

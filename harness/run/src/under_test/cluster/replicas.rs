@@ -1,0 +1,128 @@
+//! Compares the replicas of any system after the faults, by the description's `digest` command.
+//!
+//! Such a system names no log index at which to compare. But once the clients have stopped, its replicas must come to rest in the same state.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use labrys_checker::observer::AT_REST;
+use labrys_checker::verdict::Validity;
+use labrys_sanitize::secrets;
+
+use super::Cluster;
+use crate::under_test::Observation;
+
+/// The shortest pause between two rounds of commands. It grows with the wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Longer outputs are replaced by their checksums.
+const QUOTED_BYTES: usize = 80;
+
+/// The name of the check that says why replicas could not be compared.
+const CHECK: &str = "replicas-at-rest";
+
+impl Cluster {
+    /// Returns the nodes to compare, by group.
+    fn replicas(&self) -> Vec<Vec<usize>> {
+        let has_command = |node: &usize| self.members[*node].description.digest.is_some();
+        let groups = self.group_ranges().into_iter().map(|group| Vec::from_iter(group.filter(has_command)));
+        groups.filter(|nodes| nodes.len() > 1).collect()
+    }
+
+    /// Returns what the command prints for nodes without data. Call it before the clients start.
+    pub(crate) async fn first_digests(&self, timeout: Duration) -> Result<Vec<String>> {
+        let mut first = Vec::new();
+        for nodes in self.replicas() {
+            first.extend(self.digests(&nodes[..1], timeout).await?.into_iter().flatten());
+        }
+        Ok(first)
+    }
+
+    /// Waits until the nodes of each group print the same digest, for at most `timeout` each. Returns the last digests, or else why they
+    /// show nothing. `first` are the [digests before the run](Cluster::first_digests). If the workload `leaves_data`, they must have changed.
+    pub(crate) async fn compare_replicas(
+        &self,
+        first: &[String],
+        leaves_data: bool,
+        timeout: Duration,
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<Observation>> {
+        let mut found = Vec::new();
+        for nodes in self.replicas() {
+            match self.digests_at_rest(&nodes, timeout).await? {
+                Ok(digests) if digests.iter().all(|digest| first.contains(digest)) => {
+                    let why = "the replicas were not compared: `digest` prints the same as before the first operation";
+                    if leaves_data {
+                        let why =
+                            format!("{why}. Let it print the data that the clients write, or remove it");
+                        found.push(Observation::finding(CHECK, Validity::Unknown, &why));
+                    } else {
+                        // The data may be gone by now, as that of a queue or a lease.
+                        warnings.push(why.to_owned());
+                    }
+                }
+                Ok(digests) => {
+                    found.extend(nodes.iter().zip(digests).map(|(node, digest)| Observation::Digest {
+                        node: self.node_names().swap_remove(*node),
+                        applied: AT_REST,
+                        digest,
+                    }))
+                }
+                Err(why) => found.push(Observation::finding(CHECK, Validity::Unknown, &secrets::mask(&why))),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Digests that differ count only if none has changed in the second half of the time: a replica that moves may still catch up.
+    async fn digests_at_rest(
+        &self,
+        nodes: &[usize],
+        timeout: Duration,
+    ) -> Result<Result<Vec<String>, String>> {
+        let started = Instant::now();
+        let (mut last, mut changed_after) = (None, Duration::ZERO);
+        loop {
+            let asked_after = started.elapsed();
+            let now = self.digests(nodes, timeout).await?;
+            if last.replace(now.clone()).is_none_or(|last| last != now) {
+                changed_after = asked_after;
+            }
+            match now {
+                Ok(digests) if digests.iter().all(|digest| *digest == digests[0]) => return Ok(Ok(digests)),
+                _ if asked_after < timeout => tokio::time::sleep(POLL_INTERVAL.max(asked_after / 8)).await,
+                Ok(_) if changed_after > timeout / 2 => {
+                    let fix = "Raise --recovery-timeout, or let `digest` print only the replicated data";
+                    return Ok(Err(format!("the replicas differ, but are still changing. {fix}")));
+                }
+                now => return Ok(now),
+            }
+        }
+    }
+
+    async fn digests(&self, nodes: &[usize], timeout: Duration) -> Result<Result<Vec<String>, String>> {
+        let line =
+            |&node: &usize| Some((node, self.line(node, self.members[node].description.digest.as_ref()?)));
+        let lines: Vec<_> = nodes.iter().filter_map(line).collect();
+        self.blocking(move |processes| {
+            let outputs = lines.iter().map(|(node, line)| {
+                match line.output(processes.nodes[*node].host.as_ref(), timeout) {
+                    Ok(output) if output.trim().is_empty() => {
+                        Err("the `digest` command prints nothing".to_owned())
+                    }
+                    Ok(output) => Ok(abridged(output.trim())),
+                    Err(error) => Err(format!("the replicas cannot be compared: {error}")),
+                }
+            });
+            Ok(outputs.collect())
+        })
+        .await
+    }
+}
+
+fn abridged(output: &str) -> String {
+    if output.len() <= QUOTED_BYTES && !output.contains(char::is_control) {
+        return output.to_owned();
+    }
+    format!("{} bytes with the checksum {:08x}", output.len(), crc32c::crc32c(output.as_bytes()))
+}

@@ -1,0 +1,187 @@
+//! The steps of a trial that kill and isolate nodes.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use labrys_history::Value;
+use labrys_workloads::{Op, Outcome};
+
+use super::{StepResult, TIMEOUT, Trial, describe_outcome, fails, limited, works};
+use crate::swarm::tables::FAILOVER_TIME;
+use crate::under_test::wait_until_recovered;
+
+/// Least time that the majority gets to resume service after one node is partitioned.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Least timeout of an operation while a failover is measured. It limits the precision.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// By how much a failover may exceed the description's `failover-time`. Faults last up to ten times as long as that.
+const TOLERATED_FACTOR: u32 = 3;
+
+/// The value that is written before a kill.
+const KEPT: Value = Value::Int(8);
+
+const NOT_READ_BACK: &str = "only registers are read back, so a run must show whether the data survives";
+
+impl Trial<'_> {
+    pub(super) async fn kill_a_node(&mut self) -> StepResult {
+        let names = self.cluster.node_names();
+        // Roles start in different ways, so restart the last node of each.
+        let members = self.cluster.members.iter().enumerate();
+        let victims: BTreeMap<&str, usize> = members.map(|(node, member)| (&*member.role, node)).collect();
+        let (key, mut recoveries) = (self.write_before_kill().await?, Vec::new());
+        for node in victims.into_values() {
+            let took = self.restart(&[node]).await?;
+            recoveries.push(format!("{} recovered after {:.1} s", names[node], took.as_secs_f64()));
+        }
+        let recoveries = recoveries.join(", ");
+        let Some(key) = key else { return works(format!("{recoveries}; {NOT_READ_BACK}")) };
+        match self.read_back(key).await {
+            Ok(()) => works(format!("{recoveries}; a value written before was read back")),
+            Err(read) => fails(format!(
+                "{recoveries}, but a write that was acknowledged before the kill is lost: {read}. Keep the node's files in `{{data}}`, and \
+                 turn on its persistence"
+            )),
+        }
+    }
+
+    /// A system need not promise to survive this, so nothing here fails the trial.
+    pub(super) async fn kill_all_nodes(&mut self) -> StepResult {
+        const ADVICE: &str = "Default runs kill all nodes. If the system need not survive that, choose the faults with `defaults.nemesis`";
+        let key = self.write_before_kill().await?;
+        let took = match self.restart(&Vec::from_iter(0..self.cluster.members.len())).await {
+            Ok(took) => format!("the nodes recovered after {:.1} s", took.as_secs_f64()),
+            Err(error) => return limited(format!("{error:#}. {ADVICE}")),
+        };
+        let Some(key) = key else { return works(format!("{took}; {NOT_READ_BACK}")) };
+        match self.read_back(key).await {
+            Ok(()) => works(format!("{took}; a value written before was read back")),
+            Err(read) => limited(format!("{took}, but an acknowledged write is lost: {read}. {ADVICE}")),
+        }
+    }
+
+    /// Kills and starts nodes, and returns how long the cluster took to recover.
+    async fn restart(&self, nodes: &[usize]) -> Result<Duration> {
+        for node in nodes {
+            self.cluster.kill(*node).await?;
+        }
+        for node in nodes {
+            self.cluster.start(*node).await?;
+        }
+        let began = Instant::now();
+        wait_until_recovered(self.cluster, self.within).await?;
+        Ok(began.elapsed())
+    }
+
+    /// Writes [`KEPT`], and returns its key; `None` if the workload has no registers.
+    async fn write_before_kill(&mut self) -> Result<Option<Value>> {
+        if self.workload.is_some() {
+            return Ok(None);
+        }
+        let key = self.next_key();
+        let write = Op::new("write", KEPT).on_key(key.clone());
+        let outcome = self.until_answered(&write).await;
+        anyhow::ensure!(matches!(outcome, Outcome::Ok(_)), "a write {}", describe_outcome(&outcome));
+        Ok(Some(key))
+    }
+
+    /// Retries an operation. Its first attempt may use a connection to a process that is gone.
+    async fn until_answered(&self, op: &Op) -> Outcome {
+        let began = Instant::now();
+        loop {
+            let outcome = self.perform(&*self.cluster.clients(), 0, op.clone()).await;
+            if outcome.is_answer() || began.elapsed() >= self.within {
+                return outcome;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Reads a key until it holds [`KEPT`], which gives a stale replica a moment to catch up. The error describes the last read.
+    async fn read_back(&self, key: Value) -> Result<(), String> {
+        let (read, mut first_answer) = (Op::new("read", Value::Nil).on_key(key), None);
+        loop {
+            let outcome = self.until_answered(&read).await;
+            if outcome == Outcome::Ok(KEPT) {
+                return Ok(());
+            }
+            if !outcome.is_answer() || first_answer.get_or_insert_with(Instant::now).elapsed() >= TIMEOUT {
+                return Err(format!("{KEPT} was written, and a read {}", describe_outcome(&outcome)));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Isolates the leader of the largest group or, if that is unknown, each of its nodes in turn, and measures the longest outage.
+    pub(super) async fn fail_over(&mut self) -> StepResult {
+        let groups = self.cluster.groups().into_iter().map(|group| group.nodes);
+        let mut victims = groups.max_by_key(Vec::len).unwrap_or_else(|| self.cluster.node_names());
+        if victims.len() < 3 {
+            return limited(format!(
+                "not tested: {} nodes have no majority without one of them",
+                victims.len()
+            ));
+        }
+        let Some(op) = self.next_operation() else { return limited("not tested: there are no clients") };
+        self.cluster.observe().await?;
+        if let Some(leader) = self.cluster.primaries().into_iter().find(|leader| victims.contains(leader)) {
+            victims = vec![leader];
+        }
+        let described =
+            self.cluster.system.description.failover(&self.cluster.settings.options).unwrap_or(FAILOVER_TIME);
+        let (limit, mut longest) = (FAILOVER_TIMEOUT.max(described * 2 * TOLERATED_FACTOR), Duration::ZERO);
+        for victim in &victims {
+            match self.outage_without(victim, &op, limit).await? {
+                Ok(outage) => longest = longest.max(outage),
+                Err(outcome) => {
+                    return limited(format!(
+                        "{} s after {victim} was cut off from the other nodes, operations through them still {}. If the system should \
+                         survive the loss of one node, check its timeouts, and state its `failover-time`",
+                        limit.as_secs(),
+                        describe_outcome(&outcome)
+                    ));
+                }
+            }
+        }
+        let (measured, assumed) = (longest.as_secs_f64(), humantime::format_duration(described));
+        let found =
+            format!("the other nodes answered {measured:.1} s after {} was cut off", victims.join(" or "));
+        if longest <= described * TOLERATED_FACTOR {
+            return works(format!("{found}; `failover-time` is {assumed}"));
+        }
+        limited(format!(
+            "{found}, but `failover-time` is {assumed}, so most faults would end before a failover. Set `failover-time = \"{}s\"`",
+            measured.ceil()
+        ))
+    }
+
+    /// Isolates a node, and returns how long it takes until another answers `op`, or else the last outcome before the `limit`.
+    async fn outage_without(
+        &self,
+        victim: &str,
+        op: &Op,
+        limit: Duration,
+    ) -> Result<Result<Duration, Outcome>> {
+        let position = self.cluster.node_names().iter().take_while(|name| *name != victim).count();
+        let serving = self.cluster.client_nodes();
+        self.cluster.cut_off(position, true).await?;
+        let (clients, cut) = (self.cluster.clients(), Instant::now());
+        let mut result = Err(Outcome::Info { error: Value::Nil });
+        for node in (0..serving.len()).filter(|node| serving[*node].0 != victim).cycle() {
+            let timeout = PROBE_TIMEOUT.max(cut.elapsed() / 4).max(self.client_start * 2);
+            let outcome = self.perform_within(timeout, &*clients, node, op.clone()).await;
+            result = if outcome.is_answer() { Ok(cut.elapsed()) } else { Err(outcome) };
+            if result.is_ok() || cut.elapsed() >= limit {
+                break;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.cluster.cut_off(position, false).await?;
+        wait_until_recovered(self.cluster, self.within).await?;
+        Ok(result)
+    }
+}

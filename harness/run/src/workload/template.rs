@@ -1,0 +1,119 @@
+//! Test templates: directories of commands whose names say when they run. The convention is that of Antithesis.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use crate::config::{ConfigError, invalid};
+use crate::under_test::Place;
+
+/// When a command runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// One of these runs before all others, without faults.
+    First,
+    /// Again and again, beside others of its kind.
+    Parallel,
+    /// Again and again, beside no other driver.
+    Serial,
+    /// Once, as the only driver of its run.
+    Singleton,
+    /// Again and again, beside any driver.
+    Anytime,
+    /// After the recovery.
+    Eventually,
+    /// After the recovery, if no other command was cut off.
+    Finally,
+    /// A command that is not of a template: twice without faults, then like `Serial`, and after the recovery.
+    Plain,
+}
+
+const PREFIXES: [(&str, Kind); 7] = [
+    ("first_", Kind::First),
+    ("parallel_driver_", Kind::Parallel),
+    ("serial_driver_", Kind::Serial),
+    ("singleton_driver_", Kind::Singleton),
+    ("anytime_", Kind::Anytime),
+    ("eventually_", Kind::Eventually),
+    ("finally_", Kind::Finally),
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Command {
+    pub name: String,
+    pub kind: Kind,
+    pub words: Vec<String>,
+    /// The node on which it runs; `None` for the clients' machine.
+    pub node: Option<usize>,
+}
+
+/// Returns the templates that have a command for the time of the faults: the `places`, and each directory in them.
+pub(super) fn templates(places: &[Place]) -> anyhow::Result<Vec<Vec<Command>>> {
+    let mut templates: BTreeMap<PathBuf, Vec<Command>> = BTreeMap::new();
+    for Place { node, path, content: place } in places {
+        let directories = names_in(place)?.into_iter().filter(|name| {
+            place.join(name).is_dir() && !name.starts_with("helper_") && !name.starts_with(['_', '.'])
+        });
+        for directory in [String::new()].into_iter().chain(directories) {
+            for name in names_in(&place.join(&directory))? {
+                let Some(kind) = kind_of(&name, &place.join(&directory).join(&name))? else {
+                    continue;
+                };
+                let words = vec![path.join(&directory).join(&name).to_string_lossy().into_owned()];
+                templates.entry(path.join(&directory)).or_default().push(Command {
+                    name,
+                    kind,
+                    words,
+                    node: *node,
+                });
+            }
+        }
+    }
+    let is_main = |command: &Command| ![Kind::First, Kind::Eventually, Kind::Finally].contains(&command.kind);
+    Ok(templates.into_values().filter(|commands| commands.iter().any(is_main)).collect())
+}
+
+/// Returns the kind of a command, or `None` for another file. Refuses what was probably meant to be a command, but would not run.
+fn kind_of(name: &str, file: &Path) -> Result<Option<Kind>, ConfigError> {
+    // In an image, a link may lead to a file that cannot be seen from here.
+    let is_executable = !file.metadata().is_ok_and(|it| it.is_dir() || it.permissions().mode() & 0o111 == 0);
+    if let Some(&(_, kind)) = PREFIXES.iter().find(|(prefix, _)| name.starts_with(prefix)) {
+        let problem =
+            || invalid("command", format!("cannot run `{name}`: it is not executable. Use chmod +x"));
+        return is_executable.then_some(Some(kind)).ok_or_else(problem);
+    }
+    let starts = || name.match_indices(['_', '-', '.']).map(|(end, _)| &name[..=end]);
+    let is_close = |prefix: &&str| {
+        starts()
+            .any(|start| prefix.starts_with(start) || strsim::osa_distance(start, prefix) <= prefix.len() / 4)
+    };
+    match PREFIXES.iter().map(|(prefix, _)| *prefix).find(is_close) {
+        Some(prefix) if is_executable => Err(invalid(
+            "command",
+            format!("`{name}` would never run. Begin its name with `{prefix}`, or with `helper_`"),
+        )),
+        _ => Ok(None),
+    }
+}
+
+fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+    let names = directory.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_prefix_is_refused_and_other_programs_are_ignored() {
+        let kind = |name| kind_of(name, Path::new("/bin/sh")).ok();
+        assert_eq!(kind("finally_check.sh"), Some(Some(Kind::Finally)));
+        assert_eq!(["finaly_check.sh", "parallel_put", "eventually-all", "frist_x"].map(kind), [None; 4]);
+        assert_eq!(["helper_db.py", "list_all", "utils.py"].map(kind), [Some(None); 3]);
+        assert!(kind_of("finally_check.sh", Path::new("/etc/passwd")).is_err());
+    }
+}
