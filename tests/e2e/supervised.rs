@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use labrys_campaign::run::{Continuation, Experiment, Purpose};
-use labrys_campaign::{RunRequest, Runner};
+use labrys_campaign::{RunRequest, RunResult, Runner};
+use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::TestOptions;
+use labrys_harness::config::{Concurrency, TestOptions, TestbedKind};
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
@@ -69,6 +71,26 @@ impl Example {
         let server = fs::read_to_string(&path).unwrap();
         assert!(server.contains(SYNC));
         fs::write(path, server.replace(SYNC, new)).unwrap();
+    }
+
+    /// Performs a run with the options of [`EXAMPLE`], as `labrys shrink` would.
+    fn experiment(&self, experiment: Experiment) -> RunResult {
+        let home = self.0.path();
+        let options = TestOptions {
+            testbed: Some(TestbedKind::Sim),
+            system: Some(home.join("db").display().to_string()),
+            out: Some(home.join("labrys-runs")),
+            unique_values: Some(true),
+            key_count: Some(1),
+            concurrency: Some(Concurrency::Threads(3)),
+            rate: Some(60.0),
+            time_limit: Some(Duration::from_secs(2)),
+            require_effect: Some(vec!["none".to_owned()]),
+            ..TestOptions::read(&home.join("faults.toml")).unwrap()
+        };
+        let request =
+            RunRequest { purpose: Purpose::Experiment(experiment), ..RunRequest::new(options).with_seed(1) };
+        Runner::new(crate::common::binary("labrys"), |line| eprintln!("{line}")).run_quietly(&request)
     }
 
     fn simulate(&self) -> Finished {
@@ -233,18 +255,8 @@ const PAUSE_AND_KILL: &str = "{ at-ms = 300, duration-ms = 200, kind = 'pause', 
 #[requires("python3")]
 fn a_continuation_shares_the_past_and_not_the_future() {
     let example = Example::new(PAUSE_AND_KILL);
-    let run = run(example.0.path(), &format!("sim {EXAMPLE} --require-effect none --json"))
-        .expect_code(0)
-        .run_directory();
-    let options = TestOptions {
-        system: Some(example.0.path().join("db").display().to_string()),
-        out: Some(example.0.path().join("labrys-runs")),
-        ..TestOptions::read(&run.join("test.toml")).unwrap()
-    };
     let history = |continuation| {
-        let purpose = Purpose::Experiment(Experiment { continuation, ..Experiment::default() });
-        let request = RunRequest { purpose, ..RunRequest::new(options.clone()) };
-        let result = Runner::new(crate::common::binary("labrys"), |_| ()).run_quietly(&request);
+        let result = example.experiment(Experiment { continuation, ..Experiment::default() });
         assert!(result.is(Validity::Valid), "{result}");
         let run = result.run_directory.unwrap();
         let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
@@ -515,9 +527,9 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
          { at-ms = 600, duration-ms = 600, kind = 'disk', target = 'n1', fault = { slow-sync-ms = 50 } }, \
          { at-ms = 1300, duration-ms = 690, kind = 'disk', target = 'n1', fault = 'writes-fail' }",
     );
-    let watch = r#"{"story":{"checker":"linearizable"}}"#;
-    let watched = run(example.0.path(), &format!("sim {EXAMPLE} --json --experiment {watch}"));
-    let watched = watched.expect_words(&["the second run was identical"]).run_directory();
+    let story = Some(FailureId::of_checker("linearizable"));
+    let watched = example.experiment(Experiment { story, ..Experiment::default() }).run_directory.unwrap();
+    // Only a repetition that is identical writes this file.
     let steps = fs::read_to_string(watched.join("internal/steps.txt")).unwrap();
     for words in [
         "write disk/data/values (failed: Input/output error",
