@@ -47,7 +47,7 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     }
     let run = runs::describe(&config, &directory);
     let inputs = Inputs { history: &history.history, verdict: &verdict, run: &run };
-    let page = runs::write_report(&config, &directory, &inputs)?;
+    let page = runs::write_report(&config, &directory, &inputs).map_err(Failure::of)?;
     print!("{}", summary::text(&inputs, Some(Path::new(&from_here(&page))), exit::colour()));
     Ok(exit::of(verdict.validity))
 }

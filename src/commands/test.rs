@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use labrys_campaign::{CampaignFile, RunRequest, random_seed};
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::interrupt;
-use labrys_seed::Seed;
 use labrys_testbed::Inventory;
 
 use super::series::{self, SeriesArguments};
@@ -139,7 +138,11 @@ pub(super) fn execute(
     let result = progress::of_run(|listener| runner.run(&request, listener));
     let directory = result.directory().map_err(Failure::of)?;
     // The test of a fix may report a variation of the run.
-    let config = TestConfig { seed: Seed(result.seed), ..config };
+    let config = if request.options.failure.is_some() {
+        TestConfig { groups: config.groups, ..directory.read_config()? }
+    } else {
+        config
+    };
     let told = file.and_then(CampaignFile::story);
     let exit_code = run_output::report(&config, &directory, told.as_ref(), arguments.json, pipeline)?;
     if exit_code == 0 {

@@ -31,7 +31,13 @@ impl CampaignFile {
             Some(parent) if RunDirectory::is_at(parent) => Some(RunDirectory::open(parent).map_err(usage)?),
             Some(_) | None => None,
         };
-        let recording = run.as_ref().map(Recording::read).transpose().map_err(usage)?.flatten();
+        // The user's own campaign may be called `test.toml` too.
+        let run = run.filter(|run| run.spec().exists() || run.verdict().exists());
+        let recording = run
+            .as_ref()
+            .map(|run| crate::runs::read_optional::<Recording>(&run.recording()))
+            .transpose()?
+            .flatten();
         let system = options.system.clone();
         if let Some(recording) = &recording {
             relocate(&mut options, &recording.directory, listener);

@@ -70,7 +70,7 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
             history.event(index).with_context(|| format!("--at: the history has no event #{index}"))?.time_ns
         }
         None => {
-            let cause = crate::runs::read_json::<Cause>(&run.cause());
+            let cause = crate::runs::read_optional::<Cause>(&run.cause())?;
             // The times of a cause that names a report belong to that other run.
             let moment = cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());
             let Some([_, (time_ns, _)]) = moment else { bail!("say where to stop, e.g. with --at 3.2s") };

@@ -131,6 +131,22 @@ impl fmt::Display for RunResult {
     }
 }
 
+/// Makes the verdict of a `replay` of a failure unknown if it has passed, until other runs decide the check [`FIXED`]. Returns whether it has.
+pub(crate) fn await_fix(replay: &RunDirectory, result: &RunResult) -> anyhow::Result<bool> {
+    // A fault that meets no operation is common in a shrunk run. The variations decide instead, and each of those must meet one.
+    if !result.is(Validity::Valid) && !result.has_missed_operations {
+        return Ok(false);
+    }
+    let mut verdict = Verdict { validity: Validity::Unknown, ..replay.read_verdict()? };
+    verdict.checks.retain(|check| check.validity == Validity::Valid);
+    if let Some(coverage) = &mut verdict.coverage {
+        coverage.gaps.retain(|gap| !gap.is_decisive());
+    }
+    let reason = "not shown to be fixed: only the replay has passed".to_owned();
+    verdict.checks.push(CheckVerdict::new(FIXED, Validity::Unknown, reason, Vec::new()));
+    replay.write_verdict(&verdict).map(|()| true)
+}
+
 /// Formats the time to detection of each run, e.g. `2.0 s, –`.
 pub fn detection_times(runs: &[RunResult]) -> String {
     let time =

@@ -67,7 +67,8 @@ impl Runner {
         listener: Listener<'_>,
     ) -> anyhow::Result<RunResult> {
         // Random options depend on what the machine can do, which looks different from inside namespaces.
-        let resolved = RunRequest { options: config.to_options(), ..request.clone() };
+        let options = TestOptions { failure: request.options.failure.clone(), ..config.to_options() };
+        let resolved = RunRequest { options, ..request.clone() };
         child::call(&self.program, run::COMMAND, &resolved, deadline, listener)
     }
 

@@ -8,10 +8,11 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::Verdict;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_harness::error::usage;
 use labrys_harness::output::{self, Content};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::History;
@@ -148,7 +149,8 @@ pub fn write_report(
 ) -> anyhow::Result<PathBuf> {
     let run = RunDescription {
         logs: node_logs(directory),
-        cause: read_json(&directory.cause()),
+        cause: read_optional(&directory.cause())?,
+        story: read_optional(&directory.story())?,
         ..inputs.run.clone()
     };
     let page =
@@ -243,7 +245,21 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
     runs
 }
 
-/// Reads a JSON file, unless it is a link or a special file.
+/// Reads a JSON file that not every run has.
+pub(crate) fn read_optional<T: DeserializeOwned>(file: &Path) -> anyhow::Result<Option<T>> {
+    let read = || -> anyhow::Result<Option<T>> {
+        match fs::symlink_metadata(file) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            metadata => ensure!(metadata?.is_file(), "it is not a regular file"),
+        }
+        Ok(Some(serde_json::from_slice(&fs::read(file)?)?))
+    };
+    read().map_err(|error| {
+        usage(anyhow!("{}: {error}. Restore this file, or remove it to do without", file.display()))
+    })
+}
+
+/// Reads a JSON file for an index, which lists damaged runs too. Returns `None` for a link, a special file or a malformed one.
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
     serde_json::from_str(&read_text(file)?).ok()
 }

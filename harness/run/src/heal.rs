@@ -31,6 +31,11 @@ pub enum Leftovers {
 impl Leftovers {
     /// Reads the journal of `run`.
     pub fn of(run: &RunDirectory) -> Result<Leftovers> {
+        ensure!(
+            run.internal().is_dir(),
+            "{} is missing, and with it the journal of the faults",
+            run.internal().display()
+        );
         let file = run.nemesis_journal();
         if !file.exists() {
             return Ok(Leftovers::None);

@@ -31,6 +31,15 @@ pub struct Interrupted(Signal);
 ///
 /// A second SIGINT exits at once. A second SIGTERM or SIGHUP does not, because `timeout` and shells deliver those signals twice.
 pub fn install() -> io::Result<()> {
+    install_handlers(true)
+}
+
+/// Like [`install`], for a child of [`run_child`]. It may get any signal twice: from the sender and from its parent.
+pub fn install_in_child() -> io::Result<()> {
+    install_handlers(false)
+}
+
+fn install_handlers(can_be_forced: bool) -> io::Result<()> {
     let ignored = ignored_signals()?;
     if ignored & (1 << (Signal::SIGCHLD as i32 - 1)) != 0 {
         // While this one is ignored, the kernel discards the exit status of each child.
@@ -41,7 +50,7 @@ pub fn install() -> io::Result<()> {
         if ignored & (1 << (number - 1)) != 0 {
             continue;
         }
-        if signal == Signal::SIGINT {
+        if signal == Signal::SIGINT && can_be_forced {
             let seen = Arc::new(AtomicBool::new(false));
             signal_hook::flag::register_conditional_shutdown(number, FORCED_EXIT_CODE, Arc::clone(&seen))?;
             signal_hook::flag::register(number, seen)?;
@@ -84,7 +93,7 @@ pub fn check() -> Result<(), Interrupted> {
 /// Runs `command` in a process group of its own, and passes its standard output to `read`.
 ///
 /// The child gets the first signal that interrupts this process, or else SIGTERM at `deadline`. It gets SIGKILL when this process dies,
-/// and so does the rest of its group when it has ended.
+/// and so does the rest of its group when it has ended. Ctrl-Z does not reach it, because a suspended run would see false timeouts.
 #[allow(unsafe_code, reason = "pre_exec has no safe form")]
 pub fn run_child<T>(
     command: &mut Command,

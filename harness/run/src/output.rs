@@ -14,10 +14,13 @@ pub const DEFAULT: &str = "labrys-runs";
 
 const MARK: &str = ".gitignore";
 
+/// What Labrys writes right into `--out`, besides hidden files and the directories of tests.
+const OWN_FILES: [&str; 3] = ["latest", "index.html", "gate.json"];
+
 /// What a marked directory is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// The user has named it with `--out`, and may add directories of their own.
+    /// The user has named it with `--out`, and may add files of their own.
     Tests,
     /// One or more runs of a test, and nothing else.
     Runs,
@@ -54,20 +57,32 @@ pub fn create(directory: &Path, content: Content) -> io::Result<()> {
     Ok(())
 }
 
-/// Marks the new directory of a run, unless its parent is marked.
-pub(crate) fn mark_run(run: &Path) -> io::Result<()> {
-    if run.parent().is_some_and(is_output) { Ok(()) } else { fs::write(run.join(MARK), Content::Runs.mark()) }
+/// Marks the new directory of a run, unless it lies in output already.
+pub fn mark_run(run: &Path) -> io::Result<()> {
+    if run.ancestors().skip(1).take(2).any(is_output) {
+        Ok(())
+    } else {
+        fs::write(run.join(MARK), Content::Runs.mark())
+    }
 }
 
 /// Returns whether `directory` holds only output.
 pub fn is_output(directory: &Path) -> bool {
     match Content::of(directory) {
         Some(Content::Runs) => true,
-        Some(Content::Tests) => {
-            directory.ends_with(DEFAULT) || subdirectories(directory).all(|it| is_output(&it))
-        }
+        Some(Content::Tests) => directory.ends_with(DEFAULT) || has_only_output(directory),
         None => false,
     }
+}
+
+fn has_only_output(out: &Path) -> bool {
+    let is_ours = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        name.as_encoded_bytes().starts_with(b".")
+            || OWN_FILES.iter().any(|own| name == *own)
+            || is_output(&entry.path())
+    };
+    fs::read_dir(out).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_ours)))
 }
 
 /// Returns the outermost directories of output that contain `run`, lie beside it or its parent, or lie right in one of `projects`. All paths
@@ -76,7 +91,13 @@ pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
     let mut found = BTreeSet::from_iter(run.ancestors().filter(|it| is_output(it)).map(Path::to_owned));
     for parent in run.ancestors().skip(1).take(2).chain(projects.iter().copied()) {
         if !found.iter().any(|outer| parent.starts_with(outer)) {
-            found.extend(subdirectories(parent).filter(|it| is_output(it)));
+            for directory in subdirectories(parent) {
+                if is_output(&directory) {
+                    found.insert(directory);
+                } else if Content::of(&directory).is_some() {
+                    found.extend(subdirectories(&directory).filter(|it| is_output(it)));
+                }
+            }
         }
     }
     let mut found = Vec::from_iter(found);
@@ -110,13 +131,16 @@ mod tests {
                 .to_owned()
         };
         assert_eq!(near(&run("build", "db"), &[&project]), [project.join("build")]);
-        fs::create_dir(project.join("build/release")).unwrap();
+        fs::write(project.join("build/app"), "").unwrap();
         assert_eq!(near(&run("build", "db"), &[&project]), [project.join("build/db")]);
 
         fs::create_dir(project.join("db")).unwrap();
         let beside_sources = run(".", "db");
         run(DEFAULT, "db");
-        assert_eq!(near(&beside_sources, &[&project]), [beside_sources, project.join(DEFAULT)]);
+        assert_eq!(
+            near(&beside_sources, &[&project]),
+            [project.join("build/db"), beside_sources, project.join(DEFAULT)]
+        );
         assert!(!project.join(MARK).exists() && !project.join("db").join(MARK).exists());
     }
 }

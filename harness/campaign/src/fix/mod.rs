@@ -16,6 +16,7 @@ use labrys_history::EventKind;
 
 use self::variations::{Before, Conclusion, Variation, Variations};
 use crate::files::write_file;
+use crate::result::FIXED;
 use crate::run::{Experiment, Listener, Message, Purpose, RunRequest, unless_invalid};
 use crate::runs::RecordedRun;
 use crate::shrink::with_faults_of;
@@ -36,18 +37,16 @@ pub(crate) struct Replay<'a> {
 impl Replay<'_> {
     /// Returns the result to report: that of a variation which fails, or else that of the replay, which then says whether `failure` is fixed.
     pub fn verify(&self, mut failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
-        if !result.is(Validity::Valid) && !result.has_missed_operations {
+        if !result.is(Validity::Unknown) {
             return Ok(result);
         }
         let replay = result.directory()?;
-        // A fault that meets no operation is common in a shrunk run. The variations decide instead, and each of those must meet one.
         let mut passed = replay.read_verdict()?;
-        passed.checks.retain(|check| check.validity == Validity::Valid);
-        if let Some(coverage) = &mut passed.coverage {
-            coverage.gaps.retain(|gap| !gap.is_decisive());
+        // See `await_fix`.
+        let is_pending = passed.checks.pop().is_some_and(|check| check.checker == FIXED);
+        if !is_pending || passed.checks.iter().any(|check| check.validity != Validity::Valid) {
+            return Ok(result);
         }
-        // This stands if the process is killed.
-        self.conclude(&replay, &passed, &Conclusion::Undecided("only the replay has passed".to_owned()))?;
         if let Some(why) = self.doubt(&replay)? {
             return self.conclude(
                 &replay,
@@ -68,7 +67,13 @@ impl Replay<'_> {
         let Conclusion::Failed(what, variation) = conclusion else { return concluded };
         unless_invalid(Validity::Invalid, concluded.map(drop), self.listener)?;
         self.note(&what);
-        self.report(*variation, &failure)
+        let Variation { config, mut result } = *variation;
+        if let Err(error) = self.report(config, &mut result, &failure) {
+            (self.listener)(Message::Warning(format!("{error:#}")));
+            // The run may still be there.
+            let _ = out.keep();
+        }
+        Ok(result)
     }
 
     fn note(&self, line: &str) {
@@ -148,16 +153,14 @@ impl Replay<'_> {
         Ok(run.result())
     }
 
-    /// Repeats a variation that has failed as an ordinary run, which has a story. If it does not fail again, the first one stands.
-    fn report(
-        &self,
-        Variation { config, result }: Variation,
-        failure: &RecordedFailure,
-    ) -> Result<RunResult> {
+    /// Repeats a variation that has failed as an ordinary run, which has a story. If it does not fail again, moves the first
+    /// one among the other runs. Updates `result`.
+    fn report(&self, config: TestConfig, result: &mut RunResult, failure: &RecordedFailure) -> Result<()> {
         let config = TestConfig { out: self.config.out.clone(), ..config };
         let again = (self.perform)(&self.request.related(&config, Purpose::Test));
         if again.is(Validity::Invalid) {
-            return Ok(again);
+            *result = again;
+            return Ok(());
         }
         (self.listener)(Message::Warning(format!(
             "the run that has failed does not replay. Its repetition: {again}"
@@ -165,10 +168,9 @@ impl Replay<'_> {
         let kept = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
         kept.replace_with(result.directory()?.path())
             .with_context(|| format!("keeping a run that is {result}"))?;
+        result.run_directory = Some(kept.path().to_owned());
         write_file(&kept.config(), failure.added_to(&config.to_toml()))?;
-        let run = RecordedRun::read(&config, &kept)?;
-        unless_invalid(Validity::Invalid, run.write_report(), self.listener)?;
-        Ok(run.result())
+        RecordedRun::read(&config, &kept)?.write_report()
     }
 }
 

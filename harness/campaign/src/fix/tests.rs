@@ -57,7 +57,11 @@ fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync
         runs: runs_before,
     };
     let replay = Replay { request: &request, config: &config, perform: &perform, listener: &|_| () };
-    (replay.verify(failure, perform(&request)).unwrap(), out)
+    let passed = perform(&request);
+    assert!(crate::result::await_fix(&passed.directory().unwrap(), &passed).unwrap());
+    let pending = RunResult { validity: Some(Validity::Unknown), ..passed };
+    expect(&pending, Validity::Unknown, "");
+    (replay.verify(failure, pending).unwrap(), out)
 }
 
 fn expect(result: &RunResult, validity: Validity, words: &str) {

@@ -78,7 +78,7 @@ pub(super) fn receive<T: DeserializeOwned>(
         let line = line?;
         match serde_json::from_slice(&line) {
             Ok(Reply::Message(message)) => listener(message),
-            Ok(Reply::Done(done)) => result = result.or(Some(done)),
+            Ok(Reply::Done(done)) => result = Some(done),
             Err(_) => listener(Message::Warning(String::from_utf8_lossy(&line).into_owned())),
         }
     }

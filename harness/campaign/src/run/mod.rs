@@ -50,7 +50,7 @@ fn perform(
     system: &System,
     namespaces: Option<TestNamespaces>,
 ) -> Result<RunResult> {
-    interrupt::install()?;
+    interrupt::install_in_child()?;
     if let Err(error) = labrys_catalog::bugs::known(&config.system) {
         tell(Message::Warning(format!("known bugs will not be recognized: {error}")));
     }

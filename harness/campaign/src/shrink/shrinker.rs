@@ -112,6 +112,7 @@ impl<'a> Shrinker<'a> {
         violates: Option<String>,
     ) -> anyhow::Result<Shrinker<'a>> {
         let named = || journal.display().to_string();
+        ensure!(!journal.is_symlink(), "{} is a symbolic link, which no run creates. Remove it", named());
         let mut file =
             File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
         let mut text = String::new();
@@ -570,6 +571,7 @@ fn keep(run: &RunDirectory, kept: &Path, config: &TestConfig) -> anyhow::Result<
         fs::remove_dir_all(kept).with_context(named)?;
     }
     fs::rename(run.path(), kept).with_context(named)?;
+    labrys_harness::output::mark_run(kept).with_context(named)?;
     let run = RunDirectory::open(kept)?;
     // Its own output directory was a temporary one.
     write_file(&run.config(), TestConfig { out: config.out.clone(), ..run.read_config()? }.to_toml())?;

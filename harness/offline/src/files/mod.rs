@@ -115,7 +115,7 @@ pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> 
         if file.path.is_dir() {
             histories.add_directory(&file)?;
         } else {
-            let origin = origin_of(&file);
+            let origin = origin_of(&file)?;
             histories.found.push(Found::single(file, origin));
         }
     }
@@ -123,17 +123,23 @@ pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> 
 }
 
 /// Returns the run that the named file is the history of.
-fn origin_of(file: &File) -> Origin {
-    let Ok(path) = file.path.canonicalize() else { return Origin::Unknown };
+fn origin_of(file: &File) -> anyhow::Result<Origin> {
+    let Ok(path) = file.path.canonicalize() else { return Ok(Origin::Unknown) };
     let directory = File::at(path.parent().unwrap_or(&path));
-    if path.ends_with("history.jsonl") {
-        return RunDirectory::open(&directory.path).map_or(Origin::Unknown, Origin::Labrys);
+    if let Some(run) = run_in(&directory)?
+        && run.history() == path
+    {
+        return Ok(Origin::Labrys(run));
     }
     if !jepsen::is_history(&path) {
-        return Origin::Unknown;
+        return Ok(Origin::Unknown);
     }
     let run = entries(&directory).ok().and_then(|entries| JepsenRun::of(&directory, &entries));
-    run.map_or(Origin::Unknown, Origin::Jepsen)
+    Ok(run.map_or(Origin::Unknown, Origin::Jepsen))
+}
+
+fn run_in(directory: &File) -> anyhow::Result<Option<RunDirectory>> {
+    RunDirectory::is_at(&directory.path).then(|| RunDirectory::open(&directory.path)).transpose()
 }
 
 impl Histories {
@@ -178,7 +184,7 @@ impl Histories {
         if !self.visit(directory)? {
             return Ok(());
         }
-        if let Ok(run) = RunDirectory::open(&directory.path)
+        if let Some(run) = run_in(directory)?
             && (run.spec().exists() || run.history().exists())
         {
             self.found.push(Found::single(child(directory, "history.jsonl"), Origin::Labrys(run)));

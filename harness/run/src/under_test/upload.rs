@@ -15,7 +15,7 @@ use regex::escape;
 use walkdir::WalkDir;
 
 use super::{System, is_our_own};
-use crate::config::TestConfig;
+use crate::config::{TestConfig, TestOptions};
 use crate::output::is_output;
 
 /// The size limit of an upload, which is held in memory and sent to every machine for every run.
@@ -26,13 +26,14 @@ const MODULES: [&str; 14] =
     ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so"];
 
 /// What Node.js opens without being told.
-const IMPLICIT: [&str; 2] = ["node_modules", "package.json"];
+const IMPLICIT: [&str; 2] = [PACKAGES, "package.json"];
+const PACKAGES: &str = "node_modules";
 
 /// Matches a description that gives its whole directory to a program, as in `-cp {system}`, or computes a name in it.
 const WHOLE_DIRECTORY: &str = r#"\{system\}(/?[\s'":;]|/[^\s'"/]*[{*$])"#;
 
-/// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY.
-const PRIVATE_KEY: &str = r"(?m)^(-----BEGIN [A-Z ]*PRIVATE KEY-----\r?$|PuTTY-User-Key-File)";
+/// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY, also within JSON. A program that reads keys has only their headers.
+const PRIVATE_KEY: &str = r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})|^PuTTY-User-Key-File";
 
 impl System {
     /// Returns what remote machines need, given the local path of the nodes' program, and a warning if other files stay behind.
@@ -65,6 +66,8 @@ struct Selection<'a> {
     files: BTreeMap<PathBuf, UploadFile>,
     /// The relative paths that nothing has named yet, each with the pattern that would.
     unnamed: BTreeMap<PathBuf, Regex>,
+    /// The private keys that stay behind, although their directory or some file asks for them.
+    withheld: Vec<PathBuf>,
     left_bytes: u64,
 }
 
@@ -79,6 +82,7 @@ impl Selection<'_> {
             private_key: Regex::new(PRIVATE_KEY)?,
             files: BTreeMap::new(),
             unnamed: BTreeMap::new(),
+            withheld: Vec::new(),
             left_bytes: MAX_MIB << 20,
         };
         selection.add(Path::new(""))?;
@@ -107,7 +111,9 @@ impl Selection<'_> {
     }
 
     fn has(&self, mention: &Regex) -> bool {
-        let mut contents = self.files.values().flat_map(|file| &file.content);
+        // Other people's packages have every word, and know nothing of the user's files.
+        let own = self.files.iter().filter(|(name, _)| !name.starts_with(PACKAGES));
+        let mut contents = own.flat_map(|(_, file)| &file.content);
         mention.is_match(self.given.as_bytes()) || contents.any(|content| mention.is_match(content))
     }
 
@@ -137,19 +143,30 @@ impl Selection<'_> {
             format!("the system has more than {MAX_MIB} MiB. Install large files on the machines, and move them away from system.toml")
         })?;
         let content = fs::read(&path)?;
-        if self.login_keys.iter().any(|key| key.trim_ascii() == content.trim_ascii()) {
+        if self.has_login_key(&content) {
             return Ok(());
         }
-        if self.private_key.is_match(&content) {
-            // A node may need a key for TLS. But neither its directory nor a pattern is reason enough.
-            let mention = Regex::new(&word(&name.file_name().unwrap_or_default().to_string_lossy()))?;
-            if !self.has(&mention) {
-                self.unnamed.insert(name.to_owned(), mention);
-                return Ok(());
-            }
+        // A node may need a key for TLS. But a word in some program is not reason enough.
+        if self.private_key.is_match(&content) && !self.names_key(name)? {
+            self.withheld.push(name.to_owned());
+            return Ok(());
         }
         self.files.insert(name.to_owned(), UploadFile { content: Some(content), mode });
         Ok(())
+    }
+
+    fn has_login_key(&self, content: &[u8]) -> bool {
+        let mut keys = self.login_keys.iter().map(|key| key.trim_ascii()).filter(|key| !key.is_empty());
+        keys.any(|key| content.windows(key.len()).any(|part| part == key))
+    }
+
+    /// Returns whether the description or an option names a key. A name without an extension could be an ordinary word, so it needs its path.
+    fn names_key(&self, name: &Path) -> Result<bool> {
+        let text = match name.extension().and(name.file_name()) {
+            Some(file_name) => file_name.display().to_string(),
+            None => format!("{{system}}/{}", name.display()),
+        };
+        Ok(Regex::new(&word(&text))?.is_match(self.given.as_bytes()))
     }
 
     fn warning(&self) -> Option<String> {
@@ -157,14 +174,21 @@ impl Selection<'_> {
         // Labrys's own configuration and the keys of the inventory are expected to stay.
         let is_expected = |name: &Path| {
             let path = self.directory.join(name);
-            let size = path.metadata().map_or(0, |metadata| metadata.len());
-            let is_key =
-                |key: &Vec<u8>| key.len() as u64 == size && fs::read(&path).is_ok_and(|it| it == *key);
-            name.extension().is_some_and(|it| it == "toml" || it == "md")
-                || self.login_keys.iter().any(is_key)
+            let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() < 1 << 20);
+            is_small
+                && fs::read_to_string(&path).is_ok_and(|text| {
+                    self.given.starts_with(&text)
+                        || self.has_login_key(text.as_bytes())
+                        || toml::from_str::<Inventory>(&text).is_ok()
+                        || TestOptions::parse(&text, name).is_ok()
+                })
         };
         let mut names = Vec::from_iter(
-            self.unnamed.keys().filter(|name| !is_expected(name)).map(|name| name.display().to_string()),
+            self.withheld
+                .iter()
+                .chain(self.unnamed.keys())
+                .filter(|name| !is_expected(name))
+                .map(|name| name.display().to_string()),
         );
         if names.len() > MAX_LISTED {
             let more = names.drain(MAX_LISTED..).count();
@@ -172,7 +196,7 @@ impl Selection<'_> {
         }
         (!names.is_empty()).then(|| {
             format!(
-                "not uploaded: {}. If the nodes need one of these, name it in system.toml, e.g. in a comment",
+                "not uploaded: {}. If the nodes need one of these, add a comment `# {{system}}/NAME` to system.toml",
                 names.join(", ")
             )
         })
@@ -209,16 +233,16 @@ mod tests {
     fn project() -> tempfile::TempDir {
         let project = tempfile::tempdir().unwrap();
         output::create(&project.path().join("results"), Content::Runs).unwrap();
-        let key = |body: &str| format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body}\n");
+        let key = |body: &str| format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body:A<64}\n");
         for (name, text) in [
             ("server.py", "import secrets, store # results, vm.pem, copy"),
-            ("store.py", "open(f'{node}.conf'); load('tls', 'node.key')"),
+            ("store.py", "open(f'{node}.conf'); load('tls', 'ca.key')"),
             ("n1.conf", ""),
-            ("secrets.txt", ""),
+            ("secrets.txt", "hunter2"),
             (".env", ""),
             ("results/log", ""),
             ("vm.pem", &key("login")),
-            ("tls/copy", &key("login")),
+            ("tls/copy.pem", &format!("bundle\n{}", key("login"))),
             ("tls/node.key", &key("node")),
             ("tls/ca.key", &key("authority")),
         ] {
@@ -240,15 +264,16 @@ mod tests {
 
     #[test]
     fn only_what_is_named_is_uploaded() {
-        let (names, warning) = select(project().path(), "start = ['{system}/server.py']").unwrap();
+        let (names, warning) =
+            select(project().path(), "start = ['{system}/server.py', 'node.key', 'copy.pem']").unwrap();
         assert_eq!(names, "n1.conf server.py store.py tls tls/node.key");
-        assert!(warning.starts_with("not uploaded: secrets.txt, tls/ca.key. "), "{warning}");
+        assert!(warning.starts_with("not uploaded: tls/ca.key, secrets.txt. "), "{warning}");
     }
 
     #[test]
     fn a_whole_directory_is_uploaded_without_output_and_other_keys() {
         let (names, _) = select(project().path(), "start = ['java', '-cp', '{system}']").unwrap();
-        assert_eq!(names, "n1.conf secrets.txt server.py store.py tls tls/node.key");
+        assert_eq!(names, "n1.conf secrets.txt server.py store.py tls");
     }
 
     #[test]

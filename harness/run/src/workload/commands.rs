@@ -32,6 +32,9 @@ use crate::under_test::{Cluster, Executed, Execution, Place};
 /// Commands start in bursts of about so many, so that even short ones overlap.
 const BURST: u32 = 3;
 
+/// The exit code of `labrys check` for options that do not suit a history.
+const USAGE: i32 = 254;
+
 /// What `labrys check --json` says about a history.
 #[derive(Deserialize)]
 struct Checked {
@@ -298,10 +301,11 @@ impl Commands {
     /// Checks a history that a command of this kind has recorded. Returns the outcome, and the first violation as a line of a log.
     async fn check(&self, history: &Path, kind: Kind) -> Result<(CommandOutcome, Vec<String>)> {
         // Earlier commands have left data behind. But not every model can start from an unknown state.
-        let (verdict, log_file) = match self.verdict_of(history, Some("--initial=unknown")).await? {
-            (None, _) => self.verdict_of(history, None).await?,
-            checked => checked,
-        };
+        let mut checked = self.verdict_of(history, Some("--initial=unknown")).await?;
+        if let (None, Executed { exit_code: Some(USAGE), .. }) = checked {
+            checked = self.verdict_of(history, None).await?;
+        }
+        let (verdict, Executed { log_file, .. }) = checked;
         let is_alone = kind != Kind::Parallel && kind != Kind::Anytime;
         let outcome = match verdict.as_ref().map(|verdict| verdict.validity) {
             Some(Validity::Valid) => CommandOutcome::Passed,
@@ -318,8 +322,8 @@ impl Commands {
         Ok((outcome, verdict.iter().flat_map(Failure::all).take(1).map(|failure| failure.message).collect()))
     }
 
-    /// Runs `labrys check` with a further `option`. Returns its verdict, unless it gives none, and the path of its log.
-    async fn verdict_of(&self, history: &Path, option: Option<&str>) -> Result<(Option<Verdict>, String)> {
+    /// Runs `labrys check` with a further `option`. Returns its verdict, unless it gives none, and how it has ended.
+    async fn verdict_of(&self, history: &Path, option: Option<&str>) -> Result<(Option<Verdict>, Executed)> {
         let TestConfig { model, consistency, check_time_limit, .. } = &self.config;
         let mut words = vec![
             std::env::current_exe()?.display().to_string(),
@@ -335,11 +339,11 @@ impl Commands {
         let executed = self.execute(words, None, *check_time_limit, Some(result.clone())).await?;
         let json = std::fs::read(&result)?;
         std::fs::remove_file(&result)?;
-        if json.is_empty() || executed.exit_code.is_none() {
-            return Ok((None, executed.log_file));
+        if json.is_empty() || !matches!(executed.exit_code, Some(0..=2)) {
+            return Ok((None, executed));
         }
         let [Checked { verdict }]: [Checked; 1] =
             serde_json::from_slice(&json).context("reading the result of `labrys check`")?;
-        Ok((verdict, executed.log_file))
+        Ok((verdict, executed))
     }
 }

@@ -84,8 +84,8 @@ impl Execution {
         let mut variables = environment::inherited(&here);
         if let Some(recording) = &request.recording {
             recording.restore(&mut variables, &supervision);
-            // A user may change an option of the system, e.g. for more logging. A run that `shrink` has made up must not depend on this one.
-            let is_replay = matches!(request.purpose, Purpose::Replay(_)) && recording.has_test_of(config);
+            // A user may change an option, e.g. for more logging. A run that `shrink` has made up must not depend on this one.
+            let is_replay = matches!(&request.purpose, Purpose::Replay(original) if recording.has_test_of(&original.options));
             if is_replay || recording.has_options_of(config) {
                 supervision.stalls = Some(recording.stalls.clone());
             }
@@ -121,9 +121,9 @@ impl Execution {
         }
         let summary = summary?;
         let Error { kind, message } = match reply? {
-            Some(Ok(recorded)) => return Ok((summary, recorded)),
+            Some(Ok(recorded)) if summary.exit_code == 0 => return Ok((summary, recorded)),
             Some(Err(error)) => error,
-            None => {
+            Some(Ok(_)) | None => {
                 // The signal may have come before the harness could handle it.
                 interrupt::check()?;
                 anyhow!("the run ended with exit code {}", summary.exit_code).into()
@@ -196,7 +196,7 @@ pub fn serve_supervisor() -> Result<()> {
 /// Runs the harness under the supervisor. Its history is checked outside, where limits on real time hold.
 pub fn serve_supervised() -> Result<()> {
     child::serve(|request: RunRequest| {
-        interrupt::install()?;
+        interrupt::install_in_child()?;
         std::env::set_current_dir(places::HERE).context(places::HERE)?;
         let (config, system) = request.configure()?;
         match harness::perform(config, system, None, RunDirectory::open(Path::new(DIRECTORY))?)? {

@@ -30,8 +30,9 @@ pub use self::recording::Recording;
 use super::child::{Message, tell};
 use super::{Continuation, Purpose, RunRequest, harness, unless_invalid};
 use crate::files::write_file;
-use crate::problems;
+use crate::result::await_fix;
 use crate::runs::RecordedRun;
+use crate::{RunResult, problems};
 
 /// A new problem needs a clock step if it shows in none of so many runs with steady clocks.
 const STEADY_RUNS: u32 = 4;
@@ -62,8 +63,10 @@ pub(super) fn perform(
     )));
     labrys_harness::reached::move_records(directory.path(), &config.out);
     let outcome = runner::check_later(config, system, directory, recorded)?;
+    let awaits_fix = request.options.failure.is_some()
+        && await_fix(directory, &RunResult::of_verdict(config, &outcome.verdict))?;
     harness::tell_remarks(&outcome);
-    let run = Checked { request, config, system, first, summary, verdict: outcome.verdict };
+    let run = Checked { request, config, system, first, summary, verdict: outcome.verdict, awaits_fix };
     if let Purpose::Determinism = request.purpose {
         return run.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
     }
@@ -91,6 +94,8 @@ struct Checked<'a> {
     first: Execution,
     summary: Summary,
     verdict: Verdict,
+    /// Whether it has passed, and other runs will decide whether its failure is fixed.
+    awaits_fix: bool,
 }
 
 impl Checked<'_> {
@@ -112,7 +117,7 @@ impl Checked<'_> {
         let mut recording = Recording::of(self.config, supervision, &self.summary, directory)?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
-        let is_new = self.request.experiment().is_none() && self.has_new_problem()?;
+        let is_new = self.request.experiment().is_none() && !self.awaits_fix && self.has_new_problem()?;
         let is_invalid = self.verdict.validity == Validity::Invalid;
         let comparison = self.compare(&recording);
         let must_repeat = match comparison {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_sanitize::secrets;
@@ -88,26 +88,13 @@ impl Recording {
         })
     }
 
-    /// Reads the recording of `run`. A run on real nodes has none, and neither has one that was interrupted.
-    pub(crate) fn read(run: &RunDirectory) -> Result<Option<Recording>> {
-        let file = run.recording();
-        let read = || -> Result<Option<Recording>> {
-            if !file.try_exists()? {
-                return Ok(None);
-            }
-            ensure!(file.is_file(), "it is not a regular file");
-            Ok(Some(serde_json::from_slice(&std::fs::read(&file)?)?))
-        };
-        read().map_err(|error| anyhow::anyhow!("{}: {error}. Restore this file, or remove it to run the same options without replaying the run exactly", file.display()))
-    }
-
     pub(super) fn has_options_of(&self, config: &TestConfig) -> bool {
         self.options_crc32c == options_crc32c(config.to_options())
     }
 
-    /// Returns whether `config` differs from the recorded run at most in its system.
-    pub(super) fn has_test_of(&self, config: &TestConfig) -> bool {
-        self.test_crc32c == options_crc32c(config.to_options().without_system())
+    /// Returns whether the options of a file differ from the recorded run at most in its system.
+    pub(super) fn has_test_of(&self, options: &TestOptions) -> bool {
+        self.test_crc32c == options_crc32c(options.clone().without_system())
     }
 
     /// Gives `variables` their recorded values, where those still work.
@@ -244,6 +231,7 @@ fn checksum(supervision: &Config, path: &Path) -> Option<u32> {
 /// Returns a checksum of the options, without those that say where files are.
 fn options_crc32c(mut options: TestOptions) -> u32 {
     options.out = None;
+    options.failure = None;
     options
         .file_names()
         .filter(|name| !labrys_catalog::is_built_in(name) && Path::new(name).exists())
