@@ -73,6 +73,17 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     out
 }
 
+/// Like [`text()`], with only the verdict, its reason and the links.
+#[must_use]
+pub fn brief(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> String {
+    let _notation = inputs.history.notation().enter();
+    let facts = Facts::of(*inputs);
+    let mut out = String::new();
+    title(&mut out, &facts, colour);
+    links(&mut out, &facts, report, colour);
+    out
+}
+
 /// Returns a verdict's symbol and name, e.g. `✓ VALID`.
 #[must_use]
 pub fn word(validity: Validity) -> &'static str {

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use labrys_campaign::RunResult;
 use labrys_campaign::files::from_here;
 use labrys_campaign::runs::{self, RecordedRun};
+use labrys_campaign::{CampaignFile, RunResult};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::doctor::missing_families;
@@ -12,7 +12,6 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
 use labrys_harness::under_test::System;
 use labrys_nemesis::Fault;
-use labrys_reports::story::Story;
 use labrys_reports::summary;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -116,18 +115,18 @@ pub fn write_index(out: &Path) {
     }
 }
 
-/// Prints the summary of a finished run, and returns the verdict's exit code. A story that an earlier run has `told` is left to the report.
+/// Prints the summary of a finished run, and returns the verdict's exit code. An identical replay of `file` gets only a brief one.
 pub fn report(
     config: &TestConfig,
     directory: &RunDirectory,
-    told: Option<&Story>,
+    file: Option<&CampaignFile>,
     json: bool,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
-    let mut run = RecordedRun::read(config, directory)?;
+    let run = RecordedRun::read(config, directory)?;
     pipeline.add(run.suite());
-    run.description.story.take_if(|story| Some(&*story) == told);
-    print!("{}", summary::text(&run.inputs(), Some(Path::new(&from_here(run.page()))), exit::colour()));
+    let summary = if file.is_some_and(|file| file.has_shown(&run)) { summary::brief } else { summary::text };
+    print!("{}", summary(&run.inputs(), Some(Path::new(&from_here(run.page()))), exit::colour()));
     if json {
         print_json(&RunSummary::of(&run, directory))?;
     }

@@ -143,8 +143,7 @@ pub(super) fn execute(
     } else {
         config
     };
-    let told = file.and_then(CampaignFile::story);
-    let exit_code = run_output::report(&config, &directory, told.as_ref(), arguments.json, pipeline)?;
+    let exit_code = run_output::report(&config, &directory, file, arguments.json, pipeline)?;
     if exit_code == 0 {
         run_output::print_reached(std::slice::from_ref(&config), &system);
         run_output::print_more_seeds(&request.options, &[config], &system);

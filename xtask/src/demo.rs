@@ -31,24 +31,23 @@ pub fn run() -> Result<()> {
         "--no-default-features",
         "--features=tokio/fs,tokio/test-util",
     ]))?;
-    println!("\n1/4: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
+    println!("\n1/3: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
     expect(VALID, labrys(&format!("{REAL} --name demo-correct"))?)?;
-    println!("\n2/4: The same test, but followers serve reads from their own state. Expected: invalid.");
-    expect(INVALID, labrys(&format!("{REAL} --name demo-buggy {DEFECT}"))?)?;
-    let report = Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
-    println!("\n3/4: The same bug in the simulator, where a seed decides everything. Expected: invalid.");
-    let simulated = labrys(&format!("{SIMULATED} --name demo-simulated {DEFECT}"))?;
+    println!(
+        "\n2/3: Followers now serve stale reads, in the simulator, where a seed decides everything. Expected: invalid."
+    );
+    let simulated = labrys(&format!("{SIMULATED} --name demo-buggy {DEFECT}"))?;
     if simulated == ENVIRONMENT {
-        println!(
-            "\nLabrys passed the correct store and caught the bug. The simulator did not run here, for the reason above."
-        );
+        println!("\n3/3: The simulator does not run here, so the same bug on real nodes. Expected: invalid.");
+        expect(INVALID, labrys(&format!("{REAL} --name demo-buggy {DEFECT}"))?)?;
+        println!("\nLabrys passed the correct store and caught the bug.");
     } else {
         expect(INVALID, simulated)?;
         replay()?;
         println!("\nLabrys passed the correct store, caught the bug, and replayed it byte for byte.");
     }
+    let report = Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
     println!("timeline  {}", report.join("timeline.svg").display());
-    println!("report    {}", report.join("index.html").display());
     println!("program   {}", std::path::absolute(built("debug/labrys"))?.display());
     Ok(())
 }
@@ -56,7 +55,7 @@ pub fn run() -> Result<()> {
 fn replay() -> Result<()> {
     let history = || fs::read("labrys-runs/latest/history.jsonl").context("reading the history");
     let recorded = history()?;
-    println!("\n4/4: A replay of that run. Expected: identical.");
+    println!("\n3/3: A replay of that run. Expected: identical.");
     expect(INVALID, labrys("sim labrys-runs/latest/test.toml")?)?;
     ensure!(history()? == recorded, "the replay has another history");
     Ok(())
@@ -64,7 +63,7 @@ fn replay() -> Result<()> {
 
 /// Runs `labrys`, and returns its exit code.
 fn labrys(args: &str) -> Result<i32> {
-    println!("$ labrys {args}\n");
+    println!("$ labrys {args}");
     let status =
         Command::new(built("debug/labrys")).args(args.split(' ')).status().context("starting labrys")?;
     status.code().with_context(|| format!("labrys ended with {status}"))

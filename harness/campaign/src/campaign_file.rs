@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
+use labrys_checker::failure::Failure;
 use labrys_harness::config::TestOptions;
 use labrys_harness::error::usage;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::story::Story;
 
 use crate::run::{Listener, Message, Original, Purpose, Recording, RunRequest};
+use crate::runs::{RecordedRun, read_json, read_optional};
 
 /// A file of options. If it lies in the directory of a simulated run, simulated runs of it get that run's paths and variables.
 pub struct CampaignFile {
@@ -33,11 +35,8 @@ impl CampaignFile {
         };
         // The user's own campaign may be called `test.toml` too.
         let run = run.filter(|run| run.spec().exists() || run.verdict().exists());
-        let recording = run
-            .as_ref()
-            .map(|run| crate::runs::read_optional::<Recording>(&run.recording()))
-            .transpose()?
-            .flatten();
+        let recording =
+            run.as_ref().map(|run| read_optional::<Recording>(&run.recording())).transpose()?.flatten();
         let system = options.system.clone();
         if let Some(recording) = &recording {
             relocate(&mut options, &recording.directory, listener);
@@ -80,9 +79,12 @@ impl CampaignFile {
         }
     }
 
-    /// Returns the story of the run that the file belongs to.
-    pub fn story(&self) -> Option<Story> {
-        crate::runs::read_json(&self.run.as_ref()?.story())
+    /// Returns whether the run that the file belongs to has already shown the violations and the story of `replay`.
+    pub fn has_shown(&self, replay: &RecordedRun<'_>) -> bool {
+        let (Some(run), Some(story)) = (&self.run, &replay.description.story) else { return false };
+        read_json::<Story>(&run.story()).is_some_and(|earlier| earlier == *story)
+            && read_json(&run.verdict())
+                .is_some_and(|earlier| Failure::all(&earlier) == Failure::all(&replay.verdict))
     }
 }
 

@@ -105,6 +105,10 @@ impl Step {
         self.receiver().into_iter().chain([&*self.node]).collect()
     }
 
+    fn is_unreadable(&self) -> bool {
+        self.binary_bytes.is_some() && readable_parts(&self.data).is_empty()
+    }
+
     fn who(&self) -> String {
         let node = display_name(&self.node);
         match &self.kind {

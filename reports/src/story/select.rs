@@ -257,7 +257,9 @@ impl Teller<'_> {
 
     /// Ranks the steps that carry the data: logs first, binary data later, and repetitions last.
     fn carriers(&self) -> Vec<usize> {
-        let (mut by_chance, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        let mut by_chance = BTreeSet::new();
+        let mut unreadable = BTreeSet::new();
+        let mut counts = BTreeMap::new();
         self.ranked(|step| {
             let mut trails = self.subject.trails.iter().enumerate();
             let (number, _) = trails.find(|(number, trail)| {
@@ -271,6 +273,10 @@ impl Teller<'_> {
                 }
                 !by_chance.contains(&(*number, shape(step)))
             })?;
+            // Binary data without words shows only that the data was sent or written, so once is enough.
+            if step.is_unreadable() && !unreadable.insert((number, step.receiver().is_some())) {
+                return None;
+            }
             let count = *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
             // The second time may be the bug. A test that waits for something asks many more times.
             if count > 1 && self.calls.is_empty() {
