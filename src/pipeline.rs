@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
+use labrys_campaign::Runner;
 use labrys_campaign::files::from_here;
 use labrys_checker::verdict::Validity;
 use labrys_harness::error::chain;
@@ -50,6 +51,13 @@ impl Pipeline<'_> {
         let mut pipeline = Pipeline { files, suites: Vec::new() };
         let outcome = command(&mut pipeline);
         pipeline.finish(outcome)
+    }
+
+    /// Returns a runner that knows the files of the results.
+    pub fn runner(&self) -> anyhow::Result<Runner> {
+        let mut runner = Runner::new(std::env::current_exe()?, crate::progress::log);
+        runner.results.extend(self.files.named().map(|(_, file)| from_here(file).into()));
+        Ok(runner)
     }
 
     /// Returns whether the results will be written anywhere.

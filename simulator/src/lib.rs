@@ -63,7 +63,7 @@ pub struct Config {
     /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and all other files are
     /// read-only, so that one run cannot influence the next. Those three directories themselves cannot be kept.
     pub visible: Vec<PathBuf>,
-    /// Directories of the machine that appear empty, and not at all in [`places::COPY`]. None lies in another.
+    /// Paths that do not exist in [`places::COPY`]. Elsewhere, the directories among them appear empty. None lies in another.
     pub hidden: Vec<PathBuf>,
     /// The user's directory, which programs see at [`places::HERE`].
     pub here: Option<PathBuf>,

@@ -138,7 +138,7 @@ fn run_gate(arguments: &GateArguments, queue: Option<&ServerAddr>, pipeline: &mu
     let settings = Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone() };
     interrupt::install()?;
     let budget = file.budget;
-    let mut gate = Gate::new(file, &settings, runner()?).map_err(Failure::of)?;
+    let mut gate = Gate::new(file, &settings, pipeline.runner()?).map_err(Failure::of)?;
     let progress = progress::Campaign::start(gate.remaining_runs(), budget);
     match queue {
         Some(queue) => gate.run_on_workers(queue, &|run| progress.add(run))?,

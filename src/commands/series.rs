@@ -17,8 +17,8 @@ use labrys_reports::runs::{Group, RunSummary, groups, problems};
 use labrys_seed::Seed;
 use serde_json::{Value, json};
 
+use super::at_least_one;
 use super::run_output;
-use super::{at_least_one, runner};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, after_writing};
@@ -85,7 +85,7 @@ pub fn run(request: &RunRequest, series: &Series, json: bool, pipeline: &mut Pip
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
     let started = Instant::now();
-    let runs = execute(request, series, &runner()?);
+    let runs = execute(request, series, &pipeline.runner()?);
     let elapsed = started.elapsed();
     let validity = validity_of(&runs);
     // The first invalid run, or else the first unknown one.

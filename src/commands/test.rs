@@ -8,7 +8,7 @@ use labrys_harness::interrupt;
 use labrys_testbed::Inventory;
 
 use super::series::{self, SeriesArguments};
-use super::{read_campaign, run_output, runner};
+use super::{read_campaign, run_output};
 use crate::exit::{Failure, Outcome};
 use crate::pipeline::{Pipeline, PipelineFiles};
 use crate::progress;
@@ -134,7 +134,7 @@ pub(super) fn execute(
     run_output::print_randomized(&request.options, &config, &system);
     run_output::print_missing_faults(&request.options, &config, &system);
     run_output::print_defects(&config);
-    let runner = runner()?;
+    let runner = pipeline.runner()?;
     let result = progress::of_run(|listener| runner.run(&request, listener));
     let directory = result.directory().map_err(Failure::of)?;
     // The test of a fix may report a variation of the run.

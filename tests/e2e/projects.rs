@@ -35,6 +35,8 @@ fn no_word_of_a_command_or_a_job_is_taken_for_a_variable() {
         for word in ["./os=linux.sh --maxfail=1", "A=1"] {
             test(&[word]).expect_one_clear_error(USAGE, &["cannot run", "separate words"]);
         }
+        test(&["env", "-u", "A", "B=1", "./os=linux.sh"])
+            .expect_one_clear_error(USAGE, &["no program to run"]);
         test(&["{exec}"]).expect_one_clear_error(USAGE, &["it is empty"]);
         fs::write(
             project.path().join("system.toml"),
@@ -66,9 +68,11 @@ fn output_has_no_source_files_and_simulated_programs_do_not_see_it() {
 
 #[test]
 fn a_replay_does_not_depend_on_the_name_of_its_file_and_refuses_a_corrupt_recording() {
-    let project = project("echo order lost; exit 1");
+    let project = project("ls -A; exit 1");
     let failed =
-        run(project.path(), "sim --seed 1 --json -- ./os=linux.sh").expect_words(&["Story"]).run_directory();
+        run(project.path(), "sim --out . --name runs --junit junit.xml --seed 1 --json -- ./os=linux.sh")
+            .expect_words(&["Story"])
+            .run_directory();
     fs::copy(failed.join("test.toml"), failed.join("copy.toml")).unwrap();
     let replay = || run(project.path(), &format!("sim {}/copy.toml", failed.display()));
     let identical = replay().expect_code(INVALID).expect_words(&["replayed: identical"]);
@@ -98,4 +102,30 @@ fn a_command_is_not_blamed_for_a_directory_that_could_not_be_copied() {
     finish(mounted.current_dir(project.path()).env_remove("GITHUB_ACTIONS"))
         .expect_code(UNKNOWN)
         .expect_words(&["Linux refused an overlay", "read-only"]);
+}
+
+#[test]
+fn a_secret_in_a_command_reaches_no_file() {
+    let project = project("exit 1");
+    let mut test = labrys(
+        project.path(),
+        "sim --test-count 1 -- ./os=linux.sh ${LABRYS_SECRET_PW} db://me:hunter2-url@host",
+    );
+    finish(test.env("LABRYS_SECRET_PW", "hunter2-word")).expect_code(INVALID);
+    finish(Command::new("grep").args(["-rl", "hunter2"]).arg(project.path())).expect_code(1);
+}
+
+#[test]
+#[requires("pytest-3")]
+fn pytest_collects_neither_our_copies_nor_those_of_a_node() {
+    let project = project("cat test_a.py; exit 1");
+    fs::write(project.path().join("test_a.py"), "def test_a(): pass").unwrap();
+    fs::write(
+        project.path().join("system.toml"),
+        "prepare = [['cp', '{system}/test_a.py', '{directory}']]\nstart = ['sleep', '99']",
+    )
+    .unwrap();
+    run(project.path(), "sim --system . --nodes 2 --nemesis none -- ./os=linux.sh").expect_code(INVALID);
+    assert!(project.path().join("labrys-runs/latest/nodes/n2/test_a.py").exists());
+    finish(Command::new("pytest-3").current_dir(project.path())).expect_code(0).expect_words(&["1 passed"]);
 }

@@ -20,6 +20,8 @@ pub struct Runner {
     pub program: PathBuf,
     /// Receives lines of progress and warnings about many runs.
     pub log: fn(&str),
+    /// What it adds to the [`results`](RunRequest::results) of each request.
+    pub results: Vec<PathBuf>,
     /// The warnings that have been logged. Most apply to every run of a series.
     warned: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -27,7 +29,7 @@ pub struct Runner {
 impl Runner {
     /// Creates a runner.
     pub fn new(program: PathBuf, log: fn(&str)) -> Runner {
-        Runner { program, log, warned: Arc::default() }
+        Runner { program, log, results: Vec::new(), warned: Arc::default() }
     }
 
     /// Performs a run, which writes a run directory. If the request names a failure and the run passes, further runs decide whether that
@@ -68,7 +70,8 @@ impl Runner {
     ) -> anyhow::Result<RunResult> {
         // Random options depend on what the machine can do, which looks different from inside namespaces.
         let options = TestOptions { failure: request.options.failure.clone(), ..config.to_options() };
-        let resolved = RunRequest { options, ..request.clone() };
+        let mut resolved = RunRequest { options, ..request.clone() };
+        resolved.results.extend_from_slice(&self.results);
         child::call(&self.program, run::COMMAND, &resolved, deadline, listener)
     }
 

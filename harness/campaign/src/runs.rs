@@ -124,7 +124,11 @@ fn describe_config(config: &TestConfig) -> RunDescription {
         name: config.name.clone(),
         system: if config.system == "." { &config.name } else { &config.system }.clone(),
         defects: config.defect.clone(),
-        workload: if config.has_command() { config.command.join(" ") } else { config.workload.clone() },
+        workload: if config.has_command() {
+            labrys_sanitize::secrets::mask(&config.command.join(" "))
+        } else {
+            config.workload.clone()
+        },
         nodes: config.node_names(),
         groups: config.groups.iter().map(|group| (group.name.clone(), group.nodes.clone())).collect(),
         seed: Some(config.seed.0),

@@ -1,7 +1,7 @@
 //! Keeps Labrys's output apart from the user's own files.
 //!
 //! Output usually lies in the user's project. Each directory that Labrys creates for it gets a *mark*: a `.gitignore` that excludes
-//! everything. Git, linters and search tools obey that file, and Labrys recognizes it, so that it neither uploads the directory nor shows
+//! our files. Git, linters and search tools obey that file, and Labrys recognizes it, so that it neither uploads the directory nor shows
 //! it to simulated programs.
 
 use std::collections::BTreeSet;
@@ -11,6 +11,10 @@ use std::path::{Path, PathBuf};
 
 /// The default of `--out`.
 pub const DEFAULT: &str = "labrys-runs";
+
+/// The files in `--out` that collect the states and the I/O points of all runs.
+pub(crate) const REACHED: &str = ".reached.jsonl";
+pub(crate) const IO_POINTS: &str = ".io-points.jsonl";
 
 const MARK: &str = ".gitignore";
 
@@ -22,14 +26,14 @@ const OWN_FILES: [&str; 3] = ["latest", "index.html", "gate.json"];
 pub enum Content {
     /// The user has named it with `--out`, and may add files of their own.
     Tests,
-    /// One or more runs of a test, and nothing else.
+    /// Nothing but output.
     Runs,
 }
 
 impl Content {
     fn mark(self) -> &'static str {
         match self {
-            Content::Tests => "# labrys: tests\n*\n",
+            Content::Tests => "# labrys: tests\n/.gitignore\n/.*.jsonl\n/latest\n/index.html\n/gate.json\n",
             Content::Runs => "# labrys: runs\n*\n",
         }
     }
@@ -51,7 +55,9 @@ pub fn create(directory: &Path, content: Content) -> io::Result<()> {
         Content::Tests => fs::create_dir_all(directory)?,
         Content::Runs => labrys_sanitize::fs::create_dir(directory)?,
     }
-    if is_new || directory.ends_with(DEFAULT) && !directory.join(MARK).exists() {
+    let is_default = directory.ends_with(DEFAULT);
+    if is_new || is_default && !directory.join(MARK).exists() {
+        let content = if is_default { Content::Runs } else { content };
         labrys_sanitize::fs::write(&directory.join(MARK), content.mark())?;
     }
     Ok(())
@@ -66,11 +72,30 @@ pub fn mark_run(run: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns the files that each run changes in `out`, which may be the user's directory.
+pub fn changing_files(out: &Path) -> [PathBuf; 3] {
+    ["latest", REACHED, IO_POINTS].map(|name| out.join(name))
+}
+
+/// Keeps pytest, which does not obey the mark, out of a directory into which the system under test has copied Python files.
+pub fn keep_pytest_out(directory: &Path) -> io::Result<()> {
+    let is_visible = |entry: &walkdir::DirEntry| !entry.file_name().as_encoded_bytes().starts_with(b".");
+    let mut files = walkdir::WalkDir::new(directory)
+        .same_file_system(true)
+        .into_iter()
+        .filter_entry(is_visible)
+        .flatten();
+    if files.any(|file| file.path().extension().is_some_and(|extension| extension == "py")) {
+        labrys_sanitize::fs::write(&directory.join("conftest.py"), "collect_ignore_glob = [\"*\"]\n")?;
+    }
+    Ok(())
+}
+
 /// Returns whether `directory` holds only output.
 pub fn is_output(directory: &Path) -> bool {
     match Content::of(directory) {
         Some(Content::Runs) => true,
-        Some(Content::Tests) => directory.ends_with(DEFAULT) || has_only_output(directory),
+        Some(Content::Tests) => has_only_output(directory),
         None => false,
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::TestConfig;
 use crate::under_test::Description;
 
-const FILE: &str = ".reached.jsonl";
+const FILE: &str = crate::output::REACHED;
 
 /// If more states were reached, only the others get a line.
 const MOST_LISTED: usize = 6;

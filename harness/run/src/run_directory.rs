@@ -251,6 +251,11 @@ fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
 /// here.
 fn update_latest(out: &Path, target: &Path) -> Result<()> {
     let link = out.join("latest");
+    ensure!(
+        !link.exists() || link.is_symlink(),
+        "{} is not a link to a run, so it is not replaced. Use another --out",
+        link.display()
+    );
     let temporary = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
     let pointed =
         std::os::unix::fs::symlink(target, &temporary).and_then(|()| std::fs::rename(&temporary, &link));

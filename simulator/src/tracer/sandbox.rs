@@ -105,7 +105,7 @@ fn in_sandbox(
     for (substitute, file) in &config.probes.substitutes {
         mount_bind(substitute, file).doing(&format!("replacing {}", file.display()))?;
     }
-    for directory in &config.hidden {
+    for directory in config.hidden.iter().filter(|path| path.is_dir() && !path.is_symlink()) {
         match mount("tmpfs", directory, "tmpfs", MountFlags::RDONLY, None) {
             // It may be another run's, which has been removed just now.
             Err(Errno::NOENT) => {}
@@ -240,6 +240,10 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
         std::fs::copy(Path::new(places::HERE).join(name), copy)?;
     }
     for name in config.hidden.iter().filter_map(|directory| directory.strip_prefix(here).ok()) {
+        // A directory of the overlay would cover a link of the same name.
+        if name.ancestors().skip(1).any(|parent| Path::new(places::HERE).join(parent).is_symlink()) {
+            continue;
+        }
         // To an overlay, this device is a deleted file.
         let whiteout = Path::new(&upper).join(name);
         std::fs::create_dir_all(whiteout.with_file_name(""))?;

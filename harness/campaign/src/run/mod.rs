@@ -13,10 +13,10 @@ use std::time::SystemTime;
 use anyhow::{Context, Result};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestbedKind};
-use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::Ran;
 use labrys_harness::under_test::System;
+use labrys_harness::{interrupt, output};
 use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
@@ -57,13 +57,21 @@ fn perform(
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
     directory.write_config(config)?;
     tell(Message::Note(format!("seed {}  {}", config.seed, directory.path().display())));
-    if config.testbed == TestbedKind::Sim {
-        simulated::perform(request, config, system, &directory)?;
-    } else if let Ran::Checked(outcome) =
-        harness::perform(config.clone(), system.clone(), namespaces, directory.clone())?
-    {
-        harness::tell_remarks(&outcome);
+    let performed = if config.testbed == TestbedKind::Sim {
+        simulated::perform(request, config, system, &directory)
+    } else {
+        harness::perform(config.clone(), system.clone(), namespaces, directory.clone()).map(|ran| {
+            if let Ran::Checked(outcome) = ran {
+                harness::tell_remarks(&outcome);
+            }
+        })
+    };
+    for written in [directory.nodes(), directory.internal()] {
+        if let Err(error) = output::keep_pytest_out(&written) {
+            tell(Message::Warning(format!("{}: {error}", written.display())));
+        }
     }
+    performed?;
     let run = RecordedRun::read(config, &directory)?;
     if request.experiment().is_none() {
         unless_invalid(run.verdict.validity, run.write_report().context("the run has no report"), &tell)?;

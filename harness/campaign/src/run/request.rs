@@ -1,5 +1,6 @@
 //! [`RunRequest`]: all that a run is told.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -24,6 +25,8 @@ pub struct RunRequest {
     pub recording: Option<Arc<Recording>>,
     /// The problems that runs with lower seeds have shown. A simulated run is repeated, for its story, only if it has another one.
     pub seen: Vec<Problem>,
+    /// The files that the command writes outside `--out`, such as that of `--junit`. Simulated commands do not see them.
+    pub results: Vec<PathBuf>,
 }
 
 /// Why a run is made.
@@ -97,6 +100,11 @@ impl RunRequest {
     pub fn configure(&self) -> Result<(TestConfig, System), ConfigError> {
         let seed = self.options.seed.ok_or_else(|| invalid("--seed", "this run needs one".to_owned()))?;
         configure(&self.options, seed)
+    }
+
+    /// Returns the files of results of this command, and of the one that has made the recording.
+    pub(super) fn all_results(&self) -> BTreeSet<PathBuf> {
+        self.results.iter().chain(self.recording.iter().flat_map(|it| &it.results)).cloned().collect()
     }
 
     pub(crate) fn is_new(&self, problem: &Problem) -> bool {

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::kept::{kept_faults, pin};
 use crate::config::TestConfig;
 
-pub(crate) const FILE: &str = ".io-points.jsonl";
+pub(crate) const FILE: &str = crate::output::IO_POINTS;
 /// File operations, in the order in which their points are tried. Operations on directory entries come first: they are rare, so a fault
 /// at a random time seldom hits one.
 const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];

@@ -3,16 +3,16 @@
 //! The directory of a description is often a whole project, with keys, notes and earlier runs. An entry of it is uploaded only if the
 //! description, an option or another uploaded file names it. That is a guess about what programs open, so the run lists what it left out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use labrys_testbed::{Inventory, Upload, UploadFile};
+use memchr::memmem;
 use regex::bytes::Regex;
 use regex::escape;
-use walkdir::WalkDir;
 
 use super::{System, is_our_own};
 use crate::config::{TestConfig, TestOptions};
@@ -66,8 +66,8 @@ struct Selection<'a> {
     files: BTreeMap<PathBuf, UploadFile>,
     /// The relative paths that nothing has named yet, each with the pattern that would.
     unnamed: BTreeMap<PathBuf, Regex>,
-    /// The private keys that stay behind, although their directory or some file asks for them.
-    withheld: Vec<PathBuf>,
+    /// The private keys, hidden files and links that stay behind, although their directory or some file asks for them.
+    withheld: BTreeSet<PathBuf>,
     left_bytes: u64,
 }
 
@@ -82,7 +82,7 @@ impl Selection<'_> {
             private_key: Regex::new(PRIVATE_KEY)?,
             files: BTreeMap::new(),
             unnamed: BTreeMap::new(),
-            withheld: Vec::new(),
+            withheld: BTreeSet::new(),
             left_bytes: MAX_MIB << 20,
         };
         selection.add(Path::new(""))?;
@@ -90,10 +90,10 @@ impl Selection<'_> {
         for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
             let entry = entry?;
             let name = PathBuf::from(entry.file_name());
-            if is_excluded(&entry.path()) {
+            if is_output(&entry.path()) {
                 continue;
             }
-            if is_whole || IMPLICIT.iter().any(|implicit| name == Path::new(implicit)) {
+            if is_whole && !is_hidden(&name) || IMPLICIT.iter().any(|implicit| name == Path::new(implicit)) {
                 selection.add_tree(&name)?;
             } else {
                 selection.unnamed.insert(name.clone(), any_mention(&name)?);
@@ -117,14 +117,20 @@ impl Selection<'_> {
         mention.is_match(self.given.as_bytes()) || contents.any(|content| mention.is_match(content))
     }
 
-    /// Links to directories are not followed, because they may form a cycle.
     fn add_tree(&mut self, name: &Path) -> Result<()> {
-        let walk = WalkDir::new(self.directory.join(name)).follow_root_links(false);
-        for entry in walk.into_iter().filter_entry(|entry| !is_excluded(entry.path())) {
-            let entry = entry?;
-            if entry.file_type().is_dir() || entry.path().is_file() {
-                self.add(entry.path().strip_prefix(self.directory)?)
-                    .with_context(|| format!("uploading {}", entry.path().display()))?;
+        let path = self.directory.join(name);
+        if is_output(&path) || !(path.is_dir() || path.is_file()) {
+            return Ok(());
+        }
+        if !self.is_allowed(name) {
+            self.withheld.insert(name.to_owned());
+            return Ok(());
+        }
+        let named = || format!("uploading {}", path.display());
+        self.add(name).with_context(named)?;
+        if path.is_dir() {
+            for entry in fs::read_dir(&path).with_context(named)? {
+                self.add_tree(&name.join(entry?.file_name()))?;
             }
         }
         Ok(())
@@ -147,26 +153,38 @@ impl Selection<'_> {
             return Ok(());
         }
         // A node may need a key for TLS. But a word in some program is not reason enough.
-        if self.private_key.is_match(&content) && !self.names_key(name)? {
-            self.withheld.push(name.to_owned());
+        if self.private_key.is_match(&content) && !self.is_requested(name) {
+            self.withheld.insert(name.to_owned());
             return Ok(());
         }
         self.files.insert(name.to_owned(), UploadFile { content: Some(content), mode });
         Ok(())
     }
 
+    /// Returns whether `content` has all lines of a key of the inventory, however they are separated.
     fn has_login_key(&self, content: &[u8]) -> bool {
-        let mut keys = self.login_keys.iter().map(|key| key.trim_ascii()).filter(|key| !key.is_empty());
-        keys.any(|key| content.windows(key.len()).any(|part| part == key))
+        let has_line = |line: &[u8]| memmem::find(content, line.trim_ascii()).is_some();
+        self.login_keys
+            .iter()
+            .any(|key| !key.trim_ascii().is_empty() && key.split(|byte| *byte == b'\n').all(has_line))
     }
 
-    /// Returns whether the description or an option names a key. A name without an extension could be an ordinary word, so it needs its path.
-    fn names_key(&self, name: &Path) -> Result<bool> {
-        let text = match name.extension().and(name.file_name()) {
-            Some(file_name) => file_name.display().to_string(),
-            None => format!("{{system}}/{}", name.display()),
-        };
-        Ok(Regex::new(&word(&text))?.is_match(self.given.as_bytes()))
+    /// Returns whether the description or an option has `{system}/NAME`.
+    fn is_requested(&self, name: &Path) -> bool {
+        let path = format!("{{system}}/{}", name.display());
+        let is_longer =
+            |rest: &str| rest.starts_with(|next: char| next.is_alphanumeric() || "._-".contains(next));
+        self.given.split(&path).skip(1).any(|rest| !is_longer(rest))
+    }
+
+    /// Returns whether a file or a directory may be uploaded, apart from its content. Hidden files often hold secrets, and a link to a
+    /// directory can lead anywhere.
+    fn is_allowed(&self, name: &Path) -> bool {
+        let path = self.directory.join(name);
+        let needs_request = is_hidden(&path)
+            || path.is_symlink()
+                && path.canonicalize().is_ok_and(|target| target.is_dir() || is_hidden(&target));
+        !needs_request || self.is_requested(name)
     }
 
     fn warning(&self) -> Option<String> {
@@ -186,7 +204,7 @@ impl Selection<'_> {
         let mut names = Vec::from_iter(
             self.withheld
                 .iter()
-                .chain(self.unnamed.keys())
+                .chain(self.unnamed.keys().filter(|name| !is_hidden(name)))
                 .filter(|name| !is_expected(name))
                 .map(|name| name.display().to_string()),
         );
@@ -203,8 +221,8 @@ impl Selection<'_> {
     }
 }
 
-fn is_excluded(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) || is_output(path)
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 /// Returns the pattern of `text` as a whole word.
@@ -216,7 +234,9 @@ fn word(text: &str) -> String {
 fn any_mention(name: &Path) -> Result<Regex> {
     let name = name.to_string_lossy();
     let mut patterns = vec![word(&name)];
-    if let Some((stem, extension)) = name.rsplit_once('.') {
+    if let Some((stem, extension)) = name.rsplit_once('.')
+        && !stem.is_empty()
+    {
         patterns.push(format!(r#"(?-u:[*}}]|[+,] ?['"]|%[sd]|\$\w+)\.{}(?-u:\b)"#, escape(extension)));
         if MODULES.contains(&extension) {
             patterns.extend(stem.split('.').next().map(word));
@@ -235,14 +255,14 @@ mod tests {
         output::create(&project.path().join("results"), Content::Runs).unwrap();
         let key = |body: &str| format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body:A<64}\n");
         for (name, text) in [
-            ("server.py", "import secrets, store # results, vm.pem, copy"),
+            ("server.py", "import secrets, store # results, vm.pem, .env"),
             ("store.py", "open(f'{node}.conf'); load('tls', 'ca.key')"),
             ("n1.conf", ""),
             ("secrets.txt", "hunter2"),
-            (".env", ""),
+            (".env", "TOKEN=x"),
             ("results/log", ""),
             ("vm.pem", &key("login")),
-            ("tls/copy.pem", &format!("bundle\n{}", key("login"))),
+            ("tls/copy.pem", &format!("bundle\n{}", key("login").replace('\n', "\r\n"))),
             ("tls/node.key", &key("node")),
             ("tls/ca.key", &key("authority")),
         ] {
@@ -264,10 +284,16 @@ mod tests {
 
     #[test]
     fn only_what_is_named_is_uploaded() {
-        let (names, warning) =
-            select(project().path(), "start = ['{system}/server.py', 'node.key', 'copy.pem']").unwrap();
+        let (names, warning) = select(
+            project().path(),
+            "start = ['{system}/server.py', '{system}/tls/node.key', '{system}/tls/copy.pem']",
+        )
+        .unwrap();
         assert_eq!(names, "n1.conf server.py store.py tls tls/node.key");
-        assert!(warning.starts_with("not uploaded: tls/ca.key, secrets.txt. "), "{warning}");
+        assert!(
+            warning.starts_with("not uploaded: .env, tls/ca.key, tls/circle, secrets.txt. "),
+            "{warning}"
+        );
     }
 
     #[test]

@@ -63,7 +63,9 @@ pub(crate) struct Commands {
 impl Commands {
     /// Finds the commands of a run whose cluster is up. If there are several templates, consecutive seeds take them in turn.
     pub fn find(config: &TestConfig, cluster: &Arc<Cluster>) -> Result<Arc<Commands>> {
-        let (path, is_alone) = (std::path::absolute(&config.command[0])?, config.system == NO_SYSTEM);
+        let path = std::path::absolute(&config.command[0])
+            .map_err(|_| invalid("command", "it is empty. Name a program".to_owned()))?;
+        let is_alone = config.system == NO_SYSTEM;
         // Only the threads of nodes have slow points.
         let node = is_alone.then_some(0);
         if is_alone && config.capabilities().replays {

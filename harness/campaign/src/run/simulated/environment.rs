@@ -3,7 +3,7 @@
 //! A run must be the same for a colleague. So Labrys, its cache and the current directory appear at fixed paths, and the locale and the time
 //! zone are fixed. The search paths cannot be, so a run records them, and a replay restores them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -90,10 +90,25 @@ pub fn visible(
 }
 
 /// Returns [`Config::hidden`]: our output, in which a program would find other files in each run. What the user names stays `visible`.
-pub fn hidden(run: &RunDirectory, here: &Path, system: &System, visible: &[PathBuf]) -> Vec<PathBuf> {
+pub fn hidden(
+    run: &RunDirectory,
+    results: BTreeSet<PathBuf>,
+    here: &Path,
+    system: &System,
+    visible: &[PathBuf],
+) -> Vec<PathBuf> {
     let system = here.join(&system.directory).canonicalize();
     let mut hidden = output::near(run.path(), &[here, system.as_deref().unwrap_or(here)]);
     hidden.retain(|directory| !visible.iter().any(|path| path.starts_with(directory)));
+    hidden.extend(run.path().ancestors().nth(2).into_iter().flat_map(output::changing_files));
+    hidden.extend(
+        results
+            .into_iter()
+            .map(|file| here.join(file))
+            .filter(|file| !file.is_dir() && file.iter().all(|name| name != "..")),
+    );
+    hidden.sort();
+    hidden.dedup_by(|inner, outer| inner.starts_with(outer));
     hidden
 }
 

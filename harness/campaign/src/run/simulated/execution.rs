@@ -91,7 +91,8 @@ impl Execution {
             }
         }
         supervision.visible = environment::visible(&supervision, &here, config, system, &variables);
-        supervision.hidden = environment::hidden(directory, &here, system, &supervision.visible);
+        supervision.hidden =
+            environment::hidden(directory, request.all_results(), &here, system, &supervision.visible);
         supervision.environment = environment::completed(variables);
         Ok(Execution { supervision, directory: directory.clone(), _trace: trace, _temporary: None })
     }

@@ -114,7 +114,7 @@ impl Checked<'_> {
     /// Writes the run's recording. If the run must be repeated, or the story of a failure is `wanted`, repeats it.
     fn record(&self, wanted: Option<&FailureId>) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
-        let mut recording = Recording::of(self.config, supervision, &self.summary, directory)?;
+        let mut recording = Recording::of(self.request, self.config, supervision, &self.summary, directory)?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
         let is_new = self.request.experiment().is_none() && !self.awaits_fix && self.has_new_problem()?;

@@ -11,7 +11,7 @@ use labrys_simulator::{Config, Stall, Summary, places};
 use serde::{Deserialize, Serialize};
 
 use super::environment::{PATHS, Variables};
-use crate::run::Message;
+use crate::run::{Message, RunRequest};
 
 /// The number of changed inputs that a message names.
 const MAX_NAMED: usize = 5;
@@ -28,6 +28,8 @@ pub struct Recording {
     options_crc32c: u32,
     /// The same, without those of the system.
     test_crc32c: u32,
+    /// See [`RunRequest::results`].
+    pub(crate) results: BTreeSet<PathBuf>,
     inputs: Inputs,
     /// A hash of the system calls, with their arguments and results.
     digest: u64,
@@ -62,6 +64,7 @@ pub(super) enum Comparison {
 impl Recording {
     /// Describes a finished execution.
     pub(super) fn of(
+        request: &RunRequest,
         config: &TestConfig,
         supervision: &Config,
         summary: &Summary,
@@ -76,6 +79,7 @@ impl Recording {
             directory: supervision.here.clone().context("the run has no current directory")?,
             environment,
             stalls: summary.stalls.clone(),
+            results: request.all_results(),
             options_crc32c: options_crc32c(config.to_options()),
             test_crc32c: options_crc32c(config.to_options().without_system()),
             inputs: Inputs {

@@ -96,6 +96,7 @@ impl Cluster {
         variables.set("data", data_directory.to_string_lossy());
         let (mut words, mut environment) =
             (variables.fill_line(&description.start), environment(&description, &directory, &variables));
+        refuse_idle(&words).with_context(|| format!("the job `{name}`"))?;
         if let Some(image) = description.image.clone() {
             let (host_name, images, environment) =
                 (name.to_owned(), vec![(Launcher::Start, image)], std::mem::take(&mut environment));
@@ -144,6 +145,7 @@ impl Cluster {
             variables.fill_line(&execution.words),
             environment(&self.system.description, &output, variables),
         );
+        refuse_idle(&words)?;
         if node.is_some_and(|node| self.members[node].description.image.is_some()) {
             words.insert(0, Launcher::Exec.path(host.name()).to_string_lossy().into_owned());
             environment.retain(|(_, value)| Path::new(value).starts_with(&output));
@@ -184,9 +186,7 @@ impl Cluster {
         directory: &Path,
         log: &Path,
     ) -> Result<Command> {
-        let [program, arguments @ ..] = words else {
-            bail!(invalid("command", "it is empty. Name a program".to_owned()))
-        };
+        let (program, arguments) = words.split_first().expect("`refuse_idle` has seen them");
         let log = create_replacing(log)?;
         let mut command = Command::new(program);
         command.args(arguments).current_dir(directory).env("PWD", directory);
@@ -225,6 +225,29 @@ impl Cluster {
         Ok(outputs?.contains("\"antithesis_setup\"")
             || !roles.is_empty() && roles.values().all(|role| role.system.is_some()))
     }
+}
+
+/// Refuses a command that would succeed without running anything.
+fn refuse_idle(words: &[String]) -> Result<()> {
+    let [program, arguments @ ..] = words else {
+        bail!(invalid("command", "it is empty. Name a program".to_owned()))
+    };
+    if !Path::new(program).ends_with("env") {
+        return Ok(());
+    }
+    let mut arguments = arguments.iter();
+    while let Some(word) = arguments.next() {
+        if matches!(word.as_str(), "-u" | "--unset" | "-C" | "--chdir") {
+            arguments.next();
+        } else if word.starts_with("-S")
+            || word.starts_with("--split-string")
+            || !(word.starts_with('-') || word.contains('='))
+        {
+            return Ok(());
+        }
+    }
+    let problem = "`env` takes each word with `=` for a variable, and so has no program to run. Give the program and each argument as separate words";
+    bail!(invalid("command", problem.to_owned()))
 }
 
 /// Creates an empty file. A link that a container has put at `path` is not followed.
