@@ -94,7 +94,7 @@ fn concurrent_repetitions_count_the_failures_and_show_the_first() {
     let printed = finished.expect_words(&["2 runs in ", "seed 5: 2 invalid"]).printed();
     assert_eq!(printed.matches("INVALID  labrys").count(), 1, "{printed}");
     let names = crate::common::names_in(directory.path().join("labrys-runs/labrys-store"));
-    assert_eq!(names.iter().filter(|name| *name != "runs.json").count(), 2);
+    assert_eq!(names.iter().filter(|name| !["runs.json", ".gitignore"].contains(&name.as_str())).count(), 2);
 }
 
 #[test]

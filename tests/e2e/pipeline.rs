@@ -104,7 +104,9 @@ fn junit_has_every_real_run_and_environment_failures() {
     );
     let left = names_in(directory.path().join("labrys-runs")).into_iter();
     let left: Vec<String> = left
-        .filter(|name| !["labrys-store", "latest", "index.html", ".reached.jsonl"].contains(&name.as_str()))
+        .filter(|name| {
+            !["labrys-store", "latest", "index.html", ".reached.jsonl", ".gitignore"].contains(&name.as_str())
+        })
         .collect();
     assert!(left.is_empty(), "{left:?}");
 }

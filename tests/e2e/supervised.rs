@@ -437,7 +437,7 @@ fn digests_show_a_replica_that_no_client_reads() {
     let options = "--rate 40 --nodes 2 --nemesis none --time-limit 2s --recovery-timeout 2s";
     let planted = Planted { changes: &[(STORED, FORWARD)], described: &[CLIENT, DIGEST] };
     planted.simulate(true, options).expect_code(INVALID).expect_words(&["replicas differ at rest: n1 has"]);
-    planted.simulate(false, options).expect_code(0).expect_words(&["✓ VALID   replicas-agree"]);
+    planted.simulate(false, options).expect_code(0).expect_words(&[", replicas-agree,"]);
     Planted { described: &[CLIENT], ..planted }.simulate(true, options).expect_code(0);
     let blind =
         Planted { described: &[CLIENT, ("faults = ", "digest = ['echo', '0']\nfaults = ")], ..planted };
@@ -446,7 +446,7 @@ fn digests_show_a_replica_that_no_client_reads() {
         .expect_code(crate::common::UNKNOWN)
         .expect_words(&["were not compared"])
         .printed();
-    assert!(!printed.contains("VALID   replicas-agree"), "{printed}");
+    assert!(!printed.contains(", replicas-agree,"), "{printed}");
     let unreadable =
         Planted { described: &[CLIENT, ("faults = ", "digest = ['false']\nfaults = ")], ..planted };
     unreadable

@@ -674,6 +674,8 @@ fn is_relative_to_leader(planned: &Scheduled) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use labrys_harness::config::TestOptions;
+
     use labrys_seed::Seed;
 
     use super::*;

@@ -96,7 +96,10 @@ impl Cluster {
         variables.set("data", data_directory.to_string_lossy());
         let (mut words, mut environment) =
             (variables.fill_line(&description.start), environment(&description, &directory, &variables));
-        refuse_idle(&words).with_context(|| format!("the job `{name}`"))?;
+        // An image has a command of its own.
+        if !words.is_empty() || description.image.is_none() {
+            refuse_idle(&words).with_context(|| format!("the job `{name}`"))?;
+        }
         if let Some(image) = description.image.clone() {
             let (host_name, images, environment) =
                 (name.to_owned(), vec![(Launcher::Start, image)], std::mem::take(&mut environment));
