@@ -56,7 +56,13 @@ impl Pipeline<'_> {
     /// Returns a runner that knows the files of the results.
     pub fn runner(&self) -> anyhow::Result<Runner> {
         let mut runner = Runner::new(std::env::current_exe()?, crate::progress::log);
-        runner.results.extend(self.files.named().map(|(_, file)| from_here(file).into()));
+        for (_, file) in self.files.named().filter(|(_, file)| !file.is_dir()) {
+            // The directories that will be created for it are results too.
+            let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+            runner
+                .results
+                .push(from_here(file.ancestors().take_while(is_missing).last().unwrap_or(file)).into());
+        }
         Ok(runner)
     }
 

@@ -84,7 +84,7 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
 }
 
 #[test]
-#[ignore = "slow: about a hundred runs. `fix::tests` has the same with a fake runner"]
+#[requires("cc")]
 fn a_replay_whose_fault_meets_no_operation_is_still_varied() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
@@ -98,5 +98,11 @@ fn a_replay_whose_fault_meets_no_operation_is_still_varied() {
     let missed = fs::read_to_string(home.join("labrys-runs/latest/test.toml")).unwrap();
     let failure = "failure = { checker = 'linearizable', failed = 8, runs = 8 }";
     fs::write(home.join("lost.toml"), format!("{failure}\n{missed}")).unwrap();
-    run(home, "sim lost.toml").expect_code(0).expect_words(&["in 0 of 30 now"]);
+    // `fix::tests` has the rest with a fake runner, so a day's run ends at the decision whether to vary.
+    run(home, "sim lost.toml --check-time-limit 100s")
+        .expect_code(UNKNOWN)
+        .expect_words(&["the replay passes, but"]);
+    if crate::common::IS_FULL_SIZE {
+        run(home, "sim lost.toml").expect_code(0).expect_words(&["in 0 of 30 now"]);
+    }
 }

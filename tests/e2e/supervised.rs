@@ -4,13 +4,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use labrys_campaign::run::{Continuation, Experiment, Purpose};
 use labrys_campaign::{RunRequest, RunResult, Runner};
 use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{Concurrency, TestOptions, TestbedKind};
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
@@ -76,20 +74,15 @@ impl Example {
     /// Performs a run with the options of [`EXAMPLE`], as `labrys shrink` would.
     fn experiment(&self, experiment: Experiment) -> RunResult {
         let home = self.0.path();
-        let options = TestOptions {
-            testbed: Some(TestbedKind::Sim),
-            system: Some(home.join("db").display().to_string()),
-            out: Some(home.join("labrys-runs")),
-            unique_values: Some(true),
-            key_count: Some(1),
-            concurrency: Some(Concurrency::Threads(3)),
-            rate: Some(60.0),
-            time_limit: Some(Duration::from_secs(2)),
-            require_effect: Some(vec!["none".to_owned()]),
-            ..TestOptions::read(&home.join("faults.toml")).unwrap()
+        let flags = EXAMPLE
+            .replace("./db", "HOME/db")
+            .replace("faults.toml", "HOME/faults.toml")
+            .replace("HOME", home.to_str().unwrap());
+        let flags = flags.split(' ').chain(["--testbed=sim", "--require-effect=none"]);
+        let request = RunRequest {
+            purpose: Purpose::Experiment(experiment),
+            ..RunRequest::for_measuring(flags, &home.join("labrys-runs")).unwrap()
         };
-        let request =
-            RunRequest { purpose: Purpose::Experiment(experiment), ..RunRequest::new(options).with_seed(1) };
         Runner::new(crate::common::binary("labrys"), |line| eprintln!("{line}")).run_quietly(&request)
     }
 
@@ -437,7 +430,10 @@ fn digests_show_a_replica_that_no_client_reads() {
     let options = "--rate 40 --nodes 2 --nemesis none --time-limit 2s --recovery-timeout 2s";
     let planted = Planted { changes: &[(STORED, FORWARD)], described: &[CLIENT, DIGEST] };
     planted.simulate(true, options).expect_code(INVALID).expect_words(&["replicas differ at rest: n1 has"]);
-    planted.simulate(false, options).expect_code(0).expect_words(&[", replicas-agree,"]);
+    let agree = |printed: &str| {
+        printed.lines().any(|line| line.contains("✓ VALID") && line.contains("replicas-agree"))
+    };
+    assert!(agree(&planted.simulate(false, options).expect_code(0).stdout));
     Planted { described: &[CLIENT], ..planted }.simulate(true, options).expect_code(0);
     let blind =
         Planted { described: &[CLIENT, ("faults = ", "digest = ['echo', '0']\nfaults = ")], ..planted };
@@ -446,7 +442,7 @@ fn digests_show_a_replica_that_no_client_reads() {
         .expect_code(crate::common::UNKNOWN)
         .expect_words(&["were not compared"])
         .printed();
-    assert!(!printed.contains(", replicas-agree,"), "{printed}");
+    assert!(!agree(&printed), "{printed}");
     let unreadable =
         Planted { described: &[CLIENT, ("faults = ", "digest = ['false']\nfaults = ")], ..planted };
     unreadable

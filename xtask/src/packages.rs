@@ -25,7 +25,6 @@ const FOR_TESTS: &[Package] = &[
     ("openssh-client", "ssh"),
     ("python3", "python3"),
     ("python3-pytest", "pytest-3"),
-    ("python3-pytest", "pytest-3"),
     ("skopeo", "skopeo"),
     ("umoci", "umoci"),
 ];

@@ -43,8 +43,7 @@ pub fn run(args: &[String]) -> Result<()> {
     } else if is_all {
         run_all_tiers()
     } else {
-        succeed(&mut cargo(&["test", "--no-fail-fast"]))?;
-        run_second_tier()
+        succeed(&mut cargo(&["test", "--no-fail-fast"])).and(run_second_tier())
     }
 }
 

@@ -311,6 +311,13 @@ pub(crate) fn is_running(directory: &RunDirectory) -> bool {
 /// # Errors
 /// The file cannot be written, or it exists and was not written by Labrys.
 pub fn write_index(root: &Path, runs: &[RunSummary]) -> anyhow::Result<PathBuf> {
+    let file = index_file(root)?;
+    write_file(&file, labrys_reports::runs::index(&title(root), runs, Links::Files))?;
+    Ok(file)
+}
+
+/// Returns the path of the index of `root`. Fails if the user has a page there.
+pub(crate) fn index_file(root: &Path) -> anyhow::Result<PathBuf> {
     let file = root.join("index.html");
     let mut start = Vec::new();
     let exists = file.is_file()
@@ -321,7 +328,6 @@ pub fn write_index(root: &Path, runs: &[RunSummary]) -> anyhow::Result<PathBuf> 
         "{} was not written by Labrys, so the index does not replace it",
         file.display()
     );
-    write_file(&file, labrys_reports::runs::index(&title(root), runs, Links::Files))?;
     Ok(file)
 }
 

@@ -72,9 +72,9 @@ pub fn mark_run(run: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the files that each run changes in `out`, which may be the user's directory.
-pub fn changing_files(out: &Path) -> [PathBuf; 3] {
-    ["latest", REACHED, IO_POINTS].map(|name| out.join(name))
+/// Returns the files that runs and gates change in `out`, which may be the user's directory.
+pub fn changing_files(out: &Path) -> [PathBuf; 4] {
+    ["latest", "gate.json", REACHED, IO_POINTS].map(|name| out.join(name))
 }
 
 /// Keeps pytest, which does not obey the mark, out of a directory into which the system under test has copied Python files.

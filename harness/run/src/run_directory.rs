@@ -89,6 +89,16 @@ impl RunDirectory {
         let parent = out.join(name);
         labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
         output::create(out, Content::Tests).with_context(|| out.display().to_string())?;
+        let latest = out.join("latest");
+        let is_replaceable = match std::fs::read_link(&latest) {
+            Ok(path) => output::is_output(out) || !RunDirectory { path }.started().is_empty(),
+            Err(error) => error.kind() != ErrorKind::InvalidInput || output::is_output(out),
+        };
+        ensure!(
+            is_replaceable,
+            "{} is not a link to a run, so it is not replaced. Use another --out",
+            latest.display()
+        );
         output::create(&parent, Content::Runs).with_context(|| parent.display().to_string())?;
         // Paths passed to the nemesis must not depend on the working directory.
         let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
@@ -251,11 +261,6 @@ fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
 /// here.
 fn update_latest(out: &Path, target: &Path) -> Result<()> {
     let link = out.join("latest");
-    ensure!(
-        !link.exists() || link.is_symlink(),
-        "{} is not a link to a run, so it is not replaced. Use another --out",
-        link.display()
-    );
     let temporary = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
     let pointed =
         std::os::unix::fs::symlink(target, &temporary).and_then(|()| std::fs::rename(&temporary, &link));

@@ -248,6 +248,9 @@ fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
     let disk = Disk::default();
     disk.state().is_stalled = true;
     let recorder = Arc::new(recorder_to(&disk));
+    // What is being written does not count against the limit, so that must be little.
+    recorder.record(write_of(80, 1)).unwrap();
+    disk.wait_for(|state| state.has_write_started);
     let (all_recorded, seen) = std::sync::mpsc::channel();
     // Not a scoped thread, so that a hang cannot hide the test's failure.
     let recording = std::thread::spawn({
@@ -260,13 +263,12 @@ fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
             all_recorded.send(()).unwrap();
         }
     });
-    disk.wait_for(|state| state.has_write_started);
     assert!(seen.recv_timeout(OBSERVATION_TIME).is_err(), "80 MiB were buffered while the disk was stalled");
     disk.release();
     seen.recv_timeout(HANG_TIMEOUT).expect("everything is recorded");
     recording.join().unwrap();
     recorder.finish().unwrap();
-    assert_eq!(disk.state().lines, 80);
+    assert_eq!(disk.state().lines, 81);
 }
 
 #[test]

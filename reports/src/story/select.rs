@@ -273,8 +273,9 @@ impl Teller<'_> {
                 }
                 !by_chance.contains(&(*number, shape(step)))
             })?;
-            // Binary data without words shows only that the data was sent or written, so once is enough.
-            if step.is_unreadable() && !unreadable.insert((number, step.receiver().is_some())) {
+            // Binary data without words shows only that the data was sent or written, so once is enough, unless a fault has met it.
+            let is_lost = || step.kind == StepKind::Error || self.is_blocked(step) || self.is_unsynced(step);
+            if step.is_unreadable() && !unreadable.insert((number, step.receiver().is_some())) && !is_lost() {
                 return None;
             }
             let count = *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
@@ -449,6 +450,12 @@ impl Teller<'_> {
         (self.steps[at].time_ns + JUST_BEFORE_NS >= *time_ns).then_some(at)
     }
 
+    /// Returns whether a step is a message on a link that is cut.
+    fn is_blocked(&self, step: &Step) -> bool {
+        let faults = self.subject.facts.faults_during(step.time_ns, step.time_ns);
+        step.receiver().is_some_and(|to| faults.iter().any(|fault| fault.drops(&step.node, to)))
+    }
+
     /// Returns whether a step changes a file, and its node then loses power without having synced any.
     fn is_unsynced(&self, step: &Step) -> bool {
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
@@ -476,9 +483,8 @@ impl Teller<'_> {
         if self.is_unsynced(step) {
             told.what += " (no fsync follows before the power cut)";
         }
-        let faults = self.subject.facts.faults_during(step.time_ns, step.time_ns);
         if let Some(to) = step.receiver()
-            && faults.iter().any(|fault| fault.drops(&step.node, to))
+            && self.is_blocked(step)
         {
             told.kind = StepKind::Blocked(to.to_owned());
             told.what = "blocked by the partition".to_owned();

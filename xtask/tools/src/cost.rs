@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use labrys_bench::Report;
+use labrys_campaign::RunRequest;
 use labrys_simulator::Cost;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
@@ -35,9 +35,8 @@ pub fn measure(options: &Options) -> Result<Report> {
     for system in &options.systems {
         eprintln!("measuring {system}");
         let out = tempfile::tempdir()?;
-        let real_s = cpu_s(&["test", "--system", system], options, out.path())?;
-        // An experiment is not repeated if it fails.
-        let simulated_s = cpu_s(&["sim", "--system", system, "--experiment", "{}"], options, out.path())?;
+        let real_s = cpu_s(&["--system", system], options, out.path())?;
+        let simulated_s = cpu_s(&["--testbed=sim", "--system", system], options, out.path())?;
         let costs: BTreeMap<String, Cost> =
             serde_json::from_slice(&std::fs::read(out.path().join("latest/internal/costs.json"))?)?;
         let stops = costs.values().map(|cost| cost.stops).sum::<u64>() / 1000;
@@ -64,9 +63,7 @@ fn cpu_s(arguments: &[&str], options: &Options, out: &Path) -> Result<f64> {
             .map(|used| (used.user_time() + used.system_time()).num_milliseconds())
     };
     let before_ms = used_ms()?;
-    let mut command = Command::new(crate::runner().program);
-    let output =
-        command.args(arguments).args(options.options.split_whitespace()).arg("--out").arg(out).output()?;
-    ensure!(matches!(output.status.code(), Some(0..=2)), "{}", String::from_utf8_lossy(&output.stderr));
+    let flags = arguments.iter().copied().chain(options.options.split_whitespace());
+    crate::runner().run_quietly(&RunRequest::for_measuring(flags, out)?).directory()?;
     Ok((used_ms()? - before_ms) as f64 / 1e3)
 }

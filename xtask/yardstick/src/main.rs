@@ -6,6 +6,8 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
+use labrys_campaign::{RunRequest, Runner};
+use labrys_checker::verdict::Validity;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use regex::bytes::Regex;
@@ -60,7 +62,7 @@ fn run(args: &[String]) -> Result<()> {
             _ => bail!(USAGE),
         }
     }
-    ensure!(labrys.exists(), "{} is missing: run `cargo build --release`", labrys.display());
+    ensure!(labrys.exists(), "{} is missing: run `cargo build --release -p labrys`", labrys.display());
     if !variants.is_empty() {
         let [name] = names[..] else { bail!("--vary needs exactly one --bug") };
         return compare(&labrys, name, &bugs[name], &variants, runs);
@@ -146,13 +148,12 @@ fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> 
 /// Simulates one run, and returns whether it failed with the bug's signature. If not, removes its directory.
 fn shows(labrys: &Path, name: &str, bug: &Bug, args: &str, seed: u64) -> Result<bool> {
     let out = built("yardstick").join(format!("{name}-{seed}-{}", std::process::id()));
-    let mut command = Command::new(labrys);
-    command.arg("sim").args(args.split_whitespace()).arg(format!("--seed={seed}")).arg("--out").arg(&out);
-    // An empty experiment is an ordinary run, except that it is not repeated if it fails.
-    let output = command.arg("--experiment={}").output()?;
+    let request =
+        RunRequest::for_measuring(args.split_whitespace().chain(["--testbed=sim"]), &out)?.with_seed(seed);
+    let result = Runner::new(labrys.to_owned(), |_| ()).run_quietly(&request);
     let run = out.join("latest");
-    ensure!(run.join("verdict.json").exists(), "no verdict:\n{}", String::from_utf8_lossy(&output.stderr));
-    let mut shown = !output.status.success();
+    ensure!(run.join("verdict.json").exists(), "no verdict: {result}");
+    let mut shown = !result.is(Validity::Valid);
     for (path, pattern) in &bug.signature {
         shown = shown && contains(&run.join(path), &Regex::new(pattern)?)?;
     }

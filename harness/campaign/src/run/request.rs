@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use clap::{Args as _, FromArgMatches as _};
 use labrys_checker::failure::FailureId;
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions, invalid};
 use labrys_harness::under_test::System;
@@ -83,6 +84,25 @@ impl RunRequest {
     /// Returns the request for an ordinary test.
     pub fn new(options: TestOptions) -> RunRequest {
         RunRequest { options, ..RunRequest::default() }
+    }
+
+    /// Returns the request for a run whose cost is measured, from flags of `labrys test`. It is not repeated if it fails, and has no report.
+    pub fn for_measuring<'a>(
+        flags: impl IntoIterator<Item = &'a str>,
+        out: &Path,
+    ) -> Result<RunRequest, clap::Error> {
+        let parser = TestOptions::augment_args(clap::Command::new("labrys test").no_binary_name(true));
+        let given = TestOptions::from_arg_matches(&parser.try_get_matches_from(flags)?)?;
+        let defaults = TestOptions {
+            swarm: Some(true),
+            seed: Some(Seed(1)),
+            out: Some(out.to_owned()),
+            ..TestOptions::default()
+        };
+        Ok(RunRequest {
+            purpose: Purpose::Experiment(Experiment::default()),
+            ..RunRequest::new(given.or(defaults))
+        })
     }
 
     /// Returns this request with another seed.

@@ -33,7 +33,7 @@ const PACKAGES: &str = "node_modules";
 const WHOLE_DIRECTORY: &str = r#"\{system\}(/?[\s'":;]|/[^\s'"/]*[{*$])"#;
 
 /// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY, also within JSON. A program that reads keys has only their headers.
-const PRIVATE_KEY: &str = r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})|^PuTTY-User-Key-File";
+const PRIVATE_KEY: &str = r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})|(?m:^)-----BEGIN PGP PRIVATE|^PuTTY-User-Key-File";
 
 impl System {
     /// Returns what remote machines need, given the local path of the nodes' program, and a warning if other files stay behind.
@@ -47,7 +47,12 @@ impl System {
             return Ok((Upload { program, ..Upload::default() }, None));
         }
         let commands = serde_json::to_string(&config.commands)?;
+        // The program may be a link to where it is built.
+        let own = format!("{{system}}/{}", self.description.program().trim_start_matches("./"));
         let mut words = vec![self.text.as_str(), &commands];
+        if !self.description.program().starts_with(['{', '/']) {
+            words.push(&own);
+        }
         words.extend(self.files.iter().map(|(name, _)| *name));
         words.extend(config.option.iter().map(String::as_str));
         let selection = Selection::of(&self.directory, words.join("\n") + "\n", &config.hosts)?;
@@ -177,13 +182,20 @@ impl Selection<'_> {
         self.given.split(&path).skip(1).any(|rest| !is_longer(rest))
     }
 
-    /// Returns whether a file or a directory may be uploaded, apart from its content. Hidden files often hold secrets, and a link to a
-    /// directory can lead anywhere.
+    /// Returns whether a file or a directory may be uploaded, apart from its content. Hidden files often hold secrets, and a link can lead
+    /// anywhere.
     fn is_allowed(&self, name: &Path) -> bool {
         let path = self.directory.join(name);
-        let needs_request = is_hidden(&path)
-            || path.is_symlink()
-                && path.canonicalize().is_ok_and(|target| target.is_dir() || is_hidden(&target));
+        let is_ordinary = |target: PathBuf| {
+            let below = self
+                .directory
+                .canonicalize()
+                .ok()
+                .and_then(|top| Some(target.strip_prefix(top).ok()?.to_owned()));
+            target.is_file() && below.is_some_and(|below| !below.ancestors().any(is_hidden))
+        };
+        let needs_request =
+            is_hidden(&path) || path.is_symlink() && !path.canonicalize().is_ok_and(is_ordinary);
         !needs_request || self.is_requested(name)
     }
 

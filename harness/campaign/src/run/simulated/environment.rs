@@ -99,14 +99,14 @@ pub fn hidden(
 ) -> Vec<PathBuf> {
     let system = here.join(&system.directory).canonicalize();
     let mut hidden = output::near(run.path(), &[here, system.as_deref().unwrap_or(here)]);
-    hidden.retain(|directory| !visible.iter().any(|path| path.starts_with(directory)));
-    hidden.extend(run.path().ancestors().nth(2).into_iter().flat_map(output::changing_files));
+    if let Some(out) = run.path().ancestors().nth(2) {
+        hidden.extend(output::changing_files(out));
+        hidden.extend(crate::runs::index_file(out));
+    }
     hidden.extend(
-        results
-            .into_iter()
-            .map(|file| here.join(file))
-            .filter(|file| !file.is_dir() && file.iter().all(|name| name != "..")),
+        results.iter().map(|file| here.join(file)).filter(|file| file.iter().all(|name| name != "..")),
     );
+    hidden.retain(|output| !visible.iter().any(|path| path.starts_with(output)));
     hidden.sort();
     hidden.dedup_by(|inner, outer| inner.starts_with(outer));
     hidden

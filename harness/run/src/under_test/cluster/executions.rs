@@ -230,7 +230,7 @@ impl Cluster {
     }
 }
 
-/// Refuses a command that would succeed without running anything.
+/// Refuses an empty command, and the usual forms of an `env` without a program, which would succeed.
 fn refuse_idle(words: &[String]) -> Result<()> {
     let [program, arguments @ ..] = words else {
         bail!(invalid("command", "it is empty. Name a program".to_owned()))
