@@ -232,12 +232,25 @@ impl Cluster {
 
 /// Refuses an empty command, and the usual forms of an `env` without a program, which would succeed.
 fn refuse_idle(words: &[String]) -> Result<()> {
-    let [program, arguments @ ..] = words else {
-        bail!(invalid("command", "it is empty. Name a program".to_owned()))
-    };
-    if !Path::new(program).ends_with("env") {
-        return Ok(());
+    if words.is_empty() {
+        bail!(invalid("command", "it is empty. Name a program".to_owned()));
     }
+    let looks_like_command =
+        |word: &String| word.split_once('=').is_some_and(|(name, _)| name.contains([' ', '/']));
+    for (position, word) in words.iter().enumerate() {
+        let arguments = &words[position + 1..];
+        // A later `env` may follow a wrapper such as `timeout`, but may also be a directory or a target of `make`.
+        let is_env =
+            Path::new(word).ends_with("env") && (position == 0 || arguments.iter().any(looks_like_command));
+        if is_env && !gives_env_a_program(arguments) {
+            let problem = "`env` takes each word with `=` for a variable, and so has no program to run. Give the program and each argument as separate words";
+            bail!(invalid("command", problem.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+fn gives_env_a_program(arguments: &[String]) -> bool {
     let mut arguments = arguments.iter();
     while let Some(word) = arguments.next() {
         if matches!(word.as_str(), "-u" | "--unset" | "-C" | "--chdir") {
@@ -246,11 +259,10 @@ fn refuse_idle(words: &[String]) -> Result<()> {
             || word.starts_with("--split-string")
             || !(word.starts_with('-') || word.contains('='))
         {
-            return Ok(());
+            return true;
         }
     }
-    let problem = "`env` takes each word with `=` for a variable, and so has no program to run. Give the program and each argument as separate words";
-    bail!(invalid("command", problem.to_owned()))
+    false
 }
 
 /// Creates an empty file. A link that a container has put at `path` is not followed.
@@ -301,4 +313,31 @@ fn results_in(output: &Path) -> Result<(Vec<Observation>, Vec<PathBuf>)> {
     // This fails unless it is empty.
     let _ = fs::remove_dir(output);
     Ok((assertions, histories))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_env_without_a_program_is_refused_also_behind_a_wrapper() {
+        let is_refused =
+            |line: &str| refuse_idle(&Vec::from_iter(line.split('|').map(str::to_owned))).is_err();
+        for line in [
+            "env",
+            "env|-u|A|B=1|./os=linux.sh",
+            "timeout|60|env|CI=1|./t.sh --a=1",
+            "nice|/usr/bin/env|./a=b",
+        ] {
+            assert!(is_refused(line), "{line}");
+        }
+        for line in [
+            "env|A=b c|./t.sh|--a=1",
+            "timeout|60|env|CI=1|pytest",
+            "pytest|--ignore|env|--maxfail=1",
+            "make|env|A=/b",
+        ] {
+            assert!(!is_refused(line), "{line}");
+        }
+    }
 }
