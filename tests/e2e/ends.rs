@@ -47,10 +47,10 @@ fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
     let child = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let history = directory.path().join("labrys-runs/latest/history.jsonl");
     eventually(30, "operations are recorded", || has_operations(&history));
-    let directory = directory.path().display().to_string();
+    let run = fs::read_link(directory.path().join("labrys-runs/latest")).unwrap();
     let is_second_node = |pid: &String| {
         let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        command.contains(&directory) && command.contains("/nodes/n2/data")
+        command.contains(&format!("{}/nodes/n2/data", run.display()))
     };
     let victim = names_in("/proc").into_iter().find(is_second_node).expect("n2 is running");
     assert!(Command::new("kill").args(["-KILL", &victim]).status().unwrap().success());

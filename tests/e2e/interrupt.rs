@@ -33,10 +33,13 @@ fn wait_for_file(path: &Path) {
     eventually(60, "the run begins", || fs::metadata(path));
 }
 
-/// Returns the pids of the processes whose working directory is in `directory`.
+/// Returns the pids of the processes that work in `directory`, or have mounted something in it, as nodes have.
 fn processes_in(directory: &Path) -> Vec<String> {
-    let runs_in_directory =
-        |pid: &String| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(directory));
+    let runs_in_directory = |pid: &String| {
+        fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(directory))
+            || fs::read_to_string(format!("/proc/{pid}/mounts"))
+                .is_ok_and(|mounts| mounts.contains(directory.to_str().unwrap()))
+    };
     names_in("/proc").into_iter().filter(runs_in_directory).collect()
 }
 

@@ -48,7 +48,7 @@ fn no_word_of_a_command_or_a_job_is_taken_for_a_variable() {
 }
 
 #[test]
-fn output_has_no_source_files_and_simulated_programs_do_not_see_it() {
+fn output_has_no_source_files_and_programs_do_not_see_it() {
     let project = project("exit 1");
     let failed =
         run(project.path(), "sim --seed 1 --json -- ./os=linux.sh").expect_code(INVALID).run_directory();
@@ -64,6 +64,9 @@ fn output_has_no_source_files_and_simulated_programs_do_not_see_it() {
     finish(labrys(project.path(), "sim --seed 1 --out other -- sh -c").arg(look)).expect_code(0);
     let seen = fs::read_to_string(project.path().join("other/latest/nodes/n1/commands.log")).unwrap();
     assert_eq!(seen, "os=linux.sh\nsystem.toml\n");
+
+    let mut real = labrys(project.path(), "test --system . --nemesis none --time-limit 1s -- sh -c");
+    finish(real.arg("test $(find . ! -type d | wc -l) = 2")).expect_code(0);
 }
 
 #[test]

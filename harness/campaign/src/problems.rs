@@ -9,6 +9,7 @@ use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::Problem;
 
+use crate::run::MOVED_OUT;
 use crate::runs::{node_logs, read_json, read_text};
 
 /// Returns the problems of a recorded run; none if it is valid or has no verdict.
@@ -25,13 +26,18 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<Problem> {
     let of_steady_runs = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
         .map(|all| Vec::from_iter(all.iter().flat_map(failures)));
     let own_path = format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
+    let moved_path = format!(
+        "{MOVED_OUT}/{}/{}/",
+        config.name,
+        directory.path().file_name().unwrap_or_default().display()
+    );
     let describe = |failure: &Failure| {
         let plain = Problem {
             needs_clock_step: of_steady_runs
                 .as_ref()
                 .is_some_and(|all| !all.iter().any(|it| it.id.is_alike(&failure.id))),
             is_undecided: verdict.validity == Validity::Unknown,
-            message: failure.to_string().replace(&own_path, ""),
+            message: failure.to_string().replace(&own_path, "").replace(&moved_path, ""),
             ..of_failure(failure)
         };
         match bugs.iter().find(|bug| bug.looks_like(&plain.message, &files)) {

@@ -2,7 +2,7 @@
 //!
 //! Output usually lies in the user's project. Each directory that Labrys creates for it gets a *mark*: a `.gitignore` that excludes
 //! our files. Git, linters and search tools obey that file, and Labrys recognizes it, so that it neither uploads the directory nor shows
-//! it to simulated programs.
+//! it to the programs under test.
 
 use std::collections::BTreeSet;
 use std::fs;

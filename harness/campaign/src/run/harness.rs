@@ -1,9 +1,11 @@
 //! Runs the harness in this process, with its log and its progress.
 
+use std::path::Path;
 use std::sync::Mutex;
 
 use anyhow::{Context, Result};
 use labrys_harness::config::TestConfig;
+use labrys_harness::error::Error;
 use labrys_harness::progress::Progress;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, RunOutcome};
@@ -15,6 +17,49 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use super::child::{Message, tell, with_progress};
+use super::visibility;
+
+/// Where the harness and the nodes find `--out`, while it looks empty in the user's project.
+pub(crate) const MOVED_OUT: &str = "/run/labrys-runs";
+
+/// Like [`perform`], while the programs under test find none of our output among the user's files.
+pub(super) fn perform_out_of_sight(
+    config: &TestConfig,
+    system: &System,
+    namespaces: &TestNamespaces,
+    directory: &RunDirectory,
+) -> Result<Ran> {
+    let here = std::env::current_dir()?;
+    let named = visibility::named(&here, config, system);
+    let named = Vec::from_iter(named.iter().filter_map(|path| path.canonicalize().ok()));
+    let mut hidden = visibility::output(directory, &here, system);
+    hidden.retain(|output| !named.iter().any(|path| path.starts_with(output)));
+
+    // A command may put its own results beside ours, as with `--junitxml=labrys-runs/pytest.xml`.
+    let paths = config.command.iter().flat_map(|word| word.split([' ', '=', '>']));
+    hidden.retain(|output| {
+        !paths.clone().any(|path| here.join(path).parent().is_some_and(|it| it.starts_with(output)))
+    });
+
+    let out = directory.path().ancestors().nth(2).context("a run lies in OUT/NAME")?;
+    namespaces.bind(out, Path::new(MOVED_OUT))?;
+    let moved = RunDirectory::open(&Path::new(MOVED_OUT).join(directory.path().strip_prefix(out)?))?;
+    let config = TestConfig { out: MOVED_OUT.into(), ..config.clone() };
+    let ran = namespaces
+        .while_covering(&hidden, || perform(config, system.clone(), Some(namespaces.clone()), moved))?;
+
+    let restore_paths = |text: &mut String| *text = text.replace(MOVED_OUT, &out.to_string_lossy());
+    match ran.map_err(Error::from) {
+        Ok(mut ran) => {
+            ran.warnings().iter_mut().for_each(restore_paths);
+            Ok(ran)
+        }
+        Err(mut error) => {
+            restore_paths(&mut error.message);
+            Err(error.into())
+        }
+    }
+}
 
 /// Performs a run. A process can do that once.
 pub(super) fn perform(

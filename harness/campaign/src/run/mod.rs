@@ -7,6 +7,7 @@ pub(crate) mod child;
 mod harness;
 mod request;
 pub(crate) mod simulated;
+mod visibility;
 
 use std::time::SystemTime;
 
@@ -21,6 +22,7 @@ use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
 pub use self::child::{Listener, Message};
+pub(crate) use self::harness::MOVED_OUT;
 pub use self::request::{Continuation, Experiment, Original, Purpose, RunRequest, configure};
 pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
 use crate::RunResult;
@@ -60,7 +62,11 @@ fn perform(
     let performed = if config.testbed == TestbedKind::Sim {
         simulated::perform(request, config, system, &directory)
     } else {
-        harness::perform(config.clone(), system.clone(), namespaces, directory.clone()).map(|ran| {
+        let ran = match &namespaces {
+            Some(namespaces) => harness::perform_out_of_sight(config, system, namespaces, &directory),
+            None => harness::perform(config.clone(), system.clone(), None, directory.clone()),
+        };
+        ran.map(|ran| {
             if let Ran::Checked(outcome) = ran {
                 harness::tell_remarks(&outcome);
             }

@@ -43,7 +43,8 @@ pub enum Ran {
 }
 
 impl Ran {
-    fn warnings(&mut self) -> &mut Vec<String> {
+    /// Returns the problems that do not affect the verdict.
+    pub fn warnings(&mut self) -> &mut Vec<String> {
         match self {
             Ran::Checked(RunOutcome { warnings, .. }) | Ran::Unchecked(Recorded { warnings, .. }) => warnings,
         }

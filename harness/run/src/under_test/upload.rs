@@ -5,10 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use labrys_testbed::{Inventory, Upload, UploadFile};
 use memchr::memmem;
 use regex::bytes::Regex;
@@ -35,6 +38,13 @@ const WHOLE_DIRECTORY: &str = r#"\{system\}(/?[\s'":;]|/[^\s'"/]*[{*$])"#;
 /// Matches a private key in the formats of OpenSSH, OpenSSL and PuTTY, also within JSON. A program that reads keys has only their headers.
 const PRIVATE_KEY: &str = r"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type: |[A-Za-z0-9+/]{40})|(?m:^)-----BEGIN PGP PRIVATE|^PuTTY-User-Key-File";
 
+/// Matches the start of a file in the formats gzip, zip, xz, bzip2, zstd, lz4 and 7z. It could be a backup with any key in it.
+const COMPRESSED: &str =
+    r"(?-u)^(\x1f\x8b|PK\x03\x04|\xfd7zXZ|BZh[1-9]|\x28\xb5\x2f\xfd|\x04\x22\x4d\x18|7z\xbc\xaf)";
+
+/// Matches base64 that is long enough for a key, as in a Kubernetes secret or cloud-init.
+const BASE64: &str = r"(?-u)[A-Za-z0-9+/]{60}([A-Za-z0-9+/\s]|\\[rn])*";
+
 impl System {
     /// Returns what remote machines need, given the local path of the nodes' program, and a warning if other files stay behind.
     pub(crate) fn upload<'a>(
@@ -47,12 +57,16 @@ impl System {
             return Ok((Upload { program, ..Upload::default() }, None));
         }
         let commands = serde_json::to_string(&config.commands)?;
-        // The program may be a link to where it is built.
-        let own = format!("{{system}}/{}", self.description.program().trim_start_matches("./"));
+        // A program may be a link to where it is built.
+        let programs = self
+            .description
+            .programs()
+            .into_iter()
+            .filter(|name| name.contains('/') && !name.starts_with(['{', '/']));
+        let own =
+            Vec::from_iter(programs.map(|name| format!("{{system}}/{}", name.trim_start_matches("./"))));
         let mut words = vec![self.text.as_str(), &commands];
-        if !self.description.program().starts_with(['{', '/']) {
-            words.push(&own);
-        }
+        words.extend(own.iter().map(String::as_str));
         words.extend(self.files.iter().map(|(name, _)| *name));
         words.extend(config.option.iter().map(String::as_str));
         let selection = Selection::of(&self.directory, words.join("\n") + "\n", &config.hosts)?;
@@ -68,11 +82,15 @@ struct Selection<'a> {
     /// The contents of the inventory's keys. A copy under another name opens the machines too.
     login_keys: Vec<Vec<u8>>,
     private_key: Regex,
+    compressed: Regex,
+    base64: Regex,
     files: BTreeMap<PathBuf, UploadFile>,
     /// The relative paths that nothing has named yet, each with the pattern that would.
     unnamed: BTreeMap<PathBuf, Regex>,
-    /// The private keys, hidden files and links that stay behind, although their directory or some file asks for them.
+    /// The private keys, archives, hidden files and links that stay behind, although their directory or some file asks for them.
     withheld: BTreeSet<PathBuf>,
+    /// The files that stay behind whatever asks for them.
+    with_login_key: BTreeSet<PathBuf>,
     left_bytes: u64,
 }
 
@@ -85,9 +103,12 @@ impl Selection<'_> {
             // A key that cannot be read cannot be uploaded either, and ssh reports it.
             login_keys: keys.filter_map(|key| fs::read(key).ok()).collect(),
             private_key: Regex::new(PRIVATE_KEY)?,
+            compressed: Regex::new(COMPRESSED)?,
+            base64: Regex::new(BASE64)?,
             files: BTreeMap::new(),
             unnamed: BTreeMap::new(),
             withheld: BTreeSet::new(),
+            with_login_key: BTreeSet::new(),
             left_bytes: MAX_MIB << 20,
         };
         selection.add(Path::new(""))?;
@@ -154,16 +175,55 @@ impl Selection<'_> {
             format!("the system has more than {MAX_MIB} MiB. Install large files on the machines, and move them away from system.toml")
         })?;
         let content = fs::read(&path)?;
-        if self.has_login_key(&content) {
+        let decoded = self.decoded(&content);
+        let forms = || decoded.iter().chain([&content]);
+        if forms().any(|form| self.has_login_key(form)) {
+            self.with_login_key.insert(name.to_owned());
             return Ok(());
         }
+        // Java's archives are programs, and a class path names them by the hundred.
+        let is_archive = self.compressed.is_match(&content) && name.extension().is_none_or(|it| it != "jar");
+        let may_have_key = is_archive || forms().any(|form| self.private_key.is_match(form));
         // A node may need a key for TLS. But a word in some program is not reason enough.
-        if self.private_key.is_match(&content) && !self.is_requested(name) {
+        if may_have_key && !self.is_requested(name) {
             self.withheld.insert(name.to_owned());
             return Ok(());
         }
         self.files.insert(name.to_owned(), UploadFile { content: Some(content), mode });
         Ok(())
+    }
+
+    /// Returns what `content` has in gzip or in base64, also within each other, up to four times the size limit.
+    fn decoded(&self, content: &[u8]) -> Vec<Vec<u8>> {
+        let mut left_bytes = 4 * (MAX_MIB << 20);
+        let mut decoded = self.decoded_once(content, left_bytes);
+        let mut next = 0;
+        while let Some(part) = decoded.get(next)
+            && left_bytes > 0
+        {
+            let inner = self.decoded_once(part, left_bytes);
+            left_bytes = left_bytes.saturating_sub(inner.iter().map(|it| it.len() as u64).sum());
+            decoded.extend(inner);
+            next += 1;
+        }
+        decoded
+    }
+
+    fn decoded_once(&self, content: &[u8], max_bytes: u64) -> Vec<Vec<u8>> {
+        let mut unpacked = Vec::new();
+        // An error means that the rest is not gzip.
+        let _ = flate2::read::MultiGzDecoder::new(content).take(max_bytes).read_to_end(&mut unpacked);
+        let mut parts = vec![unpacked];
+        for found in self.base64.find_iter(content) {
+            let mut letters =
+                String::from_utf8_lossy(found.as_bytes()).replace(r"\r", "").replace(r"\n", "").into_bytes();
+            letters.retain(u8::is_ascii_graphic);
+            // The next word may have matched too. Filling up the last group keeps the end of the key in any case.
+            letters.resize(letters.len().next_multiple_of(4), b'A');
+            parts.extend(STANDARD_NO_PAD.decode(letters));
+        }
+        parts.retain(|part| !part.is_empty());
+        parts
     }
 
     /// Returns whether `content` has all lines of a key of the inventory, however they are separated.
@@ -219,6 +279,10 @@ impl Selection<'_> {
                 .chain(self.unnamed.keys().filter(|name| !is_hidden(name)))
                 .filter(|name| !is_expected(name))
                 .map(|name| name.display().to_string()),
+        );
+        let refused = self.with_login_key.iter().filter(|name| self.is_requested(name));
+        names.extend(
+            refused.map(|name| format!("{} (never, because it has a key of hosts.toml)", name.display())),
         );
         if names.len() > MAX_LISTED {
             let more = names.drain(MAX_LISTED..).count();
@@ -303,7 +367,8 @@ mod tests {
         .unwrap();
         assert_eq!(names, "n1.conf server.py store.py tls tls/node.key");
         assert!(
-            warning.starts_with("not uploaded: .env, tls/ca.key, tls/circle, secrets.txt. "),
+            warning
+                .starts_with("not uploaded: .env, tls/ca.key, tls/circle, secrets.txt, tls/copy.pem (never"),
             "{warning}"
         );
     }
@@ -312,6 +377,20 @@ mod tests {
     fn a_whole_directory_is_uploaded_without_output_and_other_keys() {
         let (names, _) = select(project().path(), "start = ['java', '-cp', '{system}']").unwrap();
         assert_eq!(names, "n1.conf secrets.txt server.py store.py tls");
+    }
+
+    #[test]
+    fn a_key_stays_behind_when_it_is_encoded_or_packed() {
+        let project = project();
+        let script = "mkdir x; (echo 'key: |'; base64 vm.pem; echo 'next: 1') > x/a.yaml; base64 -w0 tls/ca.key > x/b; \
+            tar cf x/c.tar vm.pem; tar czf x/d.tgz vm.pem; tar czf x/e.tgz store.py; cp x/e.tgz x/f.tgz; \
+            gzip < vm.pem | base64 > x/g; printf '%s\\\\n' $(base64 vm.pem) > x/h";
+        let status = std::process::Command::new("sh").args(["-ec", script]).current_dir(&project).status();
+        assert!(status.unwrap().success());
+        let (names, warning) =
+            select(project.path(), "{system}/x/a.yaml {system}/x/d.tgz {system}/x/e.tgz").unwrap();
+        assert_eq!(names, "x x/e.tgz");
+        assert!(warning.starts_with("not uploaded: x/b, x/f.tgz, "), "{warning}");
     }
 
     #[test]

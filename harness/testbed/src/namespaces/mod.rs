@@ -23,8 +23,11 @@ mod inodes;
 mod outside;
 
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde::{Deserialize, Serialize};
 
 pub use error::NoNamespaces;
@@ -78,6 +81,31 @@ impl TestNamespaces {
     /// Returns whether a user namespace was created, which is the case for an unprivileged user.
     pub fn has_user_namespace(&self) -> bool {
         self.marker.user_namespace
+    }
+
+    /// Makes the directory `source` appear at the new directory `target` too.
+    pub fn bind(&self, source: &Path, target: &Path) -> Result<()> {
+        std::fs::create_dir(target).with_context(|| target.display().to_string())?;
+        mount(Some(source), target, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)
+            .with_context(|| format!("mounting {}", source.display()))
+    }
+
+    /// Calls `work`, and meanwhile makes `directories` appear empty. What it writes there is lost. Another process may have removed some of them.
+    pub fn while_covering<T>(&self, directories: &[PathBuf], work: impl FnOnce() -> T) -> Result<T> {
+        let for_each = |change: fn(&Path) -> nix::Result<()>| {
+            directories.iter().try_for_each(|directory| match change(directory) {
+                Err(Errno::ENOENT) => Ok(()),
+                result => result.with_context(|| format!("hiding {}", directory.display())),
+            })
+        };
+        for_each(|path| mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), None::<&str>))?;
+        let result = work();
+        for_each(|path| match umount2(path, MntFlags::MNT_DETACH) {
+            // It has been removed and created again.
+            Err(Errno::EINVAL) => Ok(()),
+            result => result,
+        })?;
+        Ok(result)
     }
 }
 

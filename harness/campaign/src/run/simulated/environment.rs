@@ -10,9 +10,11 @@ use anyhow::Result;
 use labrys_harness::config::TestConfig;
 use labrys_harness::output;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::under_test::{System, find_programs, is_our_own};
+use labrys_harness::under_test::{System, is_our_own};
 use labrys_sanitize::secrets;
 use labrys_simulator::{Config, places};
+
+use crate::run::visibility::{self, programs};
 
 /// Environment variables, by name.
 pub type Variables = BTreeMap<String, String>;
@@ -34,12 +36,6 @@ pub const PATHS: [&str; 9] = [
 const SWITCHES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
 
 const FIXED: [(&str, &str); 2] = [("LANG", "C.UTF-8"), ("TZ", "UTC0")];
-
-/// Returns the programs of the system. A built-in system's own exist only once the run has unpacked them, and the run reports any other
-/// that is missing.
-fn programs(system: &System) -> Vec<PathBuf> {
-    find_programs(system).unwrap_or_default()
-}
 
 /// Returns [`Config::moved`]: Labrys's own programs and its cache.
 pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
@@ -71,12 +67,7 @@ pub fn visible(
     system: &System,
     variables: &Variables,
 ) -> Vec<PathBuf> {
-    let files =
-        programs(system).into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
-    let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
-    let named = config.command.iter().map(|word| here.join(word)).filter(|path| path.exists());
-    visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));
-    visible.extend([here.join(&system.directory), here.to_owned(), labrys_catalog::cache()]);
+    let mut visible = visibility::named(here, config, system);
     visible.extend(directories(variables).map(|directory| supervision.outside(&directory)));
     // A program in `bin` usually has its libraries beside that.
     let libraries = visible
@@ -97,8 +88,7 @@ pub fn hidden(
     system: &System,
     visible: &[PathBuf],
 ) -> Vec<PathBuf> {
-    let system = here.join(&system.directory).canonicalize();
-    let mut hidden = output::near(run.path(), &[here, system.as_deref().unwrap_or(here)]);
+    let mut hidden = visibility::output(run, here, system);
     if let Some(out) = run.path().ancestors().nth(2) {
         hidden.extend(output::changing_files(out));
         hidden.extend(crate::runs::index_file(out));

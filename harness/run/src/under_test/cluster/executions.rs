@@ -1,5 +1,6 @@
 //! Commands that run to their end beside the nodes: the jobs of the description, and the commands of a workload.
 
+use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -235,13 +236,22 @@ fn refuse_idle(words: &[String]) -> Result<()> {
     if words.is_empty() {
         bail!(invalid("command", "it is empty. Name a program".to_owned()));
     }
-    let looks_like_command =
-        |word: &String| word.split_once('=').is_some_and(|(name, _)| name.contains([' ', '/']));
+    let looks_like_command = |word: &String| {
+        word.split_once('=').is_some_and(|(name, _)| name.contains('/') || word.contains(' '))
+    };
+    const WRAPPERS: [&str; 10] =
+        ["chrt", "env", "ionice", "nice", "nohup", "setsid", "stdbuf", "sudo", "time", "timeout"];
+    // A wrapper's own arguments are options, variables and numbers.
+    let is_of_wrapper = |word: &String| {
+        WRAPPERS.iter().any(|wrapper| Path::new(word).ends_with(wrapper))
+            || word.contains('=')
+            || word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+    };
     for (position, word) in words.iter().enumerate() {
         let arguments = &words[position + 1..];
         // A later `env` may follow a wrapper such as `timeout`, but may also be a directory or a target of `make`.
-        let is_env =
-            Path::new(word).ends_with("env") && (position == 0 || arguments.iter().any(looks_like_command));
+        let is_env = Path::new(word).ends_with("env")
+            && (words[..position].iter().all(is_of_wrapper) || arguments.iter().any(looks_like_command));
         if is_env && !gives_env_a_program(arguments) {
             let problem = "`env` takes each word with `=` for a variable, and so has no program to run. Give the program and each argument as separate words";
             bail!(invalid("command", problem.to_owned()));
@@ -250,19 +260,34 @@ fn refuse_idle(words: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// Follows the options of env(1). They can be combined, as in `-iu NAME`, and long ones can be abbreviated.
 fn gives_env_a_program(arguments: &[String]) -> bool {
-    let mut arguments = arguments.iter();
-    while let Some(word) = arguments.next() {
-        if matches!(word.as_str(), "-u" | "--unset" | "-C" | "--chdir") {
-            arguments.next();
-        } else if word.starts_with("-S")
-            || word.starts_with("--split-string")
-            || !(word.starts_with('-') || word.contains('='))
-        {
+    let mut words = VecDeque::from(arguments.to_vec());
+    while let Some(word) = words.pop_front() {
+        if let Some((letter, value)) = env_option_with_value(&word) {
+            let Some(value) = value.map(str::to_owned).or_else(|| words.pop_front()) else { return false };
+            if letter == 'S' {
+                words = shlex::Shlex::new(&value).chain(words).collect();
+            }
+        } else if !word.starts_with('-') && !word.contains('=') {
             return true;
         }
     }
     false
+}
+
+/// If `word` has an option of `env` that takes a value, returns its letter, and the value unless that is the next word.
+fn env_option_with_value(word: &str) -> Option<(char, Option<&str>)> {
+    const OPTIONS: [(char, &str); 4] =
+        [('a', "argv0"), ('C', "chdir"), ('S', "split-string"), ('u', "unset")];
+    if let Some(long) = word.strip_prefix("--") {
+        let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
+        let (letter, _) = OPTIONS.iter().find(|(_, full)| !name.is_empty() && full.starts_with(name))?;
+        return Some((*letter, value));
+    }
+    let mut letters = word.strip_prefix('-')?.chars();
+    let letter = letters.find(|letter| OPTIONS.iter().any(|(known, _)| known == letter))?;
+    Some((letter, Some(letters.as_str()).filter(|rest| !rest.is_empty())))
 }
 
 /// Creates an empty file. A link that a container has put at `path` is not followed.
@@ -328,6 +353,12 @@ mod tests {
             "env|-u|A|B=1|./os=linux.sh",
             "timeout|60|env|CI=1|./t.sh --a=1",
             "nice|/usr/bin/env|./a=b",
+            "env|-S|./t.sh=1",
+            "env|-iu|A",
+            "timeout|60|env|CI=1",
+            "env|A=1|env|B=2",
+            "uv|run|env|CI=1 ./t.sh",
+            "env|--uns|A|--split-string=-u B",
         ] {
             assert!(is_refused(line), "{line}");
         }
@@ -336,6 +367,8 @@ mod tests {
             "timeout|60|env|CI=1|pytest",
             "pytest|--ignore|env|--maxfail=1",
             "make|env|A=/b",
+            "env|-iuA|-S|B=1 ./t.sh --a=1",
+            "env|--|true",
         ] {
             assert!(!is_refused(line), "{line}");
         }
