@@ -53,7 +53,7 @@ impl Failure {
         let error = error.into();
         let code = match ErrorKind::of(&error) {
             ErrorKind::Usage => USAGE,
-            ErrorKind::Environment => ENVIRONMENT,
+            ErrorKind::Environment | ErrorKind::Unavailable(_) => ENVIRONMENT,
             ErrorKind::Undecided => of(Validity::Unknown),
         };
         Failure { code, error }

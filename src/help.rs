@@ -25,7 +25,7 @@ const HEADINGS: &[(&str, &str)] = &[
         "fail-fast consistency checks check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
     ),
     ("Machines", "testbed hosts attach"),
-    ("Many runs", "test-count budget repeat jobs shard keep-going"),
+    ("Many runs", "test-count budget repeat jobs shard keep-going resume"),
     ("Output", "out name secret json junit markdown"),
 ];
 

@@ -53,6 +53,7 @@ macro_rules! warning {
 /// Prints a message of a run.
 pub fn tell(message: Message) {
     match message {
+        Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
         Message::Progress(line) | Message::Note(line) => eprintln!("{line}"),
         Message::Warning(warning) => eprintln!("labrys: warning: {warning}"),
         Message::Step(what, Finding::Works(text)) => println!("ok       {what}: {text}"),

@@ -78,6 +78,16 @@ impl Pipeline<'_> {
         }
     }
 
+    /// Writes the results of a command that is still running, in case it is killed. A device or a pipe gets only the final ones.
+    pub fn save(&self, mut suites: Vec<Suite>) -> anyhow::Result<()> {
+        suites.iter_mut().for_each(|suite| suite.report = from_here(&suite.report));
+        suites.push(Suite::failed(
+            "labrys",
+            "the command has not finished. If it was interrupted, add --resume to go on",
+        ));
+        self.write_files(&suites, |file| file.symlink_metadata().ok().is_none_or(|it| it.is_file()))
+    }
+
     /// Writes all files. If the command failed, its error is added to the results. If it was interrupted, exit code 0 is replaced by that
     /// of an unknown verdict.
     ///
@@ -91,21 +101,21 @@ impl Pipeline<'_> {
         if let Err(failure) = &outcome {
             self.add(Suite::failed("labrys", &failure.message()));
         }
-        after_writing(self.write(), outcome)
-    }
-
-    /// Writes as many files as possible. The error names all that failed.
-    fn write(&self) -> anyhow::Result<()> {
-        let formats: [(&Option<PathBuf>, fn(&[Suite]) -> String); 2] =
-            [(&self.files.junit, junit), (&self.files.markdown, markdown)];
-        let failures = formats.into_iter().filter_map(|(file, text)| {
-            let written = write_file(file.as_deref()?, mask(&text(&self.suites)));
-            written.err().map(|error| chain(&error))
-        });
-        let failures: Vec<String> = failures.collect();
         if is_on_github() {
             self.show_on_github();
         }
+        after_writing(self.write_files(&self.suites, |_| true), outcome)
+    }
+
+    /// Writes as many files as possible. The error names all that failed.
+    fn write_files(&self, suites: &[Suite], is_chosen: fn(&&Path) -> bool) -> anyhow::Result<()> {
+        let formats: [(&Option<PathBuf>, fn(&[Suite]) -> String); 2] =
+            [(&self.files.junit, junit), (&self.files.markdown, markdown)];
+        let failures = formats.into_iter().filter_map(|(file, text)| {
+            let written = write_file(file.as_deref().filter(is_chosen)?, mask(&text(suites)));
+            written.err().map(|error| chain(&error))
+        });
+        let failures: Vec<String> = failures.collect();
         ensure!(failures.is_empty(), failures.join("; "));
         Ok(())
     }

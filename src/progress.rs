@@ -47,7 +47,9 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
             bar.set_message(sanitized(line));
             bar.tick();
         }
-        Message::Note(_) | Message::Warning(_) | Message::Step(..) => bar.suspend(|| tell(message)),
+        Message::Began(..) | Message::Note(_) | Message::Warning(_) | Message::Step(..) => {
+            bar.suspend(|| tell(message))
+        }
     });
     bar.finish_and_clear();
     result

@@ -1,12 +1,16 @@
-//! The TCP connections of a real node that loses power. Such a machine sends no FIN, so its peers find out only when they next send.
+//! The TCP connections of a real node: what they receive, and how they end when it loses power.
+//!
+//! A machine without power sends no FIN, so its peers find out only when they next send.
 //!
 //! The kernel closes a socket in repair mode without a word (`TCP_REPAIR`, which exists for migrating connections). That mode also makes
 //! reads and writes fail, which the node must not see. So its sockets are first duplicated, which keeps them open through the kill, and
 //! are changed only afterwards.
 
 use std::io;
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
+use std::os::fd::AsRawFd as _;
 
+use nix::libc;
 use nix::sys::socket::{setsockopt, sockopt};
 use rustix::net::SocketType;
 use rustix::net::sockopt::{set_tcp_quickack, socket_type};
@@ -48,6 +52,52 @@ impl Drop for Connections {
             }
         }
     }
+}
+
+/// What the kernel knows about an established connection.
+pub(crate) struct Activity {
+    pub peer: IpAddr,
+    pub own_port: u16,
+    /// The time since it has received data, or was made.
+    pub silent_ms: u64,
+    pub is_retransmitting: bool,
+}
+
+/// Returns the activity of these local processes' connections, and whether all could be inspected. That needs Linux 5.6.
+pub(crate) fn activity_of(pids: Vec<i32>) -> (Vec<Activity>, bool) {
+    let mut is_complete = true;
+    let mut connections = Vec::new();
+    for pid in pids.into_iter().filter_map(Pid::from_raw) {
+        if let Err(error) = add_connections(pid, &mut connections) {
+            is_complete &=
+                !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported);
+            tracing::warn!(%error, "cannot inspect the connections of process {pid}");
+        }
+    }
+    (connections.iter().filter_map(activity).collect(), is_complete)
+}
+
+#[allow(unsafe_code, reason = "TCP_INFO has no safe form")]
+fn activity(connection: &TcpStream) -> Option<Activity> {
+    // SAFETY: the struct has only integers.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut length = size_of_val(&info) as libc::socklen_t;
+    // SAFETY: the kernel writes at most `length` bytes.
+    let result = unsafe {
+        libc::getsockopt(
+            connection.as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            (&raw mut info).cast(),
+            &raw mut length,
+        )
+    };
+    (result == 0).then_some(Activity {
+        peer: connection.peer_addr().ok()?.ip().to_canonical(),
+        own_port: connection.local_addr().ok()?.port(),
+        silent_ms: info.tcpi_last_data_recv.into(),
+        is_retransmitting: info.tcpi_retransmits > 0,
+    })
 }
 
 fn add_connections(pid: Pid, connections: &mut Vec<TcpStream>) -> io::Result<()> {

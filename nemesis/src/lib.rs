@@ -32,16 +32,17 @@ pub mod machine_clock;
 mod packets;
 mod plan;
 mod poll;
+pub mod seccomp;
 mod types;
 
 pub use cpu_limiter::limit_cpu;
 pub use disk::{DiskError, errors_file, points_file, run_disk, start_disk, stop_disk, with_syncs_reported};
 pub use inject::{
     BadRunTag, ClientError, Engine, Entry, Journal, JournalError, JournalState, MemoryLimitRecord,
-    NemesisClient, OTHER_VERSION, Programs, Resolver, RunTag, ServeConfig, SharedEngine, View,
-    daemon_hit_at_message, heal, ignore_terminal_signals, may_have_run_out_of_memory, memory_limits_file,
-    read_journal, remove_control_groups, resolve, serve, start_high_priority_session, try_partition,
-    why_unsupported_by_machine_clock,
+    NemesisClient, OTHER_VERSION, Programs, Resolver, RuleKind, RunTag, ServeConfig, SharedEngine, View,
+    daemon_hit_at_message, find_firewall, firewall_traces, heal, ignore_terminal_signals,
+    may_have_run_out_of_memory, memory_limits_file, read_journal, remove_control_groups, resolve, serve,
+    start_high_priority_session, why_unsupported_by_machine_clock,
 };
 pub use lines::FileError;
 pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};

@@ -34,7 +34,7 @@ impl Family {
             "kill" => Family::Kill,
             "message" => Family::Message,
             "pause" => Family::Pause,
-            "power-cut" => Family::PowerCut,
+            "power-cut" | "reboot" => Family::PowerCut,
             "restart" => Family::Restart,
             _ => Family::Other,
         }

@@ -112,6 +112,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | Clock { .. }
         | RunStarted { .. }
         | Planned(_)
+        | Attached { .. }
         | Assertion { .. }
         | Role { leads: true, .. } => {
             return None;
@@ -124,6 +125,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         Invariant { what, .. }
         | Liveness { what, .. }
         | Recovery { what, .. }
+        | HostLost { what, .. }
         | StoppedEarly { what, .. } => format!("{f}: {what}"),
         Group { .. }
         | State { .. }

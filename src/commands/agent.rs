@@ -4,11 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use labrys_nemesis::{Programs, ignore_terminal_signals, machine_clock};
-use labrys_testbed::agent::{ThisMachine, attach, heal, serve, take_listener};
+use labrys_testbed::agent::{ThisMachine, attach, serve, serve_healing, take_listener};
 
 use super::processes::{CPU, PACKETS, this_program};
 use crate::exit::{Failure, Outcome};
-use crate::output::print_json;
 
 pub const NAME: &str = "agent";
 
@@ -63,9 +62,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
             Ok(0)
         }
         Command::Heal { node, force } => {
-            let ending = heal(&node.directory, *force)?;
-            print_json(&ending)?;
-            Ok(if ending.left.is_empty() { 0 } else { 255 })
+            serve_healing(&node.directory, *force, std::io::stdin().lock(), std::io::stdout())?;
+            Ok(0)
         }
     }
 }

@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
-use labrys_harness::config::TestConfig;
+use labrys_campaign::{configure, random_seed};
+use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
 use labrys_harness::doctor::examine;
+use labrys_harness::machines;
+use labrys_testbed::Inventory;
 use labrys_testbed::namespaces::{self, Entered};
 use labrys_testbed::probe::{Diagnosis, Probe, ProbeStatus};
-use labrys_testbed::{Inventory, examine_machines};
 
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
@@ -25,21 +27,24 @@ pub struct Arguments {
     /// Directory whose free disk space is checked
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
-    /// Machines to check instead of this one, as for `labrys test --testbed ssh`
+    /// Machines to check instead of this one, as before each run of `labrys test --testbed ssh` or `--attach`
     #[arg(long, value_name = "HOSTS.TOML")]
     hosts: Option<Inventory>,
+    /// System whose programs and ports are checked [default: labrys-store]
+    #[arg(long, value_name = "NAME|PATH")]
+    system: Option<String>,
     /// Print the result as JSON on standard output
     #[arg(long)]
     json: bool,
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let system = labrys_catalog::find(&TestConfig::defaults().system).map_err(Failure::usage)?;
+    let system = labrys_catalog::find(&arguments.system.clone().unwrap_or(TestConfig::defaults().system))
+        .map_err(Failure::usage)?;
     let report_here =
         |diagnosis: Diagnosis| report(&diagnosis, arguments.json, "labrys test", "this machine");
     if let Some(inventory) = &arguments.hosts {
-        let diagnosis = examine_machines(inventory, system.description.port);
-        return report(&diagnosis, arguments.json, "labrys test --testbed ssh", "these machines");
+        return examine_machines(inventory, arguments);
     }
     match namespaces::enter(None) {
         Ok(Entered::Inside(namespaces)) => report_here(examine(Ok(&namespaces), &arguments.out, &system)),
@@ -49,6 +54,24 @@ pub fn run(arguments: &Arguments) -> Outcome {
         }
         Err(error) => report_here(examine(Err(&error), &arguments.out, &system)),
     }
+}
+
+/// Performs the preflight of a default run.
+fn examine_machines(inventory: &Inventory, arguments: &Arguments) -> Outcome {
+    let (testbed, command) = if inventory.is_of_running_cluster() {
+        (TestbedKind::Attached, "labrys test --attach")
+    } else {
+        (TestbedKind::Ssh, "labrys test --testbed ssh")
+    };
+    let options = TestOptions {
+        testbed: Some(testbed),
+        hosts: Some(inventory.clone()),
+        system: arguments.system.clone(),
+        nemesis: inventory.faults.then(|| vec!["partition".to_owned()]),
+        ..TestOptions::default()
+    };
+    let (config, system) = configure(&options, random_seed()).map_err(Failure::usage)?;
+    report(&machines::examine(&config, &system)?, arguments.json, command, "these machines")
 }
 
 fn report(diagnosis: &Diagnosis, json: bool, command: &str, machines: &str) -> Outcome {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
 use labrys_campaign::gate::{
-    FILE, Gate, GateFile, MAX_SEED, Report, Results, ServerAddr, Settings, Summary, serve_as_worker,
+    FILE, Gate, GateFile, MAX_SEED, Observer, Report, Results, ServerAddr, Settings, Summary, serve_as_worker,
 };
 use labrys_harness::interrupt;
 
@@ -135,18 +135,24 @@ fn run_gate(arguments: &GateArguments, queue: Option<&ServerAddr>, pipeline: &mu
     let path = file.as_deref().unwrap_or_else(|| unreachable!("clap requires the file"));
     let file = read(path, limits, queue.is_some()).map_err(Failure::usage)?;
     let shard = limits.shard.unwrap_or_default();
-    let settings = Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone() };
+    let settings =
+        Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone(), resume: limits.resume };
     interrupt::install()?;
-    let budget = file.budget;
     let mut gate = Gate::new(file, &settings, pipeline.runner()?).map_err(Failure::of)?;
-    let progress = progress::Campaign::start(gate.remaining_runs(), budget);
+    let progress = progress::Campaign::start(gate.remaining_runs(), gate.ledger().budget_left());
+    let observer = Observer {
+        on_result: &|run| progress.add(run),
+        save: &|results| pipeline.save(Summary::of(results, Vec::new()).suites()),
+    };
     match queue {
-        Some(queue) => gate.run_on_workers(queue, &|run| progress.add(run))?,
-        None => gate.run_locally(&|run| progress.add(run)),
+        Some(queue) => gate.run_on_workers(queue, &observer)?,
+        None => gate.run_locally(&observer),
     }
     drop(progress);
-    let outcome =
-        after_writing(gate.write_results(), report(gate.results(), Vec::new(), output.json, pipeline));
+    let notes = gate.ledger().conclude();
+    let written = gate.write_results().inspect(|()| gate.ledger().close());
+    let outcome = after_writing(written, report(&gate.results(), Vec::new(), output.json, pipeline));
+    print!("{notes}");
     run_output::write_index(out);
     outcome
 }

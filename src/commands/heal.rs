@@ -4,10 +4,14 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use anyhow::anyhow;
+use labrys_campaign::configure;
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestOptions;
 use labrys_harness::heal::{Leftovers, LocalRun};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_sanitize::text;
-use labrys_testbed::{Liveness, SshTestbedConfig, heal_machines};
+use labrys_seed::Seed;
+use labrys_testbed::{Healing, Liveness, SshTestbedConfig, heal_machines};
 
 use crate::exit::{Failure, Outcome};
 
@@ -17,7 +21,7 @@ Examples:
   labrys heal --end labrys-runs/latest     stop the run first if it is still running
 
 After a run on this machine there is usually nothing to undo: its faults ended with its namespaces. After a run on other machines \
-(--testbed ssh) the command undoes the faults there, stops the remaining processes, and reports what is left on each machine. \
+(--testbed ssh) the command undoes the faults there, stops the remaining processes, fetches the files, and reports what is left on each machine. \
 If another user or machine wrote the run, the command lists its hosts and asks before it connects.
 
 Exit codes: 0 nothing is left, 254 usage error, not a run directory, or hosts not confirmed, 255 the run is still running, or something is left.";
@@ -47,7 +51,20 @@ pub fn run(arguments: &Arguments) -> Outcome {
             if !is_trusted {
                 confirm_hosts(&machines, arguments.yes)?;
             }
-            heal_all(&machines, arguments.end)
+            // Logs can only be fetched by someone who knows which secrets to mask in them.
+            let may_fetch = is_trusted
+                && TestOptions::read(&directory.config()).is_ok_and(|it| configure(&it, Seed(0)).is_ok());
+            let files = may_fetch.then(|| directory.for_machines());
+            let with_data =
+                !directory.read_verdict().is_ok_and(|verdict| verdict.validity == Validity::Valid);
+            let outcome = heal_all(
+                &machines,
+                Healing { force: arguments.end, fetch_to: files.as_ref(), with_data, only_unfetched: false },
+            );
+            if may_fetch {
+                directory.mask_secrets(directory.path())?;
+            }
+            outcome
         }
         Leftovers::Local(run) => heal_here(&run, arguments),
     }
@@ -92,6 +109,12 @@ fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Fa
         let details: String = details.iter().flatten().map(|detail| format!(", {detail}")).collect();
         eprintln!("  {}", text::line(format!("{}: {host}{details}", machine.name)));
     }
+    if let Some(release) = &inventory.release {
+        eprintln!(
+            "Hosts of another architecture run the program in {}",
+            text::line(release.display().to_string())
+        );
+    }
     if is_confirmed {
         return Ok(());
     }
@@ -107,9 +130,9 @@ fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Fa
 }
 
 /// Undoes the faults on the machines of a run, and prints a line for each machine.
-fn heal_all(machines: &SshTestbedConfig, force: bool) -> Outcome {
+fn heal_all(machines: &SshTestbedConfig, how: Healing<'_>) -> Outcome {
     let mut unclean = Vec::new();
-    for (node, healed) in heal_machines(machines, force)? {
+    for (node, healed) in heal_machines(machines, how)? {
         match healed {
             Ok(ending) if ending.left.is_empty() => {
                 let list = |what: &str, all: &[String]| match all {
@@ -123,7 +146,7 @@ fn heal_all(machines: &SshTestbedConfig, force: bool) -> Outcome {
                 unclean.push(node);
             }
             Err(problem) => {
-                println!("{problem}");
+                println!("{problem:#}");
                 unclean.push(node);
             }
         }

@@ -85,7 +85,12 @@ pub fn print_reached(runs: &[TestConfig], system: &System) {
 /// After valid runs, suggests more seeds if those would test more.
 pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &System) {
     let Some(given) = given_to_swarm(options, system) else { return };
-    let not_drawn = swarm::not_drawn(&given, runs, &system.description);
+    let not_drawn = swarm::not_drawn(
+        &given,
+        runs,
+        &system.description,
+        &missing_families(system, given.testbed.unwrap_or_default()),
+    );
     let others = if not_drawn.is_empty() {
         String::new()
     } else {

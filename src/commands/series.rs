@@ -1,12 +1,13 @@
 //! A series of runs of `labrys test` or `labrys sim`: its options, progress and summary.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use labrys_campaign::runs::{self, RecordedRun, write_list};
+use labrys_campaign::runs::{self, write_list};
 use labrys_campaign::{
-    RunRequest, RunResult, Runner, Seeds, Series, Shard, configure, first_seed, validity_of,
+    Ledger, RunRequest, RunResult, Seeds, Series, Shard, Subject, configure, first_seed, validity_of,
 };
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions};
@@ -39,6 +40,9 @@ pub struct Limits {
     /// Run only a part of the seeds, e.g. 3/10 on the third of ten machines
     #[arg(long, value_name = "K/N")]
     pub shard: Option<Shard>,
+    /// Go on after the same command was interrupted: keep its results, and clean up its machines
+    #[arg(long)]
+    pub resume: bool,
 }
 
 #[derive(clap::Args)]
@@ -54,39 +58,77 @@ pub struct SeriesArguments {
 }
 
 impl SeriesArguments {
-    /// Returns the requested series, or `None` for a single run.
-    pub fn series(&self, options: &TestOptions) -> anyhow::Result<Option<Series>> {
-        let Limits { test_count, budget, jobs, shard } = self.limits;
+    /// Returns whether several runs are requested.
+    pub fn is_series(&self) -> anyhow::Result<bool> {
+        let Limits { test_count, budget, jobs, shard, resume } = self.limits;
         if test_count.is_none() && budget.is_none() && self.repeat.is_none() {
-            let unused =
-                [("--jobs", jobs > Some(1)), ("--shard", shard.is_some()), ("--keep-going", self.keep_going)];
+            let unused = [
+                ("--jobs", jobs > Some(1)),
+                ("--shard", shard.is_some()),
+                ("--keep-going", self.keep_going),
+                ("--resume", resume),
+            ];
             for (option, is_given) in unused {
                 ensure!(!is_given, "{option} needs several runs. Add --test-count or --budget, or remove it");
             }
-            return Ok(None);
+            return Ok(false);
         }
-        let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
-        ensure!(!has_machines || jobs <= Some(1), "--jobs: the machines can host only one run at a time");
+        Ok(true)
+    }
+
+    fn seeds(&self, first: u64) -> Result<Seeds, Failure> {
+        match self.repeat {
+            Some(count) => Ok(Seeds::repeated(first, count)),
+            None => Seeds::consecutive(first, self.limits.test_count, self.limits.shard.unwrap_or_default())
+                .map_err(Failure::usage),
+        }
+    }
+
+    /// Returns the series and its ledger.
+    fn open(&self, options: &TestOptions) -> Result<(Series, Arc<Ledger>), Failure> {
+        let Limits { test_count, budget, jobs, shard, resume } = self.limits;
+        if !options.capabilities().is_local && jobs > Some(1) {
+            return Err(Failure::usage(anyhow!("--jobs: the machines can host only one run at a time")));
+        }
         let count = test_count.unwrap_or(if budget.is_some() { u64::MAX } else { 1 });
-        let first = first_seed(options, count, shard.is_some());
-        let seeds = match self.repeat {
-            Some(count) => Seeds::repeated(first.0, count),
-            None => Seeds::consecutive(first.0, test_count, shard.unwrap_or_default())?,
+        let seed = first_seed(options, count, shard.is_some());
+        self.seeds(seed.0)?;
+        let (config, _) = configure(options, seed).map_err(Failure::usage)?;
+        let subject = Subject {
+            out: &config.out,
+            name: &config.name,
+            campaigns: [(config.name.clone(), options.clone())].into(),
+            selection: format!("{shard:?} {}", self.repeat.is_some()),
+            seed: seed.0,
+            budget,
+            resume,
         };
-        Ok(Some(Series { seeds, budget, jobs, keep_going: self.keep_going || self.repeat.is_some() }))
+        let ledger = Ledger::open(subject, progress::log).map_err(Failure::of)?;
+        let keep_going = self.keep_going || self.repeat.is_some();
+        Ok((
+            Series { seeds: self.seeds(ledger.seed())?, budget: ledger.budget_left(), jobs, keep_going },
+            Arc::new(ledger),
+        ))
     }
 }
 
 /// Runs a series. Prints the details of its worst run, and then a summary with the distinct problems.
-pub fn run(request: &RunRequest, series: &Series, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
+pub fn run(
+    request: &RunRequest,
+    arguments: &SeriesArguments,
+    json: bool,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
     let options = &request.options;
+    let (series, ledger) = arguments.open(options)?;
     let first_seed = series.seeds.clone().next().unwrap_or_default();
     let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
-    let started = Instant::now();
-    let runs = execute(request, series, &pipeline.runner()?);
-    let elapsed = started.elapsed();
+    execute(request, &series, &first.name, &ledger, pipeline)?;
+    let notes = ledger.conclude();
+    let runs = ledger.results(&first.name);
+    let elapsed = ledger.spent();
     let validity = validity_of(&runs);
     // The first invalid run, or else the first unknown one.
     let worst =
@@ -98,21 +140,26 @@ pub fn run(request: &RunRequest, series: &Series, json: bool, pipeline: &mut Pip
             Ok(directory) => (directory, Ok(())),
             Err(failure) => (None, Err(failure.error)),
         };
-    let others = runs.iter().filter(|run| !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
-    let written = written.and(add_suites(others, &first, pipeline));
+    let others = runs
+        .iter()
+        .filter(|run| directory.is_none() || !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
+    add_suites(others, &first, pipeline);
     let configs: Vec<_> =
         runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
     println!("");
     run_output::print_reached(&configs, &system);
     let summaries: Vec<RunSummary> =
         runs.iter().filter_map(|run| runs::recorded(run.run_directory.as_ref()?)).collect();
-    print!("{}\n{}", summary_line(&runs, elapsed), problems(&summaries));
+    print!("{}\n{}{notes}", summary_line(&runs, elapsed), problems(&summaries));
     if validity == Validity::Valid {
         run_output::print_more_seeds(options, &configs, &system);
     }
     let campaign = directory.as_ref().map(RunDirectory::campaign);
     match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {
-        Ok(()) => run_output::write_index(&first.out),
+        Ok(()) => {
+            run_output::write_index(&first.out);
+            ledger.close();
+        }
         Err(error) => warning!("{error:#}"),
     }
     if json {
@@ -130,15 +177,32 @@ pub fn run(request: &RunRequest, series: &Series, json: bool, pipeline: &mut Pip
     after_writing(written, outcome)
 }
 
-/// Shows the progress, and prints a line for each run.
-fn execute(request: &RunRequest, series: &Series, runner: &Runner) -> Vec<RunResult> {
+/// Shows the progress. After each run, saves the results and prints a line.
+fn execute(
+    request: &RunRequest,
+    series: &Series,
+    name: &str,
+    ledger: &Arc<Ledger>,
+    pipeline: &Pipeline<'_>,
+) -> anyhow::Result<()> {
+    let runner = pipeline.runner()?.with_ledger(ledger);
+    let save = || {
+        if pipeline.is_wanted() {
+            ledger.save(|| {
+                pipeline.save(ledger.results(name).iter().map(|run| runs::suite(name, run)).collect())
+            });
+        }
+    };
+    save();
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
     runner.run_series(request, series, |run| {
+        save();
         progress::suspend(|| println!("seed {}: {run}", run.seed));
         if !series.stops_at(run) {
             progress.add(run);
         }
-    })
+    });
+    Ok(())
 }
 
 /// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
@@ -183,23 +247,21 @@ fn show(
     Ok(directory)
 }
 
-/// Adds a CI test suite for each run that has a directory.
+/// Adds a CI test suite for each run that has a verdict.
 fn add_suites<'a>(
     runs: impl Iterator<Item = &'a RunResult>,
     first: &TestConfig,
     pipeline: &mut Pipeline<'_>,
-) -> anyhow::Result<()> {
+) {
     if !pipeline.is_wanted() {
-        return Ok(());
+        return;
     }
-    for path in runs.filter_map(|run| run.run_directory.as_ref()) {
-        let directory = RunDirectory::open(path)?;
-        pipeline.add(RecordedRun::read(&directory.read_config()?, &directory)?.suite());
+    for run in runs.filter(|run| run.validity.is_some()) {
+        pipeline.add(runs::suite(&first.name, run));
     }
     if let Some(interrupted) = interrupt::received() {
         pipeline.add(Suite::failed(&first.name, &interrupted.to_string()));
     }
-    Ok(())
 }
 
 fn to_json(

@@ -2,15 +2,17 @@
 
 use std::path::PathBuf;
 
-use labrys_campaign::{CampaignFile, RunRequest, random_seed};
+use labrys_campaign::{CampaignFile, RunRequest, random_seed, runs};
+use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
 use labrys_testbed::Inventory;
 
 use super::series::{self, SeriesArguments};
 use super::{read_campaign, run_output};
-use crate::exit::{Failure, Outcome};
-use crate::pipeline::{Pipeline, PipelineFiles};
+use crate::exit::{self, Failure, Outcome};
+use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
 use crate::progress;
 
 const EXAMPLES: &str = "\
@@ -113,7 +115,7 @@ pub(super) fn execute(
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     interrupt::install()?;
-    if let Some(series) = arguments.series.series(&options).map_err(Failure::usage)? {
+    if arguments.series.is_series().map_err(Failure::usage)? {
         if options.failure.is_some() && options.capabilities().replays {
             warning!(
                 "a series does not decide whether this file's failure is fixed. For that, run it without --test-count, --repeat and --budget"
@@ -123,7 +125,7 @@ pub(super) fn execute(
             Some(file) => file.request(options),
             None => RunRequest::new(options),
         };
-        return series::run(&request, &series, arguments.json, pipeline);
+        return series::run(&request, &arguments.series, arguments.json, pipeline);
     }
     options.seed.get_or_insert_with(random_seed);
     let request = match file {
@@ -136,6 +138,10 @@ pub(super) fn execute(
     run_output::print_defects(&config);
     let runner = pipeline.runner()?;
     let result = progress::of_run(|listener| runner.run(&request, listener));
+    if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
+        // What was recorded before the error has been checked.
+        run_output::report(&config, &RunDirectory::open(path)?, file, false, pipeline)?;
+    }
     let directory = result.directory().map_err(Failure::of)?;
     // The test of a fix may report a variation of the run.
     let config = if request.options.failure.is_some() {
@@ -143,7 +149,14 @@ pub(super) fn execute(
     } else {
         config
     };
-    let exit_code = run_output::report(&config, &directory, file, arguments.json, pipeline)?;
+    let exit_code = match run_output::report(&config, &directory, file, arguments.json, pipeline) {
+        Err(failure) if result.is(Validity::Invalid) && !directory.verdict().exists() => {
+            println!("{result}");
+            pipeline.add(runs::suite(&config.name, &result));
+            after_writing(Err(failure.error), Ok(exit::of(Validity::Invalid)))?
+        }
+        outcome => outcome?,
+    };
     if exit_code == 0 {
         run_output::print_reached(std::slice::from_ref(&config), &system);
         run_output::print_more_seeds(&request.options, &[config], &system);

@@ -10,7 +10,7 @@ mkdir -p "$cache"
 # The guests run the programs that were built here, so they get this machine's release if it is a Debian one.
 suite=$(. /etc/os-release; [ "$ID" = debian ] && echo "$VERSION_CODENAME" || echo stable)
 mmdebstrap --quiet --variant=minbase "$suite" "$root" \
-    --include=linux-image-cloud-amd64,systemd-sysv,udev,openssh-server,iptables,iproute2,fuse3,kmod,procps,chrony
+    --include=linux-image-cloud-amd64,systemd-sysv,udev,openssh-server,iptables,nftables,iproute2,fuse3,kmod,procps,chrony
 ssh-keygen -q -t ed25519 -N '' -f "$cache/user"
 install -D -m 600 "$cache/user.pub" "$root/root/.ssh/authorized_keys"
 printf 'UsePAM no\nMaxStartups 100\n' > "$root/etc/ssh/sshd_config.d/test.conf"
@@ -24,6 +24,8 @@ chroot "$root" systemctl --quiet enable systemd-networkd
 chroot "$root" systemctl --quiet mask systemd-networkd-wait-online getty.target timers.target e2scrub_reap ldconfig
 cp "$root"/boot/vmlinuz-* "$cache/kernel"
 cp "$root"/boot/initrd.img-* "$cache/initrd"
+# Otherwise a boot empties /tmp, where the tests put the nodes.
+: > "$root/etc/tmpfiles.d/tmp.conf"
 mkfs.ext4 -q -d "$root" "$cache/draft" 2G
 rm -rf "$root"
 mv "$cache/draft" "$cache/image"

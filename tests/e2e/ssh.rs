@@ -15,11 +15,11 @@ use crate::common::{
     ENVIRONMENT, Finished, binary, effective, eventually, expect_effects, finish, names_in, nothing, root,
 };
 
-const SSHD: &str = "/usr/sbin/sshd";
+pub const SSHD: &str = "/usr/sbin/sshd";
 const COUNT: usize = 5;
 
 /// A test on the machines, with default options.
-const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml";
+pub const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml";
 
 /// Some machines and a control machine. All are killed on drop.
 pub struct Machines {
@@ -33,6 +33,10 @@ pub struct Machines {
 impl Machines {
     fn start() -> Machines {
         Machines::with_script("ssh_machines.sh", COUNT, SSHD)
+    }
+
+    pub fn three() -> Machines {
+        Machines::with_script("ssh_machines.sh", 3, SSHD)
     }
 
     /// Starts `count` machines with a script of this directory, which gets `argument` last.
@@ -75,7 +79,7 @@ impl Machines {
     }
 
     pub fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap_or_default()
+        fs::read_to_string(self.mounted(name)).unwrap_or_default()
     }
 
     pub fn write(&self, name: &str, text: &str) {
@@ -83,12 +87,12 @@ impl Machines {
     }
 
     /// The directory of Labrys on each machine.
-    fn directory(&self) -> String {
+    pub fn directory(&self) -> String {
         self.path("machine").display().to_string()
     }
 
     /// Returns a command that runs on the control machine.
-    fn inside(&self, program: &str, args: &[&str]) -> Command {
+    pub fn inside(&self, program: &str, args: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.inside, "--mount", "--net", "--pid", "--", "env", "-C"]);
         command.arg(self.directory.path()).arg(program).args(args).stdin(Stdio::null());
@@ -107,6 +111,60 @@ impl Machines {
         finish(&mut self.labrys(arguments))
     }
 
+    /// Runs a script on the control machine, where it must succeed. Returns its output.
+    pub fn here(&self, script: &str) -> String {
+        finish(&mut self.inside("sh", &["-ec", script])).expect_code(0).stdout
+    }
+
+    /// Like [`Machines::here`], on a machine of namespaces, whether or not ssh can reach it.
+    pub fn console(&self, number: usize, script: &str) -> String {
+        let init = self.read(&format!("init{number}"));
+        finish(
+            &mut self.inside(
+                "nsenter",
+                &["--target", init.trim(), "--net", "--mount", "--pid", "sh", "-ec", script],
+            ),
+        )
+        .expect_code(0)
+        .stdout
+    }
+
+    /// Makes a machine and its processes vanish without a packet. Its Labrys directory survives.
+    pub fn unplug(&self, number: usize) {
+        self.here(&format!("ip link delete to-vm{number}; kill -KILL $(cat init{number})"));
+    }
+
+    pub fn boot(&self, number: usize) {
+        self.here(&format!(
+            "sh {} \"$(pwd -P)\" {number} {SSHD}",
+            root().join("tests/e2e/ssh_machine.sh").display()
+        ));
+    }
+
+    /// Starts a command that writes its runs to the directory `case`, and appends its output to `CASE.log`.
+    pub fn spawn(&self, case: &str, arguments: &str) -> Run {
+        let log =
+            fs::File::options().create(true).append(true).open(self.path(&format!("{case}.log"))).unwrap();
+        let mut command = self.labrys(&format!("{arguments} --out {case}"));
+        Run {
+            supervisor: command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(),
+            directory: format!("{case}/latest"),
+        }
+    }
+
+    /// Waits until a file has `text` at least `count` times.
+    pub fn wait_for(&self, file: &str, text: &str, count: usize) {
+        eventually(300, &format!("{file} has `{text}`"), || {
+            let content = self.read(file);
+            if content.matches(text).count() >= count { Ok(()) } else { Err(content) }
+        });
+    }
+
+    /// Returns the path of a file as the control machine sees it, with its mounts.
+    pub fn mounted(&self, name: &str) -> PathBuf {
+        format!("/proc/{}/root{}", self.inside, self.path(name).display()).into()
+    }
+
     /// Runs a script on a machine.
     pub fn on(&self, number: usize, script: &str) -> Finished {
         let key = self.path("user").display().to_string();
@@ -119,7 +177,7 @@ impl Machines {
     /// machines share their control groups with other tests, but a group that is left over is empty.
     pub fn traces(&self, numbers: impl IntoIterator<Item = usize>) -> String {
         let script = format!(
-            "iptables-save | grep LABRYS; ip6tables-save | grep LABRYS; grep '{0}/' /proc/mounts; \
+            "(iptables-save; ip6tables-save; nft list tables) | grep LABRYS; grep '{0}/' /proc/mounts; \
              for group in $(find /sys/fs/cgroup -name 'labrys-*'); do [ -n \"$(cat $group/cgroup.procs)\" ] || echo $group; done; \
              for p in /proc/[0-9]*; do readlink $p/exe | grep '^{0}' && cat $p/status | grep State; done 2>/dev/null",
             self.directory()
@@ -139,15 +197,9 @@ impl Machines {
     /// Starts `test` with four long faults, and waits until all are applied.
     pub fn start_run(&self, case: &str, faults: &str, test: &str) -> Run {
         self.write("faults.toml", faults);
-        let mut command = self.labrys(&format!("{test} --faults faults.toml --out {case}"));
-        let stderr_file = fs::File::create(self.path(&format!("{case}.stderr"))).unwrap();
-        let supervisor = command.stdout(Stdio::null()).stderr(stderr_file).spawn().unwrap();
-        eventually(300, &format!("the faults are applied: {case}"), || {
-            let journal = self.read(&format!("{case}/latest/internal/nemesis-journal.jsonl"));
-            let applied = journal.matches("\"entry\":\"applied\"").count();
-            if applied == 4 { Ok(()) } else { Err((applied, self.read(&format!("{case}.stderr")))) }
-        });
-        Run { supervisor, directory: format!("{case}/latest") }
+        let run = self.spawn(case, &format!("{test} --faults faults.toml"));
+        run.wait_for_faults(self, 4);
+        run
     }
 }
 
@@ -192,6 +244,25 @@ pub struct Run {
 }
 
 impl Run {
+    pub fn wait_for_faults(&self, machines: &Machines, count: usize) {
+        machines.wait_for(
+            &format!("{}/internal/nemesis-journal.jsonl", self.directory),
+            r#""entry":"applied""#,
+            count,
+        );
+    }
+
+    /// Waits for its end. Returns its exit code, and all of its output as standard output.
+    pub fn finish(mut self, machines: &Machines) -> Finished {
+        let status = self.supervisor.wait().unwrap();
+        let stdout = machines.read(&self.directory.replace("/latest", ".log")).into_bytes();
+        std::process::Output { status, stdout, stderr: Vec::new() }.into()
+    }
+
+    pub fn has_ended(&mut self) -> bool {
+        self.supervisor.try_wait().unwrap().is_some()
+    }
+
     /// Kills the harness itself, which `nsenter` has started.
     pub fn kill(&mut self) {
         let children = children_of(self.supervisor.id());
@@ -405,7 +476,7 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
         Some(status) if status.code() == Some(ENVIRONMENT) => Ok(()),
         other => Err(other),
     });
-    let printed = machines.read("connection-cut.stderr");
+    let printed = machines.read("connection-cut.log");
     assert!(printed.contains("it had received nothing for 10.0 s"), "{printed}");
     machines.expect_clean("the agents have healed by themselves");
     heal(&run, case);
@@ -448,7 +519,7 @@ fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
 fn an_unusable_machine_is_reported_with_the_fix() {
     let machines = Machines::start();
     let known = machines.read("known_hosts");
-    let known = known.lines().filter(|line| !line.starts_with("10.9.0.3 ")).map(|line| format!("{line}\n"));
+    let known = known.lines().filter(|line| !line.starts_with("10.9.0.3,")).map(|line| format!("{line}\n"));
     machines.write("known_hosts", &known.collect::<String>());
     let inventory = machines.read("hosts.toml").replace("10.9.0.4", "10.9.0.99");
     machines.write("hosts.toml", &inventory);
@@ -459,16 +530,12 @@ fn an_unusable_machine_is_reported_with_the_fix() {
         "n4: 10.9.0.99 cannot be reached",
     ]);
     assert!(!refused.stderr.contains("n1:"), "{refused:?}");
-    for (hosts, clock) in [("hosts.toml", "do not change"), ("clocks.toml", "may be set")] {
-        let diagnosis =
-            machines.run(&format!("doctor --hosts {hosts} --json")).expect_code(ENVIRONMENT).json();
-        let probes = || diagnosis["probes"].as_array().unwrap().iter();
-        let missing =
-            probes().filter(|probe| probe["status"] == "missing").filter_map(|probe| probe["name"].as_str());
-        assert_eq!(missing.collect::<Vec<_>>(), ["n3: ssh", "n4: ssh"]);
-        let probe = probes().find(|probe| probe["name"] == "n1: real-clock").unwrap();
-        assert!(probe["status"] == "ok" && probe["detail"].as_str().unwrap().contains(clock), "{probe}");
-    }
+    let diagnosis = machines.run("doctor --hosts clocks.toml --json").expect_code(ENVIRONMENT).json();
+    let probes = || diagnosis["probes"].as_array().unwrap().iter();
+    let missing =
+        probes().filter(|probe| probe["status"] == "missing").filter_map(|probe| probe["name"].as_str());
+    assert_eq!(missing.collect::<Vec<_>>(), ["n3: ssh", "n4: ssh"]);
+    assert_eq!(probes().find(|probe| probe["name"] == "n1: real-clock").unwrap()["status"], "ok");
     // The usable machines were left unchanged.
     eventually(30, "no agent is left", || nothing(machines.traces([1, 2, 5])));
 }

@@ -8,28 +8,24 @@ mount -t tmpfs tmpfs /run
 # Sourcing .bashrc can add half a second to each connection.
 [ ! -e "$HOME/.bashrc" ] || mount --bind /dev/null "$HOME/.bashrc"
 ip link set lo up
-ip link add switch type bridge stp_state 0 forward_delay 0 mcast_snooping 0
+ip link add switch address 02:00:00:00:00:fe type bridge stp_state 0 forward_delay 0 mcast_snooping 0
 ip address add 10.9.0.254/24 dev switch
+ip address add fd09::fe/64 dev switch nodad
+# Keeps the rules of this machine away from the traffic between the others.
+sysctl -qew net.bridge.bridge-nf-call-iptables=0
 ip link set switch up
 mkdir -p "$directory/machine"
 ssh-keygen -q -t ed25519 -N '' -f "$directory/user"
 : > "$directory/known_hosts"
 for i in $(seq "$count"); do
-    ip netns add "vm$i"
-    ip link add "to-vm$i" type veth peer name eth0 netns "vm$i"
-    ip link set "to-vm$i" master switch up
-    ip -n "vm$i" link set lo up
-    ip -n "vm$i" address add "10.9.0.$i/24" dev eth0
-    ip -n "vm$i" link set eth0 up
     ssh-keygen -q -t ed25519 -N '' -f "$directory/host$i"
-    echo "10.9.0.$i $(cut -d ' ' -f 1,2 < "$directory/host$i.pub")" >> "$directory/known_hosts"
+    echo "10.9.0.$i,fd09::$i $(cut -d ' ' -f 1,2 < "$directory/host$i.pub")" >> "$directory/known_hosts"
     cat > "$directory/sshd$i.conf" <<CONF
 # The default key exchange takes so much CPU time that a busy machine may not reconnect before the agents give up.
 KexAlgorithms curve25519-sha256
-ListenAddress 10.9.0.$i
 HostKey $directory/host$i
 AuthorizedKeysFile $directory/user.pub
-PidFile none
+PidFile /run/sshd.pid
 UsePAM no
 StrictModes no
 PasswordAuthentication no
@@ -38,9 +34,9 @@ MaxStartups 100
 LogLevel ERROR
 CONF
     # The machine's Labrys directory is a tmpfs that is small enough for a test to fill.
-    ip netns exec "vm$i" unshare --mount --pid --fork --kill-child --mount-proc sh -c "
-        mount -t tmpfs tmpfs /run && mkdir /run/sshd && mount -t tmpfs -o size=400m tmpfs '$directory/machine' &&
-        exec '$sshd' -D -e -f '$directory/sshd$i.conf'" < /dev/null > "$directory/sshd$i.log" 2>&1 &
+    mkdir "$directory/disk$i"
+    mount -t tmpfs -o size=400m tmpfs "$directory/disk$i"
+    sh "$(dirname "$0")/ssh_machine.sh" "$directory" "$i" "$sshd"
 done
 for i in $(seq "$count"); do
     tries=0
@@ -51,4 +47,5 @@ for i in $(seq "$count"); do
     done
 done
 echo ready
-read -r _ || true
+# While it waits, the shell reaps orphans.
+cat > /dev/null

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use labrys_nemesis::read_schedule;
 use labrys_prerequisites::requires;
 
-use crate::common::{eventually, finish, root};
+use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, check_of, eventually, finish, root, verdict};
 use crate::ssh::Machines;
 
 const COUNT: usize = 3;
@@ -44,11 +44,7 @@ const UNTIL_KILLED: &str = r#"faults = [
 #[test]
 #[ignore = "slow: builds and boots three virtual machines"]
 fn every_family_works_and_is_undone_even_if_the_harness_is_killed() {
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("guests");
-    let mut build = Command::new("sh");
-    finish(build.arg(root().join("tests/e2e/guest_image.sh")).arg(COUNT.to_string()).arg(&cache))
-        .expect_code(0);
-    let machines = Machines::with_script("virtual_machines.sh", COUNT, cache.to_str().unwrap());
+    let machines = guests(COUNT);
     machines.write("hosts.toml", &format!("real-clock = true\n{}", machines.read("hosts.toml")));
     machines.run("doctor --hosts hosts.toml").expect_code(0);
 
@@ -75,6 +71,114 @@ fn every_family_works_and_is_undone_even_if_the_harness_is_killed() {
     run.kill();
     expect_as_before(&machines, "the harness was killed");
     machines.run(&format!("heal {}", run.directory)).expect_code(0);
+}
+
+fn guests(count: usize) -> Machines {
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("guests");
+    let mut build = Command::new("sh");
+    finish(build.arg(root().join("tests/e2e/guest_image.sh")).arg(COUNT.to_string()).arg(&cache))
+        .expect_code(0);
+    Machines::with_script("virtual_machines.sh", count, cache.to_str().unwrap())
+}
+
+#[requires("root", "qemu-system-x86_64", "mmdebstrap", "/dev/net/tun")]
+#[test]
+#[ignore = "slow: reboots two virtual machines twice"]
+fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
+    let machines = guests(2);
+    machines.write("hosts.toml", &format!("reboot = true\n{}", machines.read("hosts.toml")));
+    machines.write(
+        "faults.toml",
+        r#"faults = [{ at-ms = 12000, duration-ms = 1000, kind = "reboot", target = "all" }]"#,
+    );
+    let test = format!("{TEST} --faults faults.toml --time-limit 20s --unique-values true");
+    machines.run(&test).expect_code(0).expect_words(&["reboot: 1 took effect"]);
+
+    machines.here("mkdir lazy; echo 'int fsync() { return 0; } int fdatasync() { return 0; }' | cc -shared -o lazy/lazy.so -x c -");
+    let description = fs::read_to_string(root().join("systems/labrys-store/system.toml")).unwrap();
+    let lazy = description.replace("environment = {", "environment = { LD_PRELOAD = '{system}/lazy.so',");
+    assert_ne!(lazy, description);
+    machines.write("lazy/system.toml", &lazy);
+    let exposed = machines.run(&format!("{test} --system lazy --json")).expect_code(INVALID);
+    assert_eq!(
+        check_of(&verdict(&exposed.run_directory()), "linearizable")["validity"],
+        "invalid",
+        "{exposed:?}"
+    );
+    machines.expect_clean("two reboots");
+}
+
+#[requires("root", "qemu-system-x86_64", "mmdebstrap", "/dev/net/tun")]
+#[test]
+#[ignore = "slow: boots two virtual machines"]
+fn systemd_neither_shortens_a_kill_nor_hides_a_crash_and_nft_delays_packets() {
+    let machines = guests(2);
+    for number in 1..=2 {
+        machines.here(&format!(
+            "ssh -i user -o UserKnownHostsFile=known_hosts root@10.9.0.{number} 'cat > /store' < labrys-store"
+        ));
+        let start = format!(
+            "rm /usr/sbin/xtables-*-multi; chmod +x /store; systemd-run --unit store --property Restart=always \
+            /store --id {number} --peers 1=10.9.0.1:7000,2=10.9.0.2:7000 --data-dir /var/lib/store --election-timeout-ms 2000"
+        );
+        machines.on(number, &start).expect_code(0);
+    }
+    let process = "process = { pid = 'systemctl show --value --property MainPID store', restart = 'systemctl start store' }";
+    machines.write("running.toml", &format!("faults = true\n{process}\n{}", machines.read("hosts.toml")));
+    machines.write(
+        "faults.toml",
+        r#"faults = [
+          { at-ms = 3000, duration-ms = 8000, kind = "network", target = "n1", fault = { delay-ms = 100 } },
+          { at-ms = 20000, duration-ms = 15000, kind = "kill", target = "n2" },
+        ]"#,
+    );
+    let test = TEST.replace("--testbed ssh --hosts hosts.toml", "--attach running.toml");
+    machines.run(&format!("{test} --faults faults.toml --time-limit 60s")).expect_code(0);
+    assert!(
+        machines
+            .read("labrys-runs/latest/history.jsonl")
+            .contains("restarted by its service manager, and kept stopped")
+    );
+
+    let run = machines.spawn("crashed", &format!("{test} --time-limit 20s"));
+    machines.wait_for("crashed/latest/history.jsonl", "invoke", 1);
+    machines.on(1, "systemctl kill --signal ABRT store").expect_code(0);
+    run.finish(&machines).expect_code(UNKNOWN).expect_words(&["the process of n1 exited"]);
+    for number in 1..=2 {
+        assert_eq!(
+            machines
+                .on(number, "systemctl show --value --property NRestarts store; systemctl is-active store")
+                .stdout,
+            "1\nactive\n"
+        );
+    }
+    machines.expect_clean("a service of systemd");
+}
+
+#[requires("root", "qemu-system-aarch64", "aarch64-linux-gnu-gcc", "mmdebstrap", "/dev/net/tun")]
+#[test]
+#[ignore = "slow: builds Labrys for arm64, and boots a virtual machine"]
+fn an_arm64_host_runs_the_release_for_its_architecture() {
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("arm64");
+    finish(Command::new("sh").arg("tests/e2e/arm64_image.sh").arg(&cache).current_dir(root())).expect_code(0);
+    let machines = Machines::with_script("virtual_machines.sh", 1, cache.to_str().unwrap());
+    machines
+        .run("doctor --hosts hosts.toml")
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["aarch64", "`release = "]);
+    machines.write(
+        "hosts.toml",
+        &format!("release = {:?}\n{}", cache.join("release"), machines.read("hosts.toml")),
+    );
+    machines.write(
+        "faults.toml",
+        r#"faults = [
+          { at-ms = 3000, duration-ms = 6000, kind = "partition", shape = { client-replies = "all" } },
+          { at-ms = 14000, duration-ms = 1000, kind = "kill", target = "all" },
+        ]"#,
+    );
+    machines.run(&format!("{TEST} --faults faults.toml --time-limit 30s")).expect_code(0);
+    machines.expect_clean("arm64");
 }
 
 fn expect_as_before(machines: &Machines, case: &str) {

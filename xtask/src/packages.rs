@@ -22,6 +22,7 @@ const FOR_TESTS: &[Package] = &[
     ("e2fsprogs", "mkfs.ext4"),
     ("faketime", "faketime"),
     ("jq", "jq"),
+    ("nftables", "nft"),
     ("openssh-client", "ssh"),
     ("python3", "python3"),
     ("python3-pytest", "pytest-3"),
@@ -50,7 +51,12 @@ const FOR_SLOW_TESTS: &[Package] = &[
     ("rocksdb-tools", "ldb"),
     ("stress-ng", "stress-ng"),
     ("mmdebstrap", "mmdebstrap"),
+    ("cpio", "cpio"),
+    ("kmod", "depmod"),
     ("qemu-system-x86", "qemu-system-x86_64"),
+    ("qemu-system-arm", "qemu-system-aarch64"),
+    ("gcc-aarch64-linux-gnu", "aarch64-linux-gnu-gcc"),
+    ("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/lib/libc.a"),
 ];
 
 /// Toolchains for the SDKs. They are large, so only `--all` installs them.

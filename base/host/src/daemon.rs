@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::commands::Commands;
 use crate::faketime::ClockMechanism;
+use crate::network::SharedNetwork;
 
 /// The file in a node's directory that has the [`ProcessIdentity`](crate::ProcessIdentity) of its most recent daemon, as JSON.
 pub const DAEMON_FILE: &str = "daemon.json";
@@ -41,6 +42,9 @@ pub struct DaemonSpec {
     pub commands: Option<Commands>,
     /// The command file of the disk mounted over its directory. Required for disk faults and power cuts.
     pub disk_file: Option<PathBuf>,
+    /// `None` if it has a network namespace to itself, in which every packet is its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Box<SharedNetwork>>,
 }
 
 impl DaemonSpec {

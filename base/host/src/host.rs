@@ -85,6 +85,21 @@ pub trait Host: Send + Sync {
         Ok(false)
     }
 
+    /// Returns the PIDs of the node's processes and of those that serve `port`, also in a container. Only this machine can tell.
+    fn serving_processes(&self, _port: u16) -> Vec<i32> {
+        Vec::new()
+    }
+
+    /// Until [`Host::release`], stops each daemon that a service manager starts in place of one that the fault has killed.
+    fn hold_down(&self, _fault_id: u64) -> Result<(), HostError> {
+        Ok(())
+    }
+
+    /// Ends [`Host::hold_down`] for one fault. A stopped daemon stays stopped.
+    fn release(&self, _fault_id: u64) -> Result<(), HostError> {
+        Ok(())
+    }
+
     /// Sends a signal to the daemon `process` and to the [other processes](Host::other_processes) of the node. Fails if the daemon is gone.
     /// Never signals a process that has reused its pid.
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError>;

@@ -7,6 +7,7 @@ mod commands;
 mod daemon;
 mod faketime;
 mod host;
+mod network;
 mod placeholders;
 mod process;
 
@@ -17,5 +18,6 @@ pub use commands::{
 pub use daemon::{DAEMON_FILE, DaemonSpec};
 pub use faketime::{ClockMechanism, FakeTime, Jump, LIBFAKETIME_FIX, Libfaketime, find_libfaketime, is_go};
 pub use host::{CLIENTS, Host, HostError, NETWORK_FILES};
+pub use network::{Firewall, SharedNetwork};
 pub use placeholders::{expand, variables_in};
 pub use process::{ProcessIdentity, ProcessState, Signal};

@@ -1,5 +1,6 @@
 //! The syntax of `{name}` in descriptions and commands.
 
+use std::net::Ipv6Addr;
 use std::ops::Range;
 
 /// A name between the same number of opening and closing braces.
@@ -38,6 +39,11 @@ pub fn expand<'v>(text: &str, later: &[&str], value_of: impl Fn(&str) -> Option<
     for Placeholder { range, name, braces } in placeholders(text).filter(|found| !later.contains(&found.name))
     {
         let Some(inner) = (if braces % 2 == 1 { value_of(name) } else { Some(name) }) else { continue };
+        // An IPv6 address needs brackets before a port.
+        let port = text[range.end..].strip_prefix(':');
+        let has_port =
+            port.is_some_and(|port| port.starts_with(|first: char| first == '{' || first.is_ascii_digit()));
+        let inner = if has_port && inner.parse::<Ipv6Addr>().is_ok() { &format!("[{inner}]") } else { inner };
         expanded.extend([
             &text[copied..range.start],
             &"{".repeat(braces / 2),
@@ -55,10 +61,11 @@ mod tests {
 
     #[test]
     fn variables_expand_once_and_other_braces_stay() {
-        let values = [("port", "80"), ("a", "{port}"), ("z", "{port}")];
+        let values = [("port", "80"), ("a", "{port}"), ("z", "{port}"), ("ip", "fd::1")];
         let value_of = |name: &str| values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
         for (text, expected) in [
             ("{a} {z} {port}{port}", "{port} {port} 8080"),
+            ("{ip} {ip}:{port} [{ip}]:1", "fd::1 [fd::1]:80 [fd::1]:1"),
             ("${port} ${{port}} $ {port}", "${port} ${port} $ 80"),
             ("{{port}} {{{port}}} {{print}} {other}", "{port} {80} {print} {other}"),
             (r#"{"a":{"b":{port}}} {{port}:1} {{.Id}} {} é{"#, r#"{"a":{"b":80}} {80:1} {{.Id}} {} é{"#),

@@ -16,7 +16,7 @@ use crate::run::invariants::{
 use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
 use crate::types::model::ModelChoiceError;
-use crate::types::observer::Observation;
+use crate::types::observer::{Observation, observations};
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 
 /// The checkers to run, in order, and their context.
@@ -68,13 +68,16 @@ impl<'a> CheckConfig<'a> {
     /// Adds the checkers of the observations of a run: that it completed, the invariants of its nodes, and their recovery.
     #[must_use]
     pub fn with_run_checkers(self, history: &History) -> CheckConfig<'a> {
-        let config = self
+        let mut config = self
             .with(RUN_COMPLETED)
             .with(ONE_LEADER_PER_TERM)
             .with(REPLICAS_AGREE)
             .with(NO_CRASHES)
             .with(NODE_INVARIANTS)
             .with(RECOVERY);
+        if observations(history).any(|(_, seen)| matches!(seen, Observation::Attached { .. })) {
+            config.checkers.retain(|checker| checker.name() != NO_CRASHES.name());
+        }
         let config = if has_commands(history) { config.with(COMMANDS_PASS) } else { config };
         RecordedFinding::all_in(history).fold(config, CheckConfig::with)
     }

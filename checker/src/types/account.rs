@@ -295,8 +295,9 @@ impl fmt::Display for Gap {
             Gap::IdleNodes { nodes } => {
                 write!(out, "operations on {}: none was answered there", nodes.join(" "))
             }
-            Gap::NoLeaderChange => out
-                .write_str("a change of leader (if the system has failover, try --nemesis kill:leader=10s)"),
+            Gap::NoLeaderChange => out.write_str(
+                "a change of leader (if the system has failover, try --nemesis partition:leader=10s)",
+            ),
             Gap::NoUnknownOutcome => write!(out, "operations with an unknown outcome ({DROP_REPLIES})"),
             Gap::NoRetriedWrite => write!(out, "retries of writes with an unknown outcome ({DROP_REPLIES})"),
             Gap::StatesNotReached { states } => {

@@ -125,6 +125,10 @@ pub enum Observation {
         #[serde(skip_serializing_if = "Option::is_none")]
         event: Option<u64>,
     },
+    /// A node's machine has been out of reach or out of order for `age_ms`, which no fault had asked for. If that `is_final`, it ends the run.
+    HostLost { node: String, what: String, age_ms: u64, is_final: bool },
+    /// The nodes were running already, so the run has no `Exit` of theirs. If it `watches_processes`, it ends with a `Finding` about them.
+    Attached { watches_processes: bool },
     /// The last event of every run. Without it, the history is truncated.
     RunEnded,
     /// An event that this version of Labrys does not know. Checkers ignore it.
@@ -301,6 +305,16 @@ pub(crate) fn recovery(history: &History) -> Option<(&Event, Option<u64>)> {
         let Observation::Recovery { after_ms, .. } = seen else { return None };
         Some((event, after_ms))
     })
+}
+
+/// Returns from when some machine was missing, and why. The system is not to blame for being down from then on.
+pub(crate) fn first_host_lost(history: &History, only_final: bool) -> Option<(u64, String)> {
+    let losses = observations(history).filter_map(|(event, seen)| {
+        let Observation::HostLost { what, age_ms, is_final, .. } = seen else { return None };
+        (is_final || !only_final)
+            .then(|| (event.time_ns.saturating_sub(age_ms.saturating_mul(1_000_000)), what))
+    });
+    losses.min()
 }
 
 /// A fault that was applied.

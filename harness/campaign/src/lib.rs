@@ -15,6 +15,7 @@ pub mod files;
 mod fix;
 pub mod gate;
 pub mod inspect;
+mod ledger;
 mod parallel;
 mod problems;
 mod result;
@@ -28,6 +29,7 @@ pub mod shrink;
 pub mod system_check;
 
 pub use campaign_file::CampaignFile;
+pub use ledger::{Ledger, Subject};
 pub use parallel::{in_parallel, job_count};
 pub use result::{RunResult, detection_times, first_violation};
 pub use run::{Message, RunRequest, configure};

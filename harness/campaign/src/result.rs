@@ -11,6 +11,7 @@ use labrys_harness::error::{ErrorKind, chain};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::{Inputs, RunDescription, ci};
+use labrys_testbed::Obstacle;
 use serde::{Deserialize, Serialize};
 
 use crate::files::from_here;
@@ -53,6 +54,9 @@ pub struct RunResult {
     /// Whether the options caused `error`, rather than the environment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_usage_error: bool,
+    /// What to wait for, if `error` may pass.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
     /// Whether the run is unknown only because its faults have met no operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_missed_operations: bool,
@@ -91,6 +95,9 @@ impl RunResult {
             ErrorKind::Undecided => {
                 RunResult { validity: Some(Validity::Unknown), reason: chain(error), ..result }
             }
+            ErrorKind::Unavailable(obstacle) => {
+                RunResult { error: Some(chain(error)), obstacle: Some(obstacle), ..result }
+            }
             kind => {
                 RunResult { error: Some(chain(error)), is_usage_error: kind == ErrorKind::Usage, ..result }
             }
@@ -100,9 +107,9 @@ impl RunResult {
     /// Opens the run's directory. Fails with the run's error, or with the reason why it has no directory.
     pub fn directory(&self) -> anyhow::Result<RunDirectory> {
         let (kind, message) = match (&self.run_directory, &self.error) {
-            (Some(path), _) => return RunDirectory::open(path),
-            (None, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
-            (None, Some(error)) => (ErrorKind::Environment, error),
+            (Some(path), None) => return RunDirectory::open(path),
+            (_, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
+            (_, Some(error)) => (ErrorKind::Environment, error),
             (None, None) => (ErrorKind::Undecided, &self.reason),
         };
         Err(kind.wrap(anyhow::anyhow!("{message}")))

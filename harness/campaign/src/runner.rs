@@ -11,7 +11,7 @@ use labrys_reports::Problem;
 use labrys_testbed::process::lock;
 
 use crate::run::{self, Listener, Message, RunRequest, child};
-use crate::{RunResult, Series, fix, job_count, runs};
+use crate::{Ledger, RunResult, Series, fix, job_count, runs};
 
 /// Performs runs, each in a child process.
 #[derive(Clone, Debug)]
@@ -24,12 +24,22 @@ pub struct Runner {
     pub results: Vec<PathBuf>,
     /// The warnings that have been logged. Most apply to every run of a series.
     warned: Arc<Mutex<BTreeSet<String>>>,
+    ledger: Option<Arc<Ledger>>,
 }
 
 impl Runner {
     /// Creates a runner.
     pub fn new(program: PathBuf, log: fn(&str)) -> Runner {
-        Runner { program, log, results: Vec::new(), warned: Arc::default() }
+        Runner { program, log, results: Vec::new(), warned: Arc::default(), ledger: None }
+    }
+
+    /// Returns a runner whose series go through `ledger`.
+    pub fn with_ledger(mut self, ledger: &Arc<Ledger>) -> Runner {
+        // With `--out .`, it lies among the user's files.
+        if !ledger.path().parent().is_some_and(labrys_harness::output::is_output) {
+            self.results.push(crate::files::from_here(ledger.path()).into());
+        }
+        Runner { ledger: Some(Arc::clone(ledger)), ..self }
     }
 
     /// Performs a run, which writes a run directory. If the request names a failure and the run passes, further runs decide whether that
@@ -102,7 +112,10 @@ impl Runner {
             request.seen.extend(
                 lock(&seen).iter().filter(|(other, _)| *other <= seed).map(|(_, problem)| problem.clone()),
             );
-            let result = self.run_quietly(&request);
+            let result = match &self.ledger {
+                Some(ledger) => ledger.perform(self, &request, seed),
+                None => self.run_quietly(&request),
+            };
             if !result.is(Validity::Valid)
                 && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
             {

@@ -16,7 +16,7 @@ use labrys_harness::error::usage;
 use labrys_harness::output::{self, Content};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::History;
-use labrys_reports::ci::Suite;
+use labrys_reports::ci::{Case, Suite};
 use labrys_reports::runs::{Links, RunSummary};
 use labrys_reports::{Inputs, NodeLog, RunDescription, report};
 use labrys_seed::Seed;
@@ -26,7 +26,7 @@ use walkdir::WalkDir;
 use crate::files::{from_here, write_file};
 use crate::{RunResult, configure, first_violation, problems};
 
-const SUMMARY: &str = "report/summary.json";
+pub(crate) const SUMMARY: &str = "report/summary.json";
 const LIST: &str = "runs.json";
 /// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
 const MAX_DEPTH: usize = 3;
@@ -165,8 +165,17 @@ pub fn write_report(
         fault_count: Some(applied_faults(inputs.history).len()),
         ..with_result(RunSummary::of(run), &RunResult::of_verdict(config, inputs.verdict))
     };
+    write_file(&directory.suite(), serde_json::to_vec(&Suite::of(inputs, Some(&page)))?)?;
     write_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?)?;
     Ok(page)
+}
+
+/// Returns the results for CI of a run of the campaign `name`. If its report is missing, they have only its verdict.
+pub fn suite(name: &str, run: &RunResult) -> Suite {
+    run.directory().ok().and_then(|directory| read_json(&directory.suite())).unwrap_or_else(|| {
+        let case = Case::new("the run", "", run.validity, &run.to_string(), "");
+        Suite { seed: run.seed.to_string(), ..Suite::of_campaign(name, vec![case]) }
+    })
 }
 
 /// Reads `nodes/*/*.log`. The nodes under test can write anything into these directories, so links and special files are skipped.
@@ -277,7 +286,7 @@ pub(crate) fn read_text(file: &Path) -> Option<String> {
 /// Returns the summary of the run in `path`, or `None` if it is not a run directory.
 pub fn recorded(path: &Path) -> Option<RunSummary> {
     if let Some(summary) = read_json(&path.join(SUMMARY)) {
-        return Some(RunSummary { has_report: true, ..summary });
+        return Some(RunSummary { has_report: path.join("report/index.html").is_file(), ..summary });
     }
     fs::symlink_metadata(path.join("test.toml")).ok().filter(fs::Metadata::is_file)?;
     let directory = RunDirectory::open(path).ok()?;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail};
-use labrys_host::{LIBFAKETIME_FIX, find_libfaketime};
+use labrys_host::{LIBFAKETIME_FIX, SharedNetwork, find_libfaketime};
 use labrys_nemesis::{DiskKind, Family, RunTag, Schedule, Scheduled};
 use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
+use labrys_testbed::{Machine, OBSERVER_ADDRESS, Obstacle, Testbed, Unavailable};
 
 use crate::config::{ClockControl, TestConfig, TestbedKind};
+use crate::machines;
 use crate::run_directory::RunDirectory;
 use crate::under_test::{
     AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_program,
@@ -25,8 +26,10 @@ pub(crate) struct Deployment {
     /// Names the files beside the description that the nodes lack, if any.
     pub upload_warning: Option<String>,
     /// Fault-injecting disks, if the run needs them.
-    disks: Option<Disks>,
+    disks: Vec<Disks>,
     pub cluster: Arc<Cluster>,
+    /// The network of each running node, if it is on another machine.
+    pub networks: Vec<SharedNetwork>,
 }
 
 impl Deployment {
@@ -45,10 +48,15 @@ impl Deployment {
         }
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
         // Also look up the programs of clients and commands, to report a missing one before anything starts.
-        let program: PathBuf = match find_programs(system).and_then(|_| find_program(system)) {
+        let program = match config.testbed {
+            TestbedKind::Netns | TestbedKind::Sim => {
+                find_programs(system).and_then(|_| find_program(system))?
+            }
+            TestbedKind::Ssh => system.program_for_machines()?,
             // An attached cluster's program need not be installed on this machine.
-            Err(_) if config.testbed == TestbedKind::Attached => system.description.program().into(),
-            found => found?,
+            TestbedKind::Attached => {
+                find_program(system).unwrap_or_else(|_| system.description.program().into())
+            }
         };
         std::fs::create_dir_all(directory.nodes())?;
         let (upload, upload_warning) = if config.testbed == TestbedKind::Ssh {
@@ -56,15 +64,32 @@ impl Deployment {
         } else {
             Default::default()
         };
-        let testbed = build_testbed(config, namespaces, directory, &run_tag, upload)?;
-        let set_up = set_up(config, system, workload, schedule, &testbed, program, directory);
-        let (disks, cluster) = set_up.inspect_err(|_| {
-            // Leave nothing behind on remote machines.
-            for problem in testbed.tear_down(&directory.nodes(), false) {
-                tracing::warn!("{problem}");
+        let testbed = match config.testbed {
+            TestbedKind::Ssh | TestbedKind::Attached => {
+                machines::build(config, system, schedule, directory, &run_tag, upload)?
             }
-        })?;
-        Ok(Deployment { testbed, run_tag, upload_warning, disks, cluster })
+            TestbedKind::Netns => Testbed::netns(namespaces, &config.node_names(), &directory.nodes())?,
+            TestbedKind::Sim => Testbed::supervised(&config.node_names(), &directory.nodes())?,
+        };
+        let set_up = set_up(config, system, workload, schedule, &testbed, program, directory);
+        let (disks, cluster) =
+            set_up.map_err(|error| blame_lost_host(&testbed, error)).inspect_err(|_| {
+                // Leave nothing behind on remote machines.
+                for problem in testbed.tear_down(false) {
+                    tracing::warn!("{problem}");
+                }
+            })?;
+        Ok(Deployment { testbed, run_tag, upload_warning, disks, cluster, networks: Vec::new() })
+    }
+
+    /// Makes the machines of nodes that have started ready for faults. Blocks.
+    pub fn prepare_machines(&mut self) -> Result<()> {
+        let Some(machines) = &self.testbed.machines else { return Ok(()) };
+        let ports =
+            Vec::from_iter((0..self.testbed.hosts.len()).map(|node| self.cluster.daemon_spec(node).port));
+        self.networks = machines.networks(&ports)?;
+
+        Ok(())
     }
 
     /// Stops the nodes and unmounts the disks. Returns any errors as warnings, because removing the testbed kills the nodes anyway.
@@ -77,30 +102,27 @@ impl Deployment {
                 self.cluster.tear_down(node).await.err().map(|error| format!("stopping {name}: {error}")),
             );
         }
-        let unmounted = self.disks.as_mut().map(|disks| tokio::task::block_in_place(|| disks.stop()));
-        warnings.extend(unmounted.unwrap_or_default().iter().map(|error| format!("unmounting: {error}")));
+        for disks in &mut self.disks {
+            warnings.extend(
+                tokio::task::block_in_place(|| disks.stop())
+                    .iter()
+                    .map(|error| format!("unmounting: {error}")),
+            );
+        }
         warnings
     }
 }
 
-/// Builds the testbed that `config` names. Remote machines receive `upload`.
-fn build_testbed(
-    config: &TestConfig,
-    namespaces: Option<&TestNamespaces>,
-    directory: &RunDirectory,
-    run_tag: &RunTag,
-    upload: Upload<'_>,
-) -> Result<Testbed> {
-    let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
-    match config.testbed {
-        TestbedKind::Ssh => Testbed::ssh(&config.hosts, config.nodes, &run, run_tag, upload),
-        TestbedKind::Attached => {
-            let inventory = config.hosts.first(config.nodes);
-            Testbed::attached(&inventory, &directory.nodes(), &run, run_tag, config.has_faults()?)
-        }
-        TestbedKind::Netns => Testbed::netns(namespaces, &config.node_names(), &directory.nodes()),
-        TestbedKind::Sim => Testbed::supervised(&config.node_names(), &directory.nodes()),
-    }
+/// Returns `error`, or its cause if a machine has been missing. This blocks until that is known.
+pub(crate) fn blame_lost_host(testbed: &Testbed, error: anyhow::Error) -> anyhow::Error {
+    let Some(machines) = &testbed.machines else { return error };
+    machines.settle();
+    let message = match machines.absences()().into_iter().max_by_key(|absence| absence.is_final) {
+        Some(absence) if absence.is_final => format!("a machine was lost: {}", absence.reason),
+        Some(absence) => format!("{}, and then: {error:#}", absence.reason),
+        None => return error,
+    };
+    Unavailable { obstacle: Obstacle::Unreachable, message }.into()
 }
 
 fn running_cluster(config: &TestConfig) -> AttachedCluster {
@@ -120,14 +142,19 @@ fn set_up(
     testbed: &Testbed,
     program: PathBuf,
     directory: &RunDirectory,
-) -> Result<(Option<Disks>, Arc<Cluster>)> {
+) -> Result<(Vec<Disks>, Arc<Cluster>)> {
     let has =
         |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
+    let reboots = has(&[Family::Reboot]);
+    if reboots {
+        testbed.machines.iter().try_for_each(|machines| machines.sync())?;
+    }
     // In an attached cluster, the agents on the machines only inject faults. They start no nodes, so no uploaded files are used.
     let machines = if config.testbed == TestbedKind::Attached { None } else { testbed.machines.as_ref() };
-    let program = machines.and_then(|machines| machines.program.clone()).unwrap_or(program);
+    let remote_programs = machines.map(|machines| machines.programs()).unwrap_or_default();
     let settings = ClusterSettings {
+        remote_programs: testbed.hosts.iter().map(|(_, node)| node.clone()).zip(remote_programs).collect(),
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),
         consistency: config.consistency.clone(),
@@ -137,6 +164,7 @@ fn set_up(
             .transpose()?,
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
         disk_faults,
+        reboots,
         observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
         clients_log: directory.clients_log(),
         scratch: Some(directory.internal()),
@@ -144,12 +172,18 @@ fn set_up(
         running: (config.testbed == TestbedKind::Attached).then(|| running_cluster(config)),
         ..ClusterSettings::new(program, config.seed.fork("store")).for_workload(workload, &system.description)
     };
-    let start_disks = || {
-        let labrys = machines.map(|machines| machines.labrys.to_string_lossy().into_owned());
-        let program = labrys.map_or_else(disk_program, |labrys| vec![labrys, DISK_PROCESS.to_owned()]);
-        Disks::start(testbed.hosts.clone(), &program, config.disk)
+    let start_disk = |node: &(_, PathBuf)| {
+        let program = match settings.remote_programs.get(&node.1) {
+            Some(remote) => vec![remote.labrys.to_string_lossy().into_owned(), DISK_PROCESS.to_owned()],
+            None => disk_program(),
+        };
+        Disks::start(vec![node.clone()], &program, config.disk)
     };
-    let disks = disk_faults.then(start_disks).transpose()?;
+    let disks = if disk_faults {
+        testbed.hosts.iter().map(start_disk).collect::<Result<_, _>>()?
+    } else {
+        Vec::new()
+    };
     Ok((disks, Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?)))
 }
 

@@ -4,13 +4,13 @@
 //! run inside test namespaces, so they leave nothing behind.
 
 use std::fs::OpenOptions;
-use std::net::{AddrParseError, IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock};
 
 use labrys_host::{Host, find_libfaketime};
-use labrys_nemesis::{DiskKind, Family, try_partition};
+use labrys_nemesis::{DiskKind, Family, RuleKind};
 use labrys_testbed::LocalHost;
 use labrys_testbed::disks::{self, Disks};
 use labrys_testbed::image::INSTALL_IMAGE_TOOLS;
@@ -18,8 +18,8 @@ use labrys_testbed::namespaces::{NoNamespaces, TestNamespaces};
 use labrys_testbed::probe::{
     Diagnosis, ProbeResult, UNUSED_ADDRESS, degraded, enough, missing, not_tested, probe,
 };
+use labrys_testbed::process::free_mib;
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::statvfs::statvfs;
 
 use crate::config::TestbedKind;
 use crate::memory::mount_point;
@@ -43,7 +43,7 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
         probe("cgroups", "the fault `resource-memory`, which otherwise uses rlimits", false, cgroups()),
         probe("disk-space", "logs, histories and the nodes' data", true, disk_space(out)),
         probe("open-files", "connections of clients and nodes", true, open_files()),
-        probe(&system.name, "runs without --system", false, programs(system)),
+        probe(&system.name, "runs of this system", false, programs(system)),
     ]);
     Diagnosis { probes }
 }
@@ -58,21 +58,14 @@ const REQUIREMENTS: &[Requirement] = &[
     ("ext4", "power cuts with disk = 'ext4'", false, ext4),
     ("overlay", "nodes that run container images", false, overlay),
     ("iptables", "partitions", true, || {
-        partition(false, INSTALL_IPTABLES)?;
+        rules(RuleKind::Drop, INSTALL_IPTABLES)?;
         Ok(attempt("iptables", &["--version"], INSTALL_IPTABLES)?.trim().to_owned())
     }),
-    ("xt_length", "--inbound-cut", false, || partition(true, &load("xt_length"))),
-    ("xt_statistic", "packet loss", false, || {
-        let half = ["-m", "statistic", "--mode", "random", "--probability", "0.5", "-j", "DROP"];
-        rule("xt_statistic", &half)
-    }),
-    ("xt_TEE", "packet duplication", false, || {
-        rule("xt_TEE", &["-t", "mangle", "-j", "TEE", "--gateway", UNUSED_ADDRESS])
-    }),
+    ("xt_length", "--inbound-cut", false, || rules(RuleKind::DropData, &load("xt_length"))),
+    ("xt_statistic", "packet loss", false, || rules(RuleKind::Loss, &load("xt_statistic"))),
+    ("xt_TEE", "packet duplication", false, || rules(RuleKind::Duplicate, &load("xt_TEE"))),
     ("nfqueue", "packet delay, reordering and corruption, and bandwidth limits", false, queue),
-    ("ipt_REJECT", "connection resets", false, || {
-        rule("ipt_REJECT", &["-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset"])
-    }),
+    ("ipt_REJECT", "connection resets", false, || rules(RuleKind::Reset, &load("ipt_REJECT"))),
     ("prlimit", "file descriptor and memory limits", false, || {
         attempt("prlimit", &["--nofile=64:", "true"], "sudo apt-get install util-linux")?;
         Ok("limited the open files of a program".to_owned())
@@ -121,13 +114,11 @@ fn local_host(directory: &Path) -> Result<LocalHost, String> {
         .map_err(|error| error.to_string())
 }
 
-/// Applies a partition as the nemesis does, and undoes it.
-fn partition(payload_only: bool, fix: &str) -> ProbeResult {
-    let failed = |detail: String| missing(detail, fix);
-    let sender = UNUSED_ADDRESS.parse().map_err(|error: AddrParseError| failed(error.to_string()))?;
+/// Installs rules as the nemesis does, and removes them.
+fn rules(kind: RuleKind, fix: &str) -> ProbeResult {
     local_host(Path::new(SCRATCH))
-        .and_then(|host| try_partition(&host, sender, payload_only))
-        .map_err(failed)?;
+        .and_then(|host| kind.try_on(&host, None))
+        .map_err(|detail| missing(detail, fix))?;
     Ok(String::new())
 }
 
@@ -172,23 +163,10 @@ fn libfaketime() -> ProbeResult {
     }
 }
 
-/// Adds an iptables rule that needs a kernel module, and removes it.
-fn rule(module: &str, rest: &[&str]) -> ProbeResult {
-    let fix = load(module);
-    let iptables = |action: &str| {
-        let mut args = vec!["-w", action, "OUTPUT", "-d", UNUSED_ADDRESS];
-        args.extend_from_slice(rest);
-        attempt("iptables", &args, &fix)
-    };
-    iptables("-A")?;
-    iptables("-D")?;
-    Ok(String::new())
-}
-
 /// Tests an NFQUEUE rule, and checks that the kernel lists its queues, as the nemesis requires.
 fn queue() -> ProbeResult {
     const QUEUES: &str = "/proc/self/net/netfilter/nfnetlink_queue";
-    rule("xt_NFQUEUE", &["-t", "mangle", "-j", "NFQUEUE", "--queue-num", "1", "--queue-bypass"])?;
+    rules(RuleKind::Queue, &load("xt_NFQUEUE"))?;
     std::fs::read(QUEUES)
         .map_err(|error| missing(format!("{QUEUES}: {error}"), "sudo modprobe nfnetlink_queue"))?;
     Ok(String::new())
@@ -236,10 +214,9 @@ fn disk_space(out: &Path) -> ProbeResult {
     let absolute = std::path::absolute(out).unwrap_or_else(|_| out.to_owned());
     // The first run creates the directory.
     let existing = absolute.ancestors().find(|directory| directory.is_dir()).unwrap_or(Path::new("/"));
-    let status = statvfs(existing).map_err(|errno| {
+    let free_mib = free_mib(existing).map_err(|errno| {
         missing(format!("{}: {errno}", existing.display()), "choose another directory with --out")
     })?;
-    let free_mib = status.blocks_available().saturating_mul(status.fragment_size()) >> 20;
     let detail = format!("{free_mib} MiB free for {}", out.display());
     let fix = "remove old runs, or choose another directory with --out";
     enough(free_mib, (64, 1024), detail, fix)
@@ -290,7 +267,9 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
     if testbed.capabilities().has_virtual_time {
-        missing.extend(Family::ALL.into_iter().filter(|family| !family.can_be_simulated()));
+        missing.extend(
+            Family::ALL.into_iter().filter(|family| !family.can_be_simulated() && *family != Family::Reboot),
+        );
     } else if !is_local || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
     }
@@ -300,6 +279,12 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
 /// Returns the fault families that `testbed` cannot inject into `system`. Clock faults need libfaketime, unless the system has a clock file.
 pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let mut missing = missing_on_testbed(testbed);
+    match testbed {
+        // It gets only the faults that the user names.
+        TestbedKind::Attached => return Family::ALL.into(),
+        TestbedKind::Ssh => missing.push(Family::Membership),
+        TestbedKind::Netns | TestbedKind::Sim => {}
+    }
     let description = &system.description;
     let needs_libfaketime = !testbed.capabilities().has_virtual_time
         && description.faults.contains(&Family::Clock)

@@ -1,7 +1,10 @@
 //! [`ErrorKind`]: why a command ends without a verdict. It decides the exit code.
 
+use std::io;
+
 use labrys_checker::CheckError;
 use labrys_programs::ProgramError;
+use labrys_testbed::{Obstacle, Unavailable};
 use labrys_workloads::WorkloadError;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +18,8 @@ pub enum ErrorKind {
     Usage,
     /// The machine, the file system or the system under test has failed.
     Environment,
+    /// Like `Environment`, but waiting may help.
+    Unavailable(Obstacle),
     /// A signal or a limit has stopped the command, or it needs an option to decide. The verdict is unknown.
     Undecided,
 }
@@ -24,6 +29,14 @@ impl ErrorKind {
     pub fn of(error: &anyhow::Error) -> ErrorKind {
         if let Some(Error { kind, .. }) = error.downcast_ref() {
             *kind
+        } else if let Some(Unavailable { obstacle, .. }) = error.downcast_ref() {
+            ErrorKind::Unavailable(*obstacle)
+        } else if error
+            .chain()
+            .filter_map(|cause| cause.downcast_ref::<io::Error>())
+            .any(|cause| cause.kind() == io::ErrorKind::StorageFull)
+        {
+            ErrorKind::Unavailable(Obstacle::Unready)
         } else if error.is::<Interrupted>() {
             ErrorKind::Undecided
         } else if error.is::<WorkloadError>()

@@ -94,22 +94,15 @@ pub fn check() -> Result<(), Interrupted> {
 ///
 /// The child gets the first signal that interrupts this process, or else SIGTERM at `deadline`. It gets SIGKILL when this process dies,
 /// and so does the rest of its group when it has ended. Ctrl-Z does not reach it, because a suspended run would see false timeouts.
-#[allow(unsafe_code, reason = "pre_exec has no safe form")]
 pub fn run_child<T>(
     command: &mut Command,
     deadline: Option<Instant>,
     read: impl FnOnce(ChildStdout) -> T,
 ) -> io::Result<(T, ExitStatus)> {
-    let parent = process::getpid();
-    // SAFETY: the closure makes two async-signal-safe system calls and does not allocate.
-    unsafe {
-        command.pre_exec(move || {
-            // The kernel sends this signal when the spawning thread exits. That thread waits for the child below.
-            process::set_parent_process_death_signal(Some(process::Signal::KILL))?;
-            if process::getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
-        });
-    }
-    let mut child = command.stdout(Stdio::piped()).process_group(0).spawn()?;
+    let mut child = labrys_testbed::process::end_with_this_thread(command)
+        .stdout(Stdio::piped())
+        .process_group(0)
+        .spawn()?;
     // The ID is not reused before the child is reaped, at the end of this function.
     let pid = Pid::from_child(&child);
     let stdout = child.stdout.take().expect("it is piped");

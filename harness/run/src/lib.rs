@@ -25,6 +25,7 @@ pub mod heal;
 pub mod interpreter;
 pub mod interrupt;
 mod liveness;
+pub mod machines;
 pub mod memory;
 pub mod output;
 pub mod progress;

@@ -12,6 +12,7 @@ use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_seed::Seed;
+use labrys_testbed::LocalFiles;
 
 use crate::config::{TestConfig, TestOptions};
 use crate::output::{self, Content};
@@ -73,6 +74,10 @@ files! {
     costs: "internal/costs.json";
     /// The outcomes of the runs that `labrys shrink` has tried.
     trials: "internal/shrunk.trials.jsonl";
+    /// The results for CI, which a series keeps even if it deletes the history.
+    suite: "internal/suite.json";
+    /// Exists while remote machines may have something of the run.
+    unfetched: "internal/unfetched";
     /// Labrys's own files.
     internal: "internal";
     /// A directory for each node.
@@ -162,6 +167,11 @@ impl RunDirectory {
             "{shown}/internal is a symbolic link, which no run creates. Remove it"
         );
         Ok(directory)
+    }
+
+    /// Returns the files that concern remote machines.
+    pub fn for_machines(&self) -> LocalFiles {
+        LocalFiles { journal: self.nemesis_journal(), nodes: self.nodes(), unfetched: self.unfetched() }
     }
 
     /// Returns the directory's path.

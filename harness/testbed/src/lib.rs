@@ -27,9 +27,11 @@ mod local_host;
 mod netns;
 mod node;
 mod running_process;
+mod sockets;
 mod ssh;
 mod testbed;
 
+pub use agent::examine::{Feature, Needs};
 pub use fault_link::FaultLink;
 pub use identity::{Holder, Liveness, TestbedIdentity};
 pub use local_host::LocalHost;
@@ -39,7 +41,7 @@ pub use netns::{
 pub use node::TestbedNode;
 pub use running_process::RunningProcess;
 pub use ssh::{
-    Inventory, Login, Machine, SYSTEM_DIRECTORY, SshTestbed, SshTestbedConfig, Upload, UploadFile,
-    examine_machines, heal_machines,
+    Healing, Inventory, LocalFiles, Login, Machine, Obstacle, RemotePrograms, SYSTEM_DIRECTORY, SshRequest,
+    SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, heal_machines, route_through_jump_hosts,
 };
 pub use testbed::{Testbed, remove_data};

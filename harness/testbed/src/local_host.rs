@@ -32,6 +32,10 @@ use super::RunningProcess;
 use super::lifecycle::{DAEMON, LIFECYCLE, LifecycleEvent, read_if_present, unix_ms};
 use crate::namespaces::MARKER_VARIABLE;
 use crate::process::{self, eventually, wait_for};
+use crate::sockets::{self, Socket};
+
+/// The directory that has a file for each fault that [holds the node down](Host::hold_down).
+const HOLDS: &str = "holds";
 
 /// Default command timeout. `iptables-restore` may wait 5 s for its lock; everything else takes under a second.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -252,6 +256,24 @@ impl LocalHost {
         recorded.map_err(|error| self.file_error(&path, error.into()))
     }
 
+    /// Returns the PIDs of the daemon and of the node's other processes; none if the daemon is not alive or not known.
+    pub(crate) fn daemon_processes(&self) -> Vec<i32> {
+        match self.daemon() {
+            Ok(Some(daemon)) if process::identify_live(daemon.pid) == Some(daemon) => {
+                self.other_processes(daemon).iter().chain([&daemon]).map(|process| process.pid).collect()
+            }
+            Ok(_) | Err(_) => Vec::new(),
+        }
+    }
+
+    /// Stops a daemon if some fault [holds the node down](Host::hold_down).
+    pub(crate) fn stop_if_held_down(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
+        let _lock = self.lock()?;
+        let is_held =
+            std::fs::read_dir(self.directory.join(HOLDS)).is_ok_and(|mut holds| holds.next().is_some());
+        if is_held { self.signal(daemon, Signal::Stop) } else { Ok(()) }
+    }
+
     /// Watches a daemon whose parent has died, and records its exit. The exit status is unavailable.
     pub(crate) fn adopt(&self, process: ProcessIdentity) {
         self.record_exit(process, move |host| {
@@ -324,7 +346,9 @@ impl LocalHost {
     fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
         // `tcp6` is missing without IPv6.
         let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
-        let listeners = listening_inodes(&String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()), port);
+        let tables = String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()).into_owned();
+        let listeners = tables.lines().filter_map(Socket::parse).filter(|socket| socket.listens_on(port));
+        let listeners = Vec::from_iter(listeners.map(|socket| socket.inode));
         let mut processes = std::iter::once(daemon).chain(self.other_processes(daemon));
         processes.any(|process| match process::socket_inodes(process.pid) {
             Ok(sockets) => sockets.iter().any(|socket| listeners.contains(socket)),
@@ -480,14 +504,49 @@ impl Host for LocalHost {
         }
         if let Some(daemon) = self.daemon()?
             && self.process_state(daemon)? != ProcessState::Gone
-            // In an attached cluster, trust that the listener is the node's: the user has identified the process, and the port may
-            // belong to a proxy in front of it.
+            // In an attached cluster, trust that the listener is the node's: that was checked before the first fault, and the
+// port may belong to a proxy in front of it.
             && (self.process.is_some() || self.may_listen_on(daemon, port))
         {
             return Ok(false);
         }
+        // NAT may not apply to a connection from the machine itself.
+        if self.namespace.is_none() && self.process.is_none() {
+            let own = self.daemon_processes();
+            let servers = sockets::servers(self, port);
+            if !servers.is_empty() {
+                return Ok(!servers.iter().any(|server| own.contains(server)));
+            }
+        }
         let address = SocketAddr::new(self.address, port);
         self.in_network(|| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+    }
+
+    fn serving_processes(&self, port: u16) -> Vec<i32> {
+        let mut pids = self.daemon_processes();
+        for server in sockets::servers(self, port) {
+            if !pids.contains(&server) {
+                pids.push(server);
+                pids.extend(process::descendants(server).iter().map(|child| child.pid));
+            }
+        }
+        pids
+    }
+
+    fn hold_down(&self, fault_id: u64) -> Result<(), HostError> {
+        if self.process.is_none() {
+            return Ok(());
+        }
+        self.write_file(&self.directory.join(HOLDS).join(fault_id.to_string()), b"")
+    }
+
+    fn release(&self, fault_id: u64) -> Result<(), HostError> {
+        let hold = self.directory.join(HOLDS).join(fault_id.to_string());
+        if self.process.is_none() || !hold.exists() {
+            return Ok(());
+        }
+        let _lock = self.lock()?;
+        std::fs::remove_file(&hold).map_err(|source| self.file_error(&hold, source))
     }
 
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
@@ -548,17 +607,6 @@ fn send_to_all(processes: &[ProcessIdentity], signal: Signal) {
         // A process that has exited in the meantime needs no signal.
         let _ = process::send(*process, signal);
     }
-}
-
-/// Returns the inodes of the sockets that listen on `port`, from tables in the format of `/proc/net/tcp` (proc(5)).
-fn listening_inodes(table: &str, port: u16) -> Vec<u64> {
-    const LISTEN: &str = "0A";
-    let suffix = format!(":{port:04X}");
-    let inode = |line: &str| match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
-        [_, local, _, LISTEN, _, _, _, _, _, inode, ..] if local.ends_with(&suffix) => inode.parse().ok(),
-        _ => None,
-    };
-    table.lines().filter_map(inode).collect()
 }
 
 /// Waits for a command's output. On a timeout, kills its process group.

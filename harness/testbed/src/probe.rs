@@ -42,6 +42,12 @@ pub struct Probe {
     pub fix: Option<String>,
 }
 
+impl Probe {
+    pub(crate) fn prevents_tests(&self) -> bool {
+        self.needed && matches!(self.status, ProbeStatus::Missing | ProbeStatus::NotTested)
+    }
+}
+
 /// All probes of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
@@ -52,8 +58,7 @@ pub struct Diagnosis {
 impl Diagnosis {
     /// Returns whether `labrys test` can run with its default options.
     pub fn can_run_tests(&self) -> bool {
-        let fails = |probe: &Probe| matches!(probe.status, ProbeStatus::Missing | ProbeStatus::NotTested);
-        !self.probes.iter().any(|probe| probe.needed && fails(probe))
+        !self.probes.iter().any(Probe::prevents_tests)
     }
 
     /// Returns the names of the missing requirements that `labrys test` needs.

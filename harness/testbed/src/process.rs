@@ -4,7 +4,9 @@ use std::fmt::Display;
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -16,6 +18,20 @@ use serde::Serialize;
 /// Locks a mutex, ignoring poisoning.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs `work` on each item in its own thread. Returns the results in order.
+pub(crate) fn in_parallel<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    work: impl Fn(I) -> T + Sync,
+) -> Vec<T> {
+    std::thread::scope(|threads| {
+        let working = Vec::from_iter(items.into_iter().map(|item| threads.spawn(|| work(item))));
+        working
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
 }
 
 /// Polls `poll` every 2 ms until it returns a value. Returns `None` after `within`.
@@ -133,6 +149,11 @@ pub(crate) fn detached_in_network(namespace: &File) -> Vec<ProcessIdentity> {
     members.filter(|process| inode(&process.pid, "ns/net") == network && !is_ours(process.pid)).collect()
 }
 
+/// Returns the program that a process runs.
+pub(crate) fn executable(pid: i32) -> std::io::Result<std::path::PathBuf> {
+    std::fs::read_link(format!("/proc/{pid}/exe"))
+}
+
 /// Returns the inodes of the sockets that a process has open.
 pub(crate) fn socket_inodes(pid: i32) -> std::io::Result<Vec<u64>> {
     let mut inodes = Vec::new();
@@ -196,6 +217,25 @@ pub(crate) fn append_json_line(path: &Path, value: &impl Serialize) -> std::io::
     let mut line = serde_json::to_vec(value)?;
     line.push(b'\n');
     OpenOptions::new().append(true).create(true).open(path)?.write_all(&line)
+}
+
+/// Returns the free space of the file system that has `path`.
+pub fn free_mib(path: &Path) -> std::io::Result<u64> {
+    let status = rustix::fs::statvfs(path)?;
+    Ok(status.f_bavail.saturating_mul(status.f_frsize) >> 20)
+}
+
+/// Makes the kernel kill the command's process when the thread that spawns it exits.
+#[allow(unsafe_code, reason = "pre_exec has no safe form")]
+pub fn end_with_this_thread(command: &mut Command) -> &mut Command {
+    let parent = rustix::process::getpid();
+    // SAFETY: the closure makes two async-signal-safe system calls and does not allocate.
+    unsafe {
+        command.pre_exec(move || {
+            rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+            if rustix::process::getppid() == Some(parent) { Ok(()) } else { Err(Errno::INTR.into()) }
+        })
+    }
 }
 
 /// Replaces a file atomically: readers see either the old contents or the new.

@@ -19,6 +19,25 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 const FIND_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Returns whether a PID file has outlived a reboot, and now names a process of another program.
+fn is_stale(host: &LocalHost, pid: i32) -> bool {
+    let (Ok(boot_id), Ok(program)) = (crate::identity::boot_id(), process::executable(pid)) else {
+        return false;
+    };
+    let program = program.to_string_lossy();
+    // The package may have been upgraded since the process started.
+    let program = program.trim_end_matches(" (deleted)");
+    let file = host.directory().join("program.txt");
+    match std::fs::read_to_string(&file).unwrap_or_default().split_once(' ') {
+        Some((first_boot_id, first_program)) => first_boot_id != boot_id && first_program != program,
+        None => {
+            // The agent reports a directory that cannot be written.
+            let _ = std::fs::write(file, format!("{boot_id} {program}"));
+            false
+        }
+    }
+}
+
 /// Shell commands that control an externally managed process, run on its machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -37,7 +56,8 @@ impl RunningProcess {
         let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
         let not_a_pid = || format!("it printed `{word}`, which is not a PID");
         let pid: i32 = word.parse().map_err(|_| host.command_error(self.pid.clone(), not_a_pid()))?;
-        let start_ticks = Some(pid).filter(|pid| *pid > 0).and_then(process::start_ticks);
+        let start_ticks =
+            Some(pid).filter(|pid| *pid > 0 && !is_stale(host, *pid)).and_then(process::start_ticks);
         Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
     }
 

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use labrys_host::Host;
-use labrys_nemesis::RunTag;
 
 use crate::disks::DATA_DIRECTORIES;
 use crate::namespaces::TestNamespaces;
 use crate::netns::NOT_INSIDE;
 use crate::ssh::all;
-use crate::{Inventory, LocalHost, Machine, NetnsTestbed, NetnsTestbedConfig, SshTestbed, Upload};
+use crate::{Inventory, LocalHost, Machine, NetnsTestbed, NetnsTestbedConfig, SshTestbed};
 
 /// The machines of a run.
 #[derive(Default)]
@@ -42,30 +41,20 @@ impl Testbed {
         Testbed { hosts, netns: Some(testbed.config().clone()), ..Testbed::default() }
     }
 
-    /// Copies `upload` to the first `count` machines and starts agents on them. `run` names the run's directory there.
-    pub fn ssh(
-        inventory: &Inventory,
-        count: usize,
-        run: &str,
-        run_tag: &RunTag,
-        upload: Upload<'_>,
-    ) -> Result<Testbed> {
-        let machines = SshTestbed::build(inventory, count, run, run_tag, upload, None)?;
+    /// Puts a node on each of these machines.
+    pub fn ssh(machines: SshTestbed) -> Testbed {
         let directories = machines.config.nodes.iter().map(|node| node.directory.clone());
         let hosts = machines.hosts().into_iter().zip(directories).collect();
-        Ok(Testbed { hosts, machines: Some(machines), ..Testbed::default() })
+        Testbed { hosts, machines: Some(machines), ..Testbed::default() }
     }
 
     /// Attaches to a running cluster, whose nodes Labrys neither starts nor stops.
     ///
-    /// Commands that inspect the nodes run on this machine, under `directory`. Agents are started on the nodes' machines only if
-    /// `with_faults` is set.
+    /// Commands that inspect the nodes run on this machine, under `directory`. `machines` are for faults.
     pub fn attached(
         inventory: &Inventory,
         directory: &Path,
-        run: &str,
-        run_tag: &RunTag,
-        with_faults: bool,
+        machines: Option<SshTestbed>,
     ) -> Result<Testbed> {
         let host = |machine: &Machine| {
             let directory = directory.join(&machine.name);
@@ -73,27 +62,21 @@ impl Testbed {
             Ok((Arc::new(host.map_err(|error| error.to_string())?) as Arc<dyn Host>, directory))
         };
         let hosts = all(inventory.machines.iter().map(host))?;
-        let machines = with_faults.then(|| start_agents(inventory, run, run_tag)).transpose()?;
         Ok(Testbed { hosts, machines, netns: None })
     }
 
-    /// Collects the nodes' files into `directory` and cleans up the machines. Call it after the nodes have stopped. The nodes' data
+    /// Collects the nodes' files and cleans up the machines. Call it after the nodes have stopped. The nodes' data
     /// directories are kept only if `was_valid` is false, that is, if the run did not pass.
     ///
     /// Returns warnings, which do not affect the verdict.
-    pub fn tear_down(&self, directory: &Path, was_valid: bool) -> Vec<String> {
+    pub fn tear_down(&self, was_valid: bool) -> Vec<String> {
         // Local data is already in place, and is only useful for debugging a failure.
         if self.netns.is_some() && was_valid {
             for (_, node) in &self.hosts {
                 remove_data(node);
             }
         }
-        let Some(machines) = &self.machines else { return Vec::new() };
-        let mut problems = machines.collect(directory, !was_valid);
-        // Keep the remote files if the download failed.
-        let remove = problems.is_empty();
-        problems.extend(machines.finish(remove));
-        problems
+        self.machines.iter().flat_map(|machines| machines.finish(!was_valid)).collect()
     }
 }
 
@@ -107,15 +90,4 @@ pub fn remove_data(node: &Path) {
             Ok(()) | Err(_) => {}
         }
     }
-}
-
-/// Starts an agent on each machine for fault injection, and checks that it can find the node's process.
-fn start_agents(inventory: &Inventory, run: &str, run_tag: &RunTag) -> Result<SshTestbed> {
-    let (count, process) = (inventory.machines.len(), inventory.process.as_ref());
-    let agents = SshTestbed::build(inventory, count, run, run_tag, Upload::default(), process)?;
-    let found = agents.find_processes();
-    if found.is_err() {
-        agents.finish(true).iter().for_each(|problem| tracing::warn!("{problem}"));
-    }
-    found.map(|()| agents)
 }

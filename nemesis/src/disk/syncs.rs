@@ -7,7 +7,7 @@
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::ops::Range;
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::libc;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 
 use super::command::syncs_socket;
 use super::names::Ino;
+use crate::seccomp;
 
 /// How often to ask for the system call of a thread that has sent a request but is not asleep yet.
 const MAX_ATTEMPTS: usize = 10_000;
@@ -38,7 +38,7 @@ pub fn with_syncs_reported<T: Send>(command_file: &Path, start: impl FnOnce() ->
         Err(error) => return Err(error),
     };
     let filtered = || {
-        let listener = install_filter().map_err(|errno| {
+        let listener = seccomp::intercept(&[libc::SYS_sync, libc::SYS_syncfs]).map_err(|errno| {
             io::Error::other(format!(
                 "the fault-injecting disk cannot intercept `sync` and `syncfs`: seccomp failed with {errno}. It needs Linux 5.5 on x86-64 \
                  or ARM64, outside of sandboxes that intercept system calls themselves. Power cuts also work with `disk = 'ext4'`"
@@ -58,44 +58,6 @@ fn by_short_path<T>(socket: &Path, open: impl FnOnce(PathBuf) -> io::Result<T>) 
     let (directory, name) = socket.parent().zip(socket.file_name()).ok_or(Errno::EINVAL)?;
     let directory = File::open(directory)?;
     open(Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name))
-}
-
-/// Puts the calling thread under the filter, and returns the descriptor that receives its calls.
-#[allow(unsafe_code, reason = "seccomp has no safe form")]
-fn install_filter() -> nix::Result<OwnedFd> {
-    // `AUDIT_ARCH_*`. The numbers of system calls depend on it.
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => 0xc000_003e,
-        "aarch64" => 0xc000_00b7,
-        _ => return Err(Errno::ENOSYS),
-    };
-    let instruction = |code: u32, k: u32, jt: u8, jf: u8| libc::sock_filter { code: code as u16, jt, jf, k };
-    let load = |offset: usize| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset as u32, 0, 0);
-    let skip = |value, if_equal, if_not| instruction(libc::BPF_JMP | libc::BPF_JEQ, value, if_equal, if_not);
-    let mut filter = [
-        load(std::mem::offset_of!(libc::seccomp_data, arch)),
-        skip(architecture, 0, 3),
-        load(std::mem::offset_of!(libc::seccomp_data, nr)),
-        skip(libc::SYS_sync as u32, 2, 0),
-        skip(libc::SYS_syncfs as u32, 1, 0),
-        instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0),
-        instruction(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0, 0),
-    ];
-    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
-    let install = |flags: libc::c_ulong| {
-        let flags = flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-        // SAFETY: `program` and the filter that it points to outlive the call, which only reads them.
-        let result = unsafe {
-            libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program)
-        };
-        // SAFETY: on success, the result is a new descriptor that nothing else owns.
-        Errno::result(result).map(|listener| unsafe { OwnedFd::from_raw_fd(listener as RawFd) })
-    };
-    // Without this flag, which is from Linux 5.19, a signal interrupts a slow sync.
-    match install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV) {
-        Err(Errno::EINVAL) => install(0),
-        installed => installed,
-    }
 }
 
 /// Makes the whole disk durable on behalf of a thread.
@@ -135,36 +97,8 @@ fn receive_listener(connection: UnixStream) -> io::Result<OwnedFd> {
 }
 
 /// Serves the calls of one program and its descendants, until they have all exited.
-#[allow(unsafe_code, reason = "these ioctls have no safe form")]
 fn serve_program(connection: UnixStream, device: u64, sync_all: &SyncAll) -> io::Result<()> {
-    nix::ioctl_readwrite!(receive, b'!', 0, libc::seccomp_notif);
-    nix::ioctl_readwrite!(respond, b'!', 1, libc::seccomp_notif_resp);
-    let listener = &receive_listener(connection)?;
-    std::thread::scope(|scope| {
-        loop {
-            let mut ready = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
-            match poll(&mut ready, PollTimeout::NONE) {
-                Err(Errno::EINTR) => continue,
-                polled => polled?,
-            };
-            if ready[0].revents().is_some_and(|events| events.contains(PollFlags::POLLHUP)) {
-                return Ok(());
-            }
-            let data = libc::seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
-            let mut call = libc::seccomp_notif { id: 0, pid: 0, flags: 0, data };
-            // SAFETY: the pointer is to a live value of the type that the request's number encodes.
-            match unsafe { receive(listener.as_raw_fd(), &raw mut call) } {
-                // The caller was killed.
-                Err(Errno::ENOENT | Errno::EINTR) => continue,
-                received => received?,
-            };
-            scope.spawn(move || {
-                let mut response = perform(&call, device, sync_all);
-                // SAFETY: as above. It fails only if the caller was killed.
-                let _ = unsafe { respond(listener.as_raw_fd(), &raw mut response) };
-            });
-        }
-    })
+    seccomp::serve(&receive_listener(connection)?, &|call| perform(call, device, sync_all))
 }
 
 /// Performs a call. `sync` does not go on to the machine's other file systems: they never lose power, and syncing them can take seconds.

@@ -2,12 +2,15 @@
 //!
 //! A kill applies to the *node*, not to one particular process: the node stays down until the fault ends. If kills overlap, the one
 //! that ends last restarts the daemon. If the daemon was already dead, the kill has no effect, but it still keeps the node down and
-//! restarts it at the end. A daemon that something else has restarted is left alone. A paused daemon counts as alive. If a supervisor
-//! restarts the daemon at once, the kill still counts as having taken effect, and the evidence records the restart.
+//! restarts it at the end. A paused daemon counts as alive. If a service manager restarts the daemon, the
+//! new process is [kept stopped](labrys_host::Host::hold_down) until the fault ends. Killing it again would exhaust the manager's patience.
 //!
 //! A restart succeeds as soon as the process is seen alive. Checking that it is ready for clients is left to the harness.
 
-use super::injector::{Injector, Node, StepResult};
+use labrys_host::ProcessState;
+
+use super::injector::{Injector, Node, StepResult, is_paused};
+use super::traffic::shared_network;
 use crate::types::Effect;
 
 pub(super) struct Kill;
@@ -18,6 +21,7 @@ impl Injector for Kill {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
+        node.host.hold_down(node.fault_id())?;
         let killed = node.kill()?;
         node.record(killed.map_or(Effect::NoProcess, |process| Effect::ProcessKilled { process }));
         Ok(())
@@ -34,6 +38,29 @@ impl Injector for Kill {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
+        node.host.release(node.fault_id())?;
+        if shared_network(node.run, node.name).is_some() {
+            resume_successor(node)?;
+        }
         node.restart()
     }
+}
+
+/// Resumes the process that a service manager has started during the fault, unless another fault holds it.
+fn resume_successor(node: &Node<'_>) -> StepResult {
+    let Some((process, state)) = node.live_daemon()? else { return Ok(()) };
+    if node.is_held_down() || is_paused(node, process) {
+        return Ok(());
+    }
+    // One that still seems to run may have a SIGSTOP pending.
+    node.resume(process)?;
+    if node.earlier().any(|effect| matches!(effect, Effect::ProcessKilled { .. })) {
+        let description = if state == ProcessState::Stopped {
+            "was restarted by its service manager, and kept stopped"
+        } else {
+            "was running again before the fault ended"
+        };
+        node.record(Effect::Other { description: description.to_owned(), is_effect: false });
+    }
+    Ok(())
 }

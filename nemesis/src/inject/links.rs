@@ -1,33 +1,26 @@
-//! The injector of partitions and network faults: iptables rules on the receiving node.
+//! The injector of partitions and network faults: [firewall](super::firewall) rules, usually on the receiving node.
 //!
-//! One node thus controls each directed link, and the rules' packet counters show whether the fault took effect.
-//! [`super::chain`] explains how these
-//! rules coexist with rules that are not ours. Applying a partition costs two host commands per node (read and change); verifying it
-//! costs one.
+//! One node thus controls each directed link. The counters of the [system's own packets](super::traffic) show that a fault took effect. On
+//! other people's machines, a packet can also get around the rules, so the node's TCP connections are a second witness of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use labrys_host::Host;
+use labrys_host::{CLIENTS, Firewall, Host};
+use serde::{Deserialize, Serialize};
 
-use super::chain::{FILTER, Filter, MANGLE, RuleSpec};
+use super::firewall::{Action, Counter, End, Ports, Protocol, Removed, Rule, Rules};
 use super::injector::{Injector, Node, StepError, StepResult};
-use super::journal::RunTag;
-use super::state::RunState;
+use super::traffic::{LinkRule, addresses_of, shared_network};
 use super::{network, partition};
-use crate::types::{Effect, Fault};
+use crate::connections::{Activity, activity_of};
+use crate::poll::machine_us;
+use crate::types::{Cut, Effect, Fault, Link, PartitionShape};
 
 pub(super) struct Links;
 
-/// Timeout of `iptables-restore` for the xtables lock.
-const LOCK_WAIT_S: &str = "5";
-
-/// A receiver's rules for one IP version and one table.
-struct RuleSet {
-    tools: &'static str,
-    table: &'static str,
-    wanted: Vec<RuleSpec>,
-}
+/// Data that had passed the firewall before the cut may reach its socket this much later, on a busy machine.
+const IN_FLIGHT_MS: u64 = 200;
 
 impl Injector for Links {
     fn check(&self, node: &Node<'_>) -> StepResult {
@@ -36,150 +29,246 @@ impl Injector for Links {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         network::start_packet_process(node)?;
-        for rule_set in rule_sets(node)? {
-            change(node.host, rule_set.tools, rule_set.read(node)?.script_to_add(&rule_set.wanted))?;
-        }
-        Ok(())
+        Ok(in_firewall(node, &link_rules(node)?).install()?)
     }
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
-        for rule_set in rule_sets(node)? {
-            if !rule_set.read(node)?.is_in_effect(&rule_set.wanted) {
-                return Err(
-                    format!("not all of its rules are active in the table `{}`", rule_set.table).into()
-                );
-            }
-            let senders: BTreeSet<IpAddr> = rule_set.wanted.iter().map(|wanted| wanted.source).collect();
-            for sender in senders {
-                node.record(Effect::LinkAffected { from: name_of(node.run, Some(sender)) });
-            }
+        let rules = link_rules(node)?;
+        if !in_firewall(node, &rules).are_installed()? {
+            return Err("not all of its rules are active".into());
+        }
+        for link in BTreeSet::from_iter(rules.iter().map(|rule| &rule.link)) {
+            node.record_on(&link.to, Effect::LinkAffected { from: link.from.clone() });
+        }
+        if shared_network(node.run, node.name).is_some() {
+            node.record(Effect::RulesInstalled { at_us: machine_us() });
         }
         network::check_queue(node)
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
         let is_queue_bound = network::has_queue(node)?;
-        for rule_set in rule_sets(node)? {
-            let filter = rule_set.read(node)?;
-            change(node.host, rule_set.tools, filter.script_to_remove())?;
-            // The counters were deleted with the rules, so record them now.
-            record_counters(node, &filter, is_queue_bound);
+        let rules = link_rules(node)?;
+        let installed_at_us = untouched_since_us(node);
+        let stalled = match (&node.fault.resolved, installed_at_us) {
+            (Fault::Partition(cut), Some(at_us)) => examine_connections(node, cut, at_us),
+            _ => BTreeSet::new(),
+        };
+        let mut removed = Removed::default();
+        let result = in_firewall(node, &rules).remove(&mut removed);
+        if removed.were_disturbed && installed_at_us.is_some() {
+            node.record(Effect::RulesDisturbed);
         }
+        record_counters(node, &rules, &removed, &stalled, is_queue_bound);
+        result?;
         network::stop_packet_process(node)
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
-        for rule_set in rule_sets(node)? {
-            if !rule_set.read(node)?.is_clean() {
-                return Err(
-                    format!("one of its rules, or an empty chain, is still in `{}`", rule_set.table).into()
-                );
-            }
+        if !in_firewall(node, &link_rules(node)?).are_gone()? {
+            return Err("one of its rules, or an empty chain, is still there".into());
         }
         network::wait_for_queue_release(node)
     }
 }
 
-fn rule_sets(node: &Node<'_>) -> Result<Vec<RuleSet>, StepError> {
-    let all = match &node.fault.resolved {
-        Fault::Partition(cut) => partition::rules(node, cut)?,
+fn link_rules(node: &Node<'_>) -> Result<Vec<LinkRule>, StepError> {
+    match &node.fault.resolved {
+        Fault::Partition(cut) => partition::rules(node, cut),
         Fault::Network { fault, .. } => network::rules(node, *fault),
-        _ => Vec::new(),
-    };
-    let rule_set = |(tools, is_ipv4, table): (&'static str, bool, &'static str)| {
-        let belongs = |one: &&RuleSpec| one.table == table && one.source.is_ipv4() == is_ipv4;
-        RuleSet { tools, table, wanted: all.iter().filter(belongs).cloned().collect() }
-    };
-    let tables = [
-        ("iptables", true, FILTER),
-        ("iptables", true, MANGLE),
-        ("ip6tables", false, FILTER),
-        ("ip6tables", false, MANGLE),
-    ];
-    Ok(tables.into_iter().map(rule_set).filter(|rule_set| !rule_set.wanted.is_empty()).collect())
-}
-
-impl RuleSet {
-    fn read(&self, node: &Node<'_>) -> Result<Filter, StepError> {
-        read(node.host, self.tools, self.table, &node.run.run_tag, node.fault_id())
+        _ => Ok(Vec::new()),
     }
 }
 
-fn read(
-    host: &dyn Host,
-    tools: &str,
-    table: &'static str,
-    run_tag: &RunTag,
-    fault_id: u64,
-) -> Result<Filter, StepError> {
-    let saved = host.run(&format!("{tools}-save"), &["-c", "-t", table])?;
-    Ok(Filter::parse(table, &saved, run_tag, fault_id))
-}
-
-/// Pipes the script through a shell, because [`Host::run`] has no standard input.
-fn change(host: &dyn Host, tools: &str, script: Option<String>) -> StepResult {
-    if let Some(script) = script {
-        let command = format!("printf %s \"$1\" | {tools}-restore --noflush -w {LOCK_WAIT_S}");
-        host.run("sh", &["-c", &command, "sh", &script])?;
+fn in_firewall<'a>(node: &Node<'a>, rules: &[LinkRule]) -> Rules<'a> {
+    Rules {
+        host: node.host,
+        shared: shared_network(node.run, node.name).map(|network| network.firewall),
+        run_tag: &node.run.run_tag,
+        fault_id: node.fault_id(),
+        rules: rules.iter().map(|it| it.rule.clone()).collect(),
     }
-    Ok(())
 }
 
-/// Records the packet counters of the fault's rules, by sender. If the process that delays or corrupts packets has died
-/// (`is_queue_bound` is false), ignores the NFQUEUE rules: they keep counting, although the packets pass unchanged.
-fn record_counters(node: &Node<'_>, filter: &Filter, is_queue_bound: bool) {
-    let mut counted: BTreeMap<(String, &str), (u64, u64)> = BTreeMap::new();
-    for rule in filter.own_rules() {
-        let how = match rule.target.as_str() {
-            "TEE" => "duplicated",
-            "REJECT" => "answered by a reset",
-            "NFQUEUE" if !is_queue_bound => continue,
-            "NFQUEUE" if rule.uses_queue(network::corrupt_queue_number(node)) => "corrupted",
-            "NFQUEUE" => "held back",
-            _ => DROPPED,
+/// Returns when the rules were installed in a shared network, unless an earlier undo or a reboot may have removed some.
+fn untouched_since_us(node: &Node<'_>) -> Option<u64> {
+    if !node.fault.report.failures.is_empty()
+        || node.others().any(|other| matches!(other.resolved, Fault::Reboot { .. }))
+            && node.run.inherited.contains(&node.fault_id())
+    {
+        return None;
+    }
+    node.earlier().find_map(|effect| match effect {
+        Effect::RulesInstalled { at_us } => Some(*at_us),
+        _ => None,
+    })
+}
+
+/// Records each sender from which the node has received data in spite of the cut. Returns those that no longer acknowledge its data.
+fn examine_connections<'c>(node: &Node<'_>, cut: &'c Cut, cut_at_us: u64) -> BTreeSet<&'c str> {
+    let port = node.daemon().ok().and_then(|daemon| daemon.port).unwrap_or(0);
+    // Taken first, so that a slow search makes the cut look shorter and not longer.
+    let cut_for_ms = machine_us().saturating_sub(cut_at_us) / 1_000;
+    let (connections, is_complete) = activity_of(node.host.serving_processes(port));
+    if !is_complete {
+        let description =
+            "was not checked for data past its firewall, which needs Linux 5.6 and ptrace".to_owned();
+        node.record(Effect::Other { description, is_effect: false });
+    }
+    let is_of_client = |it: &Activity| {
+        shared_network(node.run, node.name).is_some_and(|network| {
+            network.clients.contains(&it.peer) && network.tcp_ports.contains(&it.own_port)
+        })
+    };
+    let mut stalled = BTreeSet::new();
+    // Connections are still made through a cut of data, and a new one counts as having received some.
+    for link in cut.links.iter().filter(|it| it.to == node.name && !cut.payload_only) {
+        let addresses = addresses_of(node.run, &link.from);
+        let mut of_link = connections
+            .iter()
+            .filter(|it| if link.from == CLIENTS { is_of_client(it) } else { addresses.contains(&it.peer) });
+        if of_link.clone().any(|it| it.silent_ms + IN_FLIGHT_MS < cut_for_ms) {
+            node.record(Effect::CutCrossed { from: link.from.clone() });
+        } else if of_link.any(|it| it.is_retransmitting) {
+            stalled.insert(link.from.as_str());
+        }
+    }
+    stalled
+}
+
+/// Records the counters of the fault's rules, by link. The rules of a queue keep counting if its process has died, although the packets pass
+/// unchanged. Other programs' packets count only if the system has `stalled` for lack of them, as when it uses a tunnel.
+fn record_counters(
+    node: &Node<'_>,
+    rules: &[LinkRule],
+    removed: &Removed,
+    stalled: &BTreeSet<&str>,
+    is_queue_bound: bool,
+) {
+    let mut sums: BTreeMap<(&Link, Option<&str>), Counter> = BTreeMap::new();
+    let mut foreign_packets = 0;
+    for (position, LinkRule { link, rule, is_own }) in rules.iter().enumerate() {
+        let Some(counter) = removed.counters.get(&position) else { continue };
+        if !is_own && !stalled.contains(link.from.as_str()) {
+            foreign_packets += counter.packets;
+            continue;
+        }
+        let change = match rule.action {
+            Action::Drop => None,
+            Action::Duplicate(_) => Some("duplicated"),
+            Action::Reset => Some("answered by a reset"),
+            Action::Queue(_) if !is_queue_bound => continue,
+            Action::Queue(number) if number == network::corrupt_queue_number(node) => Some("corrupted"),
+            Action::Queue(_) => Some("held back"),
         };
-        let (packets, bytes) = counted.entry((name_of(node.run, rule.source), how)).or_default();
-        (*packets, *bytes) = (*packets + rule.packets, *bytes + rule.bytes);
+        let sum = sums.entry((link, change)).or_default();
+        sum.packets += counter.packets;
+        sum.bytes += counter.bytes;
     }
-    for ((from, how), (packets, bytes)) in counted {
-        node.record(match how {
-            DROPPED => Effect::PacketsDropped { from, packets, bytes },
-            how => Effect::PacketsChanged { from, how: how.to_owned(), packets },
-        });
+    for ((link, change), Counter { packets, bytes }) in sums {
+        let from = link.from.clone();
+        node.record_on(
+            &link.to,
+            match change {
+                None => Effect::PacketsDropped { from, packets, bytes },
+                Some(how) => Effect::PacketsChanged { from, how: how.to_owned(), packets },
+            },
+        );
+    }
+    if foreign_packets > 0 {
+        node.record(Effect::ForeignPacketsDropped { packets: foreign_packets });
     }
 }
 
-const DROPPED: &str = "dropped";
-
-fn name_of(run: &RunState, address: Option<IpAddr>) -> String {
-    let sender = run.hosts.iter().find(|(_, host)| Some(host.address()) == address);
-    sender.map_or_else(|| "somebody".to_owned(), |(name, _)| name.clone())
+/// A kind of rule that a kernel may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "see `purpose`")]
+pub enum RuleKind {
+    Drop,
+    DropData,
+    Loss,
+    Reset,
+    Duplicate,
+    Queue,
 }
 
-/// Probes whether partitions work on `host`: adds the rules that a run would use to drop packets from `sender`, removes them, and
-/// verifies both. With `payload_only`, probes the rules that drop only packets with a payload, which need an additional kernel module.
-///
-/// # Errors
-/// A description of the failed step, with the program's output.
-pub fn try_partition(host: &dyn Host, sender: IpAddr, payload_only: bool) -> Result<(), String> {
-    let cut = partition::dropped(host, sender, payload_only);
-    try_cut(host, sender, &cut).map_err(|problem| problem.to_string())
-}
+impl RuleKind {
+    /// All kinds.
+    pub const ALL: [RuleKind; 6] = [
+        RuleKind::Drop,
+        RuleKind::DropData,
+        RuleKind::Loss,
+        RuleKind::Reset,
+        RuleKind::Duplicate,
+        RuleKind::Queue,
+    ];
 
-fn try_cut(host: &dyn Host, sender: IpAddr, cut: &[RuleSpec]) -> StepResult {
-    let tools = if sender.is_ipv4() { "iptables" } else { "ip6tables" };
-    let run_tag: RunTag = "trial".parse()?;
-    let read_filter = || read(host, tools, FILTER, &run_tag, 0);
-    change(host, tools, read_filter()?.script_to_add(cut))?;
-    let tried = read_filter();
-    // Clean up even if the read failed.
-    change(host, tools, read_filter()?.script_to_remove())?;
-    let left = read_filter()?;
-    if !tried?.is_in_effect(cut) {
-        return Err(format!("{tools}-restore accepted a rule that {tools}-save does not show").into());
+    /// Returns what needs it.
+    pub fn purpose(self) -> &'static str {
+        match self {
+            RuleKind::Drop => "partitions",
+            RuleKind::DropData => "--inbound-cut",
+            RuleKind::Loss => "packet loss",
+            RuleKind::Reset => "connection resets",
+            RuleKind::Duplicate => "packet duplication",
+            RuleKind::Queue => "packet delay, reordering and corruption, and bandwidth limits",
+        }
     }
-    if !left.is_clean() {
-        return Err(format!("{tools}-restore did not remove the rule").into());
+
+    /// Returns whether a fault needs it.
+    pub fn is_needed_by(self, fault: &Fault) -> bool {
+        match (self, fault) {
+            (RuleKind::Drop, Fault::Partition(_)) => true,
+            (RuleKind::DropData, Fault::Partition(cut)) => {
+                matches!(cut.shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_))
+            }
+            (RuleKind::Loss, Fault::Network { fault, .. }) => fault.loss_permille > 0,
+            (RuleKind::Reset, Fault::Network { fault, .. }) => fault.reset_permille > 0,
+            (RuleKind::Duplicate, Fault::Network { fault, .. }) => fault.duplicate_permille > 0,
+            (RuleKind::Queue, Fault::Network { fault, .. }) => {
+                fault.holds_packets() || fault.corrupt_permille > 0
+            }
+            _ => false,
+        }
+    }
+
+    /// Installs such rules on `host` for an address that nobody has (RFC 5737 and 3849), removes them, and verifies both. `shared` is the
+    /// firewall of a [shared network](labrys_host::SharedNetwork).
+    ///
+    /// # Errors
+    /// A description of the failed step, with the program's output.
+    pub fn try_on(self, host: &dyn Host, shared: Option<Firewall>) -> Result<(), String> {
+        let unused: IpAddr = match host.address() {
+            IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(),
+            IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(),
+        };
+        let half = |action| vec![Rule { permille: Some(500), action, ..Rule::default() }];
+        let mut rules = match self {
+            RuleKind::Drop | RuleKind::DropData => partition::dropped(unused, self == RuleKind::DropData),
+            RuleKind::Loss => half(Action::Drop),
+            RuleKind::Reset => half(Action::Reset),
+            RuleKind::Duplicate => half(Action::Duplicate(unused)),
+            RuleKind::Queue => half(Action::Queue(1)),
+        };
+        for rule in &mut rules {
+            rule.source = Some(unused);
+            rule.ports =
+                shared.map(|_| Ports { protocol: Protocol::Tcp, end: End::Source, numbers: vec![1, 2] });
+        }
+        let run_tag = &"trial".parse().expect("it is a valid tag");
+        try_rules(&Rules { host, shared, run_tag, fault_id: 0, rules }).map_err(|problem| problem.to_string())
+    }
+}
+
+fn try_rules(rules: &Rules<'_>) -> StepResult {
+    rules.install()?;
+    let were_installed = rules.are_installed();
+    rules.remove(&mut Removed::default())?;
+    if !were_installed? {
+        return Err("the firewall accepted a rule that it does not list".into());
+    }
+    if !rules.are_gone()? {
+        return Err("the firewall did not remove a rule".into());
     }
     Ok(())
 }
@@ -191,20 +280,19 @@ mod tests {
 
     #[test]
     fn a_trial_partition_leaves_the_filter_as_it_was_and_reports_what_failed() {
-        let sender: IpAddr = "192.0.2.1".parse().unwrap();
         let host = fake_host(1);
         host.insert_foreign_rule("-j ACCEPT");
         let before = host.filter_lines();
-        try_partition(host.as_ref(), sender, false).unwrap();
+        RuleKind::Drop.try_on(host.as_ref(), None).unwrap();
         assert_eq!(host.filter_lines(), before);
         let needs_length = |step: &String| step.contains("-m length --length 53:65535");
         assert!(!host.done().iter().any(needs_length));
-        try_partition(host.as_ref(), sender, true).unwrap();
+        RuleKind::DropData.try_on(host.as_ref(), None).unwrap();
         assert!(host.done().iter().any(needs_length), "{:?}", host.done());
         assert_eq!(host.filter_lines(), before);
         for (what, calls_before) in [("iptables-restore", 0), ("iptables-save", 1)] {
             host.fail_after(calls_before, what, 1);
-            let error = try_partition(host.as_ref(), sender, false).unwrap_err();
+            let error = RuleKind::Drop.try_on(host.as_ref(), None).unwrap_err();
             assert!(error.contains(what) && error.contains("made to fail"), "{error}");
             assert_eq!(host.filter_lines(), before, "also if {what} fails on the way");
         }
@@ -213,7 +301,7 @@ mod tests {
     #[test]
     fn a_trial_partition_of_ipv6_uses_ip6tables() {
         let host = fake_ipv6_host(1);
-        try_partition(host.as_ref(), "fd00::9".parse().unwrap(), false).unwrap();
+        RuleKind::Drop.try_on(host.as_ref(), None).unwrap();
         assert!(host.done().iter().all(|step| step.contains("ip6tables-")), "{:?}", host.done());
     }
 }

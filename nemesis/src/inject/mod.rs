@@ -4,12 +4,12 @@
 //! [`step`] of a fault with the [`injector`] of its family. Each family has a module, such as [`partition`] or [`pause`].
 
 mod application;
-mod chain;
 mod client;
 mod clock;
 mod disk;
 pub(crate) mod engine;
 mod failpoint;
+mod firewall;
 mod injector;
 mod io_point;
 mod journal;
@@ -21,6 +21,7 @@ mod network;
 mod partition;
 mod pause;
 mod power_cut;
+mod reboot;
 mod resolve;
 mod resource;
 mod restart;
@@ -28,13 +29,15 @@ mod serve;
 mod state;
 mod step;
 mod supervised;
+mod traffic;
 mod view;
 
 pub use client::{ClientError, NemesisClient};
 pub use clock::why_unsupported_by_machine_clock;
 pub use engine::{Engine, SharedEngine, heal};
+pub use firewall::{find_firewall, firewall_traces};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
-pub use links::try_partition;
+pub use links::RuleKind;
 pub use message::daemon_hit_at_message;
 pub use resolve::{Resolver, resolve};
 pub use resource::{

@@ -13,7 +13,7 @@
 //! - *Resets*: random packets are answered with a TCP reset (`-j REJECT`) in `filter`.
 //!
 //! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two faults delay the same link, only
-//! the first one's queue gets the packets.
+//! the first one's queue gets the packets, unless the firewall is `nft`.
 //!
 //! The packet process runs as long as its command file exists. Undo removes the rules and the file, and waits until the queue is gone.
 //! If the process dies, the packets that it held are lost, and `--queue-bypass` lets later ones through.
@@ -23,17 +23,18 @@ use std::path::{Path, PathBuf};
 
 use labrys_host::{CLIENTS, NETWORK_FILES};
 
-use super::chain::{MANGLE, RuleSpec};
+use super::firewall::{Action, Rule};
 use super::injector::{Node, StepError, StepResult};
 use super::state::RunState;
+use super::traffic::{self, LinkRule};
 use crate::files::{read, remove, start_process};
 use crate::packets::PacketCommand;
-use crate::types::{ActiveFault, Fault, LinkFault};
+use crate::types::{Fault, Link, LinkFault, Nodes};
 
 /// Returns the receivers of the affected links. Every node is either a target or receives from one, so these are all nodes, unless the
 /// fault targets no node.
-pub(super) fn receivers<'a>(run: &'a RunState, fault: &ActiveFault) -> Vec<&'a str> {
-    let has_target = fault.resolved.nodes().iter().any(|node| run.hosts.contains_key(*node));
+pub(super) fn receivers<'a>(run: &'a RunState, fault: &Fault<Nodes>) -> Vec<&'a str> {
+    let has_target = fault.nodes().iter().any(|node| run.hosts.contains_key(*node));
     let names = run.hosts.keys().map(String::as_str);
     names.filter(|name| has_target && *name != CLIENTS).collect()
 }
@@ -48,46 +49,33 @@ pub(super) fn senders<'a>(node: &Node<'a>) -> Vec<&'a str> {
 }
 
 /// Returns a receiver's rules for all affected senders.
-pub(super) fn rules(node: &Node<'_>, fault: LinkFault) -> Vec<RuleSpec> {
-    let addresses = senders(node).into_iter().map(|name| node.run.hosts[name].address());
-    addresses.flat_map(|source| rules_for(node, fault, source)).collect()
+pub(super) fn rules(node: &Node<'_>, fault: LinkFault) -> Result<Vec<LinkRule>, StepError> {
+    let mut rules = Vec::new();
+    for sender in senders(node) {
+        let link = Link { from: sender.to_owned(), to: node.name.to_owned() };
+        rules.extend(traffic::own(node, &link, |source| actions(node, fault, source))?);
+    }
+    Ok(rules)
 }
 
-fn rules_for(node: &Node<'_>, fault: LinkFault, source: IpAddr) -> Vec<RuleSpec> {
-    let lost = RuleSpec { matches: with_probability(fault.loss_permille), ..RuleSpec::drop(source) };
-    let reset = RuleSpec {
-        // Do not answer a reset with a reset.
-        matches: format!(" -p tcp -m tcp ! --tcp-flags RST RST{}", with_probability(fault.reset_permille)),
-        target: "REJECT",
-        options: " --reject-with tcp-reset".to_owned(),
-        ..RuleSpec::drop(source)
-    };
-    let duplicated = RuleSpec {
-        table: MANGLE,
-        matches: format!(" ! -i lo{}", with_probability(fault.duplicate_permille)),
-        target: "TEE",
-        options: format!(" --gateway {}", node.host.address()),
-        ..RuleSpec::drop(source)
-    };
-    let queued = |number: u16, matches: String| {
-        let options = format!(" --queue-num {number} --queue-bypass");
-        RuleSpec { table: MANGLE, matches, target: "NFQUEUE", options, ..RuleSpec::drop(source) }
-    };
+fn actions(node: &Node<'_>, fault: LinkFault, source: IpAddr) -> Vec<Rule> {
+    let some = |permille, action| Rule { permille: Some(permille), action, ..Rule::default() };
+    let mut rules = vec![some(fault.loss_permille, Action::Drop), some(fault.reset_permille, Action::Reset)];
+    let copy_to = |address| some(fault.duplicate_permille, Action::Duplicate(address));
+    match traffic::shared_network(node.run, node.name) {
+        None => rules.push(copy_to(node.host.address())),
+        // A copy must go where NAT sends the original.
+        Some(network) => {
+            let own = network.addresses.iter().filter(|own| own.is_ipv4() == source.is_ipv4());
+            rules.extend(own.map(|own| Rule { destination: Some(*own), ..copy_to(*own) }));
+        }
+    }
+    rules.push(some(fault.corrupt_permille, Action::Queue(corrupt_queue_number(node))));
     let queues_all = fault.delay_ms > 0 || fault.bandwidth_kbit > 0;
-    let reordered = if queues_all { String::new() } else { with_probability(fault.reorder_permille) };
-    let corrupted = with_probability(fault.corrupt_permille);
-    let wanted = [
-        (fault.loss_permille > 0, lost),
-        (fault.reset_permille > 0, reset),
-        (fault.duplicate_permille > 0, duplicated),
-        (fault.corrupt_permille > 0, queued(corrupt_queue_number(node), corrupted)),
-        (fault.holds_packets(), queued(queue_number(node), reordered)),
-    ];
-    wanted.into_iter().filter_map(|(is_wanted, wanted)| is_wanted.then_some(wanted)).collect()
-}
-
-fn with_probability(permille: u16) -> String {
-    format!(" -m statistic --mode random --probability {:.3}", f64::from(permille.min(1000)) / 1000.0)
+    let permille = if queues_all { None } else { Some(fault.reorder_permille) };
+    rules.push(Rule { permille, action: Action::Queue(queue_number(node)), ..Rule::default() });
+    rules.retain(|rule| rule.permille != Some(0));
+    rules
 }
 
 /// Returns the fault's queue number. Queue numbers are per network namespace.

@@ -1,9 +1,7 @@
 //! Partitions: their topologies ([`cut`]), and the rules with which a receiver drops packets from a sender's address ([`rules`]).
 //! [`super::links`] installs the rules.
 //!
-//! Where the testbed can cut client links, the clients are a host called [`CLIENTS`]. Their requests are dropped on the nodes, and the
-//! replies are dropped on the clients' host. The rules for replies also match the destination address, because that host has other
-//! addresses, which must stay reachable.
+//! The clients are a host called [`CLIENTS`].
 //!
 //! An `inbound-data` partition drops only TCP segments that carry a payload, and always lets SYNs through. The node can thus still
 //! connect, send data and get acknowledgements for it, but it receives no data.
@@ -11,12 +9,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use labrys_host::{CLIENTS, Host};
+use labrys_host::CLIENTS;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use super::chain::RuleSpec;
+use super::firewall::{Payload, Rule};
 use super::injector::{Node, StepError};
+use super::traffic::{self, LinkRule};
 use super::view::{Positions, View, names, shuffled, targets};
 use crate::types::{Cut, Link, PartitionShape, Quantity, Target, largest_minority};
 
@@ -221,12 +220,12 @@ fn ring_distances(count: usize) -> BTreeSet<usize> {
 }
 
 /// Returns the rules that a node needs for its part of a cut.
-pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<RuleSpec>, StepError> {
+pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<LinkRule>, StepError> {
+    let actions = |address| dropped(address, cut.payload_only);
     let mut rules = Vec::new();
-    for link in cut.links.iter().filter(|link| link.to == node.name) {
-        let unknown = || format!("unknown sender {}", link.from);
-        let sender = node.run.hosts.get(&link.from).ok_or_else(unknown)?;
-        rules.extend(dropped(node.host, sender.address(), cut.payload_only));
+    for link in cut.links.iter().filter(|link| traffic::filtering_host(node.run, link) == node.name) {
+        rules.extend(traffic::own(node, link, actions)?);
+        rules.extend(traffic::others(node, link, actions)?);
     }
     Ok(rules)
 }
@@ -235,29 +234,26 @@ pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<RuleSpec>, StepErr
 const IPV4_HEADER_BYTES: u16 = 20 + 32;
 const IPV6_HEADER_BYTES: u16 = 40 + 32;
 
-/// The TCP packets that count as data. Each entry has an additional iptables match, and the minimum and maximum number of bytes after
+/// The TCP packets that count as data. Each entry has [`Payload::spares_sack`], and the minimum and maximum number of bytes after
 /// the headers.
 ///
 /// After a loss, acknowledgements are selective (option 5; RFC 2018), which adds 4 bytes plus 8 for each of one to three blocks.
 /// Such acknowledgements must pass: otherwise a sender that has lost two packets never learns that the first one has arrived, and
 /// retransmits it forever. A selective acknowledgement that also carries exactly 8 or 16 bytes of payload has the length of one with
 /// more blocks, and slips through. Such a payload is smaller than any message between our nodes.
-const PAYLOAD_RANGES: [(&str, u16, u16); 4] =
-    [(" ! --tcp-option 5", 1, MAX_LENGTH), ("", 13, 19), ("", 21, 27), ("", 29, MAX_LENGTH)];
+const PAYLOAD_RANGES: [(bool, u16, u16); 4] =
+    [(true, 1, MAX_LENGTH), (false, 13, 19), (false, 21, 27), (false, 29, MAX_LENGTH)];
 const MAX_LENGTH: u16 = u16::MAX;
 
-/// Returns the rules with which `receiver` drops packets from `sender`.
-pub(super) fn dropped(receiver: &dyn Host, sender: IpAddr, payload_only: bool) -> Vec<RuleSpec> {
-    let to = if receiver.name() == CLIENTS { format!(" -d {}", receiver.address()) } else { String::new() };
+/// Returns the rules of a cut for the IP version of `address`, yet without addresses.
+pub(super) fn dropped(address: IpAddr, payload_only: bool) -> Vec<Rule> {
     if !payload_only {
-        return vec![RuleSpec { matches: to, ..RuleSpec::drop(sender) }];
+        return vec![Rule::default()];
     }
-    let header_bytes = if sender.is_ipv4() { IPV4_HEADER_BYTES } else { IPV6_HEADER_BYTES };
-    let content = |(option, first, last): (&str, u16, u16)| {
-        let (first, last) = (header_bytes.saturating_add(first), header_bytes.saturating_add(last));
-        let matches =
-            format!("{to} -p tcp -m tcp{option} ! --tcp-flags SYN SYN -m length --length {first}:{last}");
-        RuleSpec { matches, ..RuleSpec::drop(sender) }
+    let header_bytes = if address.is_ipv4() { IPV4_HEADER_BYTES } else { IPV6_HEADER_BYTES };
+    let rule = |(spares_sack, first, last): (bool, u16, u16)| {
+        let length_bytes = header_bytes.saturating_add(first)..=header_bytes.saturating_add(last);
+        Rule { payload: Some(Payload { length_bytes, spares_sack }), ..Rule::default() }
     };
-    PAYLOAD_RANGES.into_iter().map(content).collect()
+    PAYLOAD_RANGES.map(rule).into()
 }

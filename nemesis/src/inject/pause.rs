@@ -15,6 +15,7 @@ use labrys_host::{HostError, ProcessIdentity, ProcessState, Signal};
 
 use super::injector::{Injector, Node, StepResult, is_paused, stopped};
 use super::resource::notify_cpu_limiters;
+use super::traffic::shared_network;
 use crate::types::Effect;
 
 pub(super) struct Pause;
@@ -54,6 +55,12 @@ impl Injector for Pause {
                 node.signal(process, Signal::Continue)?;
             }
             notify_cpu_limiters(node, process, false)?;
+            if found != ProcessState::Stopped && shared_network(node.run, node.name).is_some() {
+                node.record(Effect::Other {
+                    description: "was resumed or killed before the pause ended".to_owned(),
+                    is_effect: false,
+                });
+            }
             node.record(Effect::PauseEnded { process, found });
         }
         Ok(())

@@ -1,13 +1,15 @@
 //! Runs one step of a fault on its nodes, with the injector of its family.
 
+use std::collections::BTreeSet;
+
 use super::injector::{Injector, Node, StepError, StepReport};
 use super::state::{NO_SUCH_NODE, RunState};
 use super::supervised;
 use super::{
     application, clock, disk, failpoint, io_point, kill, links, membership, message, network, pause,
-    power_cut, resource, restart,
+    power_cut, reboot, resource, restart, traffic,
 };
-use crate::types::{ActiveFault, Fault, NodeFailure, ResourceFault, RestartData, Step};
+use crate::types::{ActiveFault, Fault, NodeFailure, Nodes, ResourceFault, RestartData, Step};
 
 fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
     match &node.fault.resolved {
@@ -16,6 +18,7 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
         Fault::Pause { .. } => &pause::Pause,
         Fault::Kill { .. } => &kill::Kill,
         Fault::PowerCut { .. } => &power_cut::PowerCut,
+        Fault::Reboot { .. } => &reboot::Reboot,
         Fault::Clock { .. }
             if node.host.is_supervised() && node.daemon().is_ok_and(|it| it.clock.is_none()) =>
         {
@@ -40,12 +43,15 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
 }
 
 /// Returns the nodes on which a fault's steps run.
-fn nodes_of<'a>(run: &'a RunState, fault: &'a ActiveFault) -> Vec<&'a str> {
-    match &fault.resolved {
+pub(super) fn nodes_of<'a>(run: &'a RunState, fault: &'a Fault<Nodes>) -> Vec<&'a str> {
+    match fault {
+        Fault::Partition(cut) => Vec::from_iter(BTreeSet::from_iter(
+            cut.links.iter().map(|link| traffic::filtering_host(run, link)),
+        )),
         Fault::Network { .. } => network::receivers(run, fault),
         // One node coordinates the change for the whole cluster.
-        Fault::Membership { .. } => fault.resolved.nodes().into_iter().take(1).collect(),
-        resolved => resolved.nodes(),
+        Fault::Membership { .. } => fault.nodes().into_iter().take(1).collect(),
+        _ => fault.nodes(),
     }
 }
 
@@ -63,13 +69,14 @@ pub(super) fn check_preconditions(run: &RunState, fault: &ActiveFault) -> Vec<No
         injector_of(&node).check(&node)
     };
     let failure_on = |name: &str| Some(failure(name, Step::Apply, &check(name).err()?));
-    nodes_of(run, fault).into_iter().filter_map(failure_on).collect()
+    nodes_of(run, &fault.resolved).into_iter().filter_map(failure_on).collect()
 }
 
 /// Runs a step on the affected nodes, one thread each.
 pub(super) fn take(run: &RunState, fault: &ActiveFault, step: Step) -> StepReport {
     let only = run.only.as_deref();
-    let nodes = nodes_of(run, fault).into_iter().filter(|node| only.is_none_or(|only| only == *node));
+    let nodes =
+        nodes_of(run, &fault.resolved).into_iter().filter(|node| only.is_none_or(|only| only == *node));
     let mut report = StepReport::default();
     std::thread::scope(|threads| {
         let workers: Vec<_> =

@@ -29,6 +29,7 @@ pub(super) fn kinds_of(family: Family) -> &'static [KindSpec] {
         Family::Membership => MEMBERSHIP,
         Family::Resource => RESOURCE,
         Family::Restart => RESTART,
+        Family::Reboot => REBOOT,
     }
 }
 
@@ -45,7 +46,7 @@ const PARTITION: &[KindSpec] = &[
     ),
     KindSpec::new(
         "partition-client-replies",
-        "replies to clients are lost; the requests take effect (not over ssh)",
+        "replies to clients are lost; the requests take effect",
         |rng, chooser| Some(Fault::partition(PartitionShape::ClientReplies(chooser.any(rng)?))),
     ),
 ];
@@ -409,3 +410,9 @@ const RESTART: &[KindSpec] = &[
         sequences::rolling_upgrade,
     ),
 ];
+
+const REBOOT: &[KindSpec] = &[KindSpec::new(
+    "reboot",
+    "machines restart without syncing their disks (needs `reboot = true` in hosts.toml)",
+    |rng, chooser| Some(Fault::Reboot { target: chooser.any(rng)? }),
+)];

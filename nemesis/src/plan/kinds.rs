@@ -146,14 +146,14 @@ impl FaultKind {
         self.family().is_none_or(Family::can_be_simulated)
     }
 
-    /// Returns whether it cuts client links, which requires the clients to have their own network namespace.
+    /// Returns whether it cuts client links.
     pub fn cuts_client_links(&self) -> bool {
         self.has(|fault| matches!(fault, Fault::Partition(cut) if cut.shape.cuts_client_links()))
     }
 
     /// Returns whether agents, each acting only on its own node, can apply it.
     pub fn is_supported_by_agents(&self) -> bool {
-        !self.cuts_client_links() && self.family() != Some(Family::Membership)
+        self.family() != Some(Family::Membership)
     }
 
     /// Returns `false` for the kinds that need more drift than a machine's clock supports, or set it back.

@@ -318,7 +318,9 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
         // The leader keeps its role, so there is no failover.
         Fault::Partition(cut) if cut.shape.cuts_client_links() => duration_ms,
         // The old leader returns as a follower.
-        Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => failover_ms,
+        Fault::Kill { .. } | Fault::Reboot { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => {
+            failover_ms
+        }
         _ => duration_ms.min(failover_ms),
     }
 }

@@ -49,6 +49,18 @@ pub enum Effect {
     PacketsDropped { from: String, packets: u64, bytes: u64 },
     /// The counter of a rule that did something other than drop a sender's packets. `how` says what, e.g. `duplicated`.
     PacketsChanged { from: String, how: String, packets: u64 },
+    /// When the rules were installed in a network that other programs share, on the machine's monotonic clock.
+    RulesInstalled { at_us: u64 },
+    /// Another program has removed the rules, or put its own before them. This disproves the fault.
+    RulesDisturbed,
+    /// The node has received data from a sender that was cut off. This disproves the fault.
+    CutCrossed { from: String },
+    /// Packets were dropped that have none of the system's ports. This does not count as an effect.
+    ForeignPacketsDropped { packets: u64 },
+    /// The machine is about to be rebooted.
+    RebootPrepared { boot_id: String },
+    /// The machine has another boot ID.
+    Rebooted,
     /// Simulated messages were lost, delayed, duplicated or reordered.
     MessagesAffected { messages: u64 },
     /// The process was seen in state `T`.
@@ -163,6 +175,7 @@ impl Effect {
             Effect::ProcessStopped { .. }
             | Effect::ProcessKilled { .. }
             | Effect::PowerLost { .. }
+            | Effect::Rebooted
             | Effect::ClockChanged
             | Effect::ExitedUnderMemoryLimit { .. }
             | Effect::FailpointEnded { .. }
@@ -203,6 +216,10 @@ impl Observation {
             Effect::DiskNeverWritten => format!(
                 "{node} wrote next to nothing to its disk: keep its files in {{data}}, or cut the power later"
             ),
+            Effect::RulesDisturbed => format!("another program changed the firewall of {node}"),
+            Effect::CutCrossed { from } => {
+                format!("{node} still received data from {from}, past its firewall")
+            }
             Effect::ExitedUnderMemoryLimit { .. } => format!("{node} ran out of memory"),
             Effect::FailpointCleared { failpoint, hits: times @ 1.. } => {
                 format!("{node}: {failpoint}, {times} times")
@@ -217,7 +234,7 @@ impl Observation {
 /// All observations of a fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Whether the fault affected at least one node.
+    /// Whether the fault affected at least one node, and nothing has disproved it.
     pub took_effect: bool,
     /// The observations, in chronological order. Those of one step are ordered by node.
     pub details: Vec<Observation>,
@@ -227,7 +244,10 @@ impl Evidence {
     /// Adds observations and updates `took_effect`.
     pub fn extend(&mut self, details: impl IntoIterator<Item = Observation>) {
         self.details.extend(details);
-        self.took_effect = self.details.iter().any(|observation| observation.effect.shows_effect());
+        let mut effects = self.details.iter().map(|observation| &observation.effect);
+        let is_disproved =
+            effects.clone().any(|it| matches!(it, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
+        self.took_effect = !is_disproved && effects.any(Effect::shows_effect);
     }
 
     pub(crate) fn on<'e>(&'e self, node: &'e str) -> impl Iterator<Item = &'e Effect> {
@@ -262,7 +282,8 @@ impl Evidence {
 }
 
 /// Effects that are summarized as a verb and a list of nodes.
-const VERBS: [(&str, fn(&Effect) -> bool); 6] = [
+const VERBS: [(&str, fn(&Effect) -> bool); 7] = [
+    ("rebooted", |effect| matches!(effect, Effect::Rebooted)),
     ("no more descriptors for", |effect| matches!(effect, Effect::DescriptorsLimited { .. })),
     ("stopped", |effect| matches!(effect, Effect::ProcessStopped { .. })),
     ("killed", |effect| matches!(effect, Effect::ProcessKilled { .. })),
@@ -278,7 +299,13 @@ const VERBS: [(&str, fn(&Effect) -> bool); 6] = [
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
+        let has_foreign =
+            self.details.iter().any(|it| matches!(it.effect, Effect::ForeignPacketsDropped { .. }));
         match self.packets_dropped() {
+            0 if has_foreign => parts.push(
+                "no dropped packet had a port of the system; `process` in hosts.toml says whose ports count"
+                    .to_owned(),
+            ),
             0 => {}
             1 => parts.push("1 packet dropped".to_owned()),
             packets => parts.push(format!("{packets} packets dropped")),

@@ -57,6 +57,8 @@ pub enum Fault<On: Stage = Target> {
         #[serde(default)]
         loss: PowerLoss,
     },
+    /// Remote machines restart at once, without syncing their disks. The duration counts from their return, and their nodes stay down for it.
+    Reboot { target: On },
     /// Messages from and to nodes are lost, duplicated, reordered, delayed or corrupted.
     Network { target: On, fault: LinkFault },
     /// Clocks drift, jump or freeze.
@@ -113,6 +115,7 @@ pub enum Family {
     Membership,
     Resource,
     Restart,
+    Reboot,
 }
 
 /// What a fault changes. Faults of different lanes do not depend on each other, so they can be applied and undone at the same time.
@@ -133,7 +136,7 @@ impl Lane {
 
 impl Family {
     /// All families.
-    pub const ALL: [Family; 12] = [
+    pub const ALL: [Family; 13] = [
         Family::Partition,
         Family::Pause,
         Family::Kill,
@@ -146,6 +149,7 @@ impl Family {
         Family::Membership,
         Family::Resource,
         Family::Restart,
+        Family::Reboot,
     ];
 
     /// Returns the family's name. The names of its kinds begin with it, except for the `upgrade` kinds of restarts.
@@ -163,6 +167,7 @@ impl Family {
             Family::Membership => "membership",
             Family::Resource => "resource",
             Family::Restart => "restart",
+            Family::Reboot => "reboot",
         }
     }
 
@@ -179,13 +184,14 @@ impl Family {
             | Family::Application
             | Family::Membership
             | Family::Resource
+            | Family::Reboot
             | Family::Restart => Lane::Processes,
         }
     }
 
-    /// Returns whether the family works under the deterministic supervisor, where neither CPU time nor memory is real.
+    /// Returns whether the family works under the deterministic supervisor, where CPU time, memory and machines are not real.
     pub fn can_be_simulated(self) -> bool {
-        self != Family::Resource
+        !matches!(self, Family::Resource | Family::Reboot)
     }
 }
 
@@ -211,6 +217,7 @@ impl<On: Stage> Fault<On> {
             Fault::Membership { .. } => Family::Membership,
             Fault::Resource { .. } => Family::Resource,
             Fault::Restart { .. } => Family::Restart,
+            Fault::Reboot { .. } => Family::Reboot,
         }
     }
 
@@ -242,6 +249,7 @@ impl<On: Stage> Fault<On> {
             Fault::Partition(cut) => return Err(cut),
             Fault::Pause { target } => Fault::Pause { target: map_target(target) },
             Fault::Kill { target } => Fault::Kill { target: map_target(target) },
+            Fault::Reboot { target } => Fault::Reboot { target: map_target(target) },
             Fault::PowerCut { target, loss } => Fault::PowerCut { target: map_target(target), loss },
             Fault::Network { target, fault } => Fault::Network { target: map_target(target), fault },
             Fault::Clock { target, change } => Fault::Clock { target: map_target(target), change },
@@ -267,6 +275,7 @@ impl<On: Stage> Fault<On> {
             Fault::Partition(_) => None,
             Fault::Pause { target }
             | Fault::Kill { target }
+            | Fault::Reboot { target }
             | Fault::PowerCut { target, .. }
             | Fault::Network { target, .. }
             | Fault::Clock { target, .. }
@@ -333,6 +342,7 @@ impl Fault<Nodes> {
         matches!(
             self,
             Fault::Kill { .. }
+                | Fault::Reboot { .. }
                 | Fault::PowerCut { .. }
                 | Fault::IoPoint { action: PointAction::Kill | PointAction::PowerCut, .. }
                 | Fault::Restart {

@@ -100,7 +100,7 @@ fn check_udp(hosts: &TwoHosts, save: &str, tables: &str) {
         }
         // Wait for the drop counter rather than for the absence of packets.
         wait_for("three dropped packets", || {
-            (dropped_on(&hosts.second, save, "labrys-real-test-0") == 3).then_some(())
+            (dropped_on(&hosts.second, save, "labrys-real-test-0.0") == 3).then_some(())
         });
         assert_nothing_has_arrived(&second);
         send(&second, &first, "the other way");
@@ -111,7 +111,7 @@ fn check_udp(hosts: &TwoHosts, save: &str, tables: &str) {
         assert_eq!(report.evidence.packets_dropped(), 3);
         send(&first, &second, "lost by the second partition");
         wait_for("a fourth dropped packet", || {
-            (dropped_on(&hosts.second, save, "labrys-real-test-1") == 1).then_some(())
+            (dropped_on(&hosts.second, save, "labrys-real-test-1.0") == 1).then_some(())
         });
         assert_nothing_has_arrived(&second);
 

@@ -16,8 +16,8 @@ use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
 /// The families whose faults need a real process.
-const MISSING_FAMILIES: [Family; 4] =
-    [Family::Message, Family::Application, Family::Resource, Family::Restart];
+const MISSING_FAMILIES: [Family; 5] =
+    [Family::Message, Family::Application, Family::Resource, Family::Restart, Family::Reboot];
 
 /// The store's description, without the random choices that `environment` makes in its own way.
 static STORE: LazyLock<System> = LazyLock::new(|| {

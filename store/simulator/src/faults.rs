@@ -222,6 +222,7 @@ impl World {
             | Fault::Message { .. }
             | Fault::Application { .. }
             | Fault::Resource { .. }
+            | Fault::Reboot { .. }
             | Fault::Restart { .. } => {
                 unreachable!("rejected by configuration validation")
             }
@@ -418,6 +419,7 @@ impl World {
             | Fault::Application { .. }
             | Fault::Membership { .. }
             | Fault::Resource { .. }
+            | Fault::Reboot { .. }
             | Fault::Restart { .. } => {}
             Fault::Pause { .. } => {
                 if machine.paused_by.remove(&id) && machine.paused_by.is_empty() {

@@ -148,6 +148,9 @@ fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
         let what = "faults that could lose data: each began before any operation had succeeded".to_owned();
         gaps.push(Gap::NotChecked { what });
     }
+    if run.observations.contains(&Observation::Attached { watches_processes: false }) {
+        gaps.push(Gap::NotChecked { what: "crashes of the nodes (add `process` to hosts.toml)".to_owned() });
+    }
     let mut is_reached: BTreeMap<&String, bool> = BTreeMap::new();
     for seen in &run.observations {
         if let Observation::State { name, count, .. } = seen {

@@ -73,6 +73,12 @@ struct Metrics {
 
 impl Metrics {
     fn of(history: &History) -> Metrics {
+        Metrics::until(history, u64::MAX)
+    }
+
+    /// The longest outage and the longest recovery count only up to `end_ns`.
+    fn until(history: &History, end_ns: u64) -> Metrics {
+        let cut = |span: &Span| Span { from_ns: span.from_ns.min(end_ns), to_ns: span.to_ns.min(end_ns) };
         let (outages, measured) = outages(history);
         let counted: Vec<Duration> = outages
             .iter()
@@ -80,7 +86,7 @@ impl Metrics {
             .filter(|duration| *duration >= COUNTED_OUTAGE)
             .collect();
         let share = counted.iter().sum::<Duration>().as_secs_f64() / measured.as_secs_f64().max(1e-9);
-        let longest = |spans: &[Span]| spans.iter().copied().max_by_key(|span| span.duration());
+        let longest = |spans: &[Span]| spans.iter().map(cut).max_by_key(|span| span.duration());
         Metrics {
             longest: longest(&outages).unwrap_or_default(),
             outages: counted.len(),
@@ -143,7 +149,14 @@ impl Checker for Available {
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let metrics = Metrics::of(history);
-        let violations = self.violations(&metrics);
+        let mut violations = self.violations(&metrics);
+        let mut excuse = None;
+        if let Some((lost_ns, what)) = observer::first_host_lost(history, false) {
+            excuse = violations.first().map(|(message, _)| format!("{message}. But {what}"));
+            // A share of the whole run says nothing about the time before.
+            let durations = Available { most_percent: None, least_success_percent: None, ..*self };
+            violations = durations.violations(&Metrics::until(history, lost_ns));
+        }
         let tenths = |number: f64| (number * 10.0).round() / 10.0;
         let milliseconds = |span: Span| span.duration().as_millis() as u64;
         let numbers = vec![
@@ -153,8 +166,11 @@ impl Checker for Available {
             ("longest_recovery_ms", milliseconds(metrics.recovery).into()),
             ("success_percent", tenths(metrics.success_percent).into()),
         ];
-        let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
-        let reason = violations.first().map(|(message, _)| message.clone()).unwrap_or_default();
+        let (validity, reason) = match (violations.first(), excuse) {
+            (Some((message, _)), _) => (Validity::Invalid, message.clone()),
+            (None, Some(excuse)) => (Validity::Unknown, excuse),
+            (None, None) => (Validity::Valid, String::new()),
+        };
         let evidence = violations.into_iter().map(|(message, at_ns)| {
             Evidence::broken(Anomaly::Unavailable, message, event_at(history, at_ns))
         });

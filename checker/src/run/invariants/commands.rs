@@ -6,7 +6,7 @@ use super::{Observed, crash, verdict};
 use crate::support::gist::gist;
 use crate::types::checker::CheckError;
 use crate::types::observer::{
-    CommandOutcome, CommandPhase, Observation, applied_faults, observations, well_formed,
+    CommandOutcome, CommandPhase, Observation, applied_faults, first_host_lost, observations, well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
@@ -30,6 +30,7 @@ pub(crate) fn has_commands(history: &History) -> bool {
 fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
     let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect != Some(false));
     let first_fault_ns = effective.map(|fault| fault.began_ns).min().unwrap_or(u64::MAX);
+    let lost_ns = first_host_lost(history, false).map_or(u64::MAX, |(time_ns, _)| time_ns);
     let (mut passed, mut undecided, mut failures) = (0_u64, None, Vec::new());
     for (event, observation) in well_formed(history)? {
         let Observation::Command { name, phase, outcome, log, log_file, .. } = observation else { continue };
@@ -37,6 +38,9 @@ fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, Check
             CommandOutcome::Passed => passed += 1,
             CommandOutcome::Undecided(how) => {
                 undecided = undecided.or(Some(format!("`{name}` {how}; see {log_file}")))
+            }
+            CommandOutcome::Failed(how) if event.time_ns >= lost_ns => {
+                undecided.get_or_insert(format!("`{name}` {how} after a machine was lost; see {log_file}"));
             }
             CommandOutcome::Failed(how) => {
                 let (anomaly, when) = match phase {

@@ -8,7 +8,9 @@ use super::{crash, verdict};
 use crate::support::gist::gist;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::observer::{AT_REST, Observation, applied_faults, groups, observations, well_formed};
+use crate::types::observer::{
+    AT_REST, Observation, applied_faults, first_host_lost, groups, observations, well_formed,
+};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
 /// A checker that is a stateless function of observer events.
@@ -125,6 +127,9 @@ fn aftermaths_ns(history: &History) -> Vec<(u64, u64)> {
 fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let (mut events, mut crashed) = (0_u64, Vec::new());
     let (aftermaths, mut restarts) = (aftermaths_ns(history), BTreeMap::<String, u64>::new());
+    let [lost_ns, absent_ns] = [true, false]
+        .map(|only_final| first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns));
+    let mut after_loss = None;
     for (event, observation) in well_formed(history)? {
         events += u64::from(matches!(observation, Observation::Exit { .. }));
         let Observation::Exit {
@@ -143,6 +148,8 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
             && !crash::SURPRISES.contains(&status.as_str());
         if is_restarted && is_explained {
             *restarts.entry(node).or_default() += 1;
+        } else if event.time_ns >= lost_ns || is_restarted && event.time_ns >= absent_ns {
+            after_loss.get_or_insert(format!("{node} exited ({status}) after a machine was lost"));
         } else {
             crashed.push(crash::evidence(&node, &status, &log, log_file.as_deref(), event.index));
         }
@@ -153,7 +160,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         verdict.reason = format!("exited during faults and was restarted: {}", counts.join(", "));
     }
     if verdict.validity == Validity::Valid
-        && let Some(reason) = environment_exit(history)
+        && let Some(reason) = after_loss.or_else(|| environment_exit(history))
     {
         (verdict.validity, verdict.reason) = (Validity::Unknown, reason);
     }
@@ -206,6 +213,9 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let failed = seen.into_iter().find(|(_, (recovered, ..))| !recovered);
     let (validity, reason) = match (failed, liveness.into_iter().next()) {
         (Some((_, (_, what, _))), _) => (Validity::Unknown, what),
+        (None, Some((_, (false, what)))) if first_host_lost(history, false).is_some() => {
+            (Validity::Unknown, format!("{what}, but a machine had been out of reach"))
+        }
         (None, Some((event, (false, what)))) => {
             let violation = Evidence::broken(Anomaly::NoRecovery, what, vec![event]);
             return Ok(verdict(name, statistics, vec![violation]));

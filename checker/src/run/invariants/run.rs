@@ -7,7 +7,7 @@ use labrys_history::History;
 
 use super::Observed;
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::observer::{Observation, observations, well_formed};
+use crate::types::observer::{Observation, first_host_lost, observations, well_formed};
 use crate::types::verdict::{CheckVerdict, Validity};
 
 /// The run was not stopped early, and its history is complete. Otherwise the verdict is *unknown*.
@@ -25,7 +25,8 @@ fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckErr
         let Observation::StoppedEarly { what, .. } = seen else { return None };
         Some(what)
     });
-    let (validity, reason) = match stop {
+    let loss = first_host_lost(history, true).map(|(_, what)| format!("a machine was lost: {what}"));
+    let (validity, reason) = match loss.or(stop) {
         Some(reason) => (Validity::Unknown, reason),
         None if is_truncated => {
             let reason = "the history is incomplete: its last event is not `run-ended`. The run was killed, or the file is truncated";

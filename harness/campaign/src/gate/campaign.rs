@@ -154,7 +154,9 @@ pub fn run_and_prune(
 ) -> Vec<RunResult> {
     let mut runs =
         runner.run_series(&RunRequest::new(options.clone()), &Series { jobs, ..Series::of(seeds) }, |_| ());
-    let valid = runs.iter_mut().filter(|run| run.is(Validity::Valid));
+    // A run that has left something on a machine is needed to clean up there.
+    let is_fetched = |run: &RunResult| run.directory().is_ok_and(|directory| !directory.unfetched().exists());
+    let valid = runs.iter_mut().filter(|run| run.is(Validity::Valid) && is_fetched(run));
     for directory in valid.filter_map(|run| run.run_directory.take()) {
         if let Err(error) = fs::remove_dir_all(&directory) {
             runner.warn(&format!("{}: {error}", directory.display()));

@@ -107,7 +107,7 @@ impl Campaign {
             Campaign::Options(options) if *options == TestOptions::default() => {
                 TestOptions { swarm: Some(true), ..TestOptions::default() }
             }
-            Campaign::Options(options) => *options,
+            Campaign::Options(options) => options.with_hosts_read(directory)?,
         };
         // The campaign's name overrides any name in its options, so that run directories and signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };

@@ -10,17 +10,18 @@ mod summary;
 #[cfg(feature = "queue")]
 mod transfer;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
 use labrys_checker::failure::Failure;
+use labrys_checker::verdict::Validity;
 use labrys_harness::config::TestOptions;
 use labrys_harness::interrupt;
-use labrys_harness::output::{self, Content};
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
@@ -29,7 +30,7 @@ pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
-use crate::{RunRequest, RunResult, Runner, Seeds, Shard};
+use crate::{Ledger, RunRequest, RunResult, Runner, Seeds, Shard, Subject};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
@@ -44,6 +45,8 @@ pub struct Settings {
     pub jobs: Option<u64>,
     /// Directory for `gate.json` and the run directories.
     pub out: PathBuf,
+    /// Whether to go on with an interrupted gate.
+    pub resume: bool,
 }
 
 /// A run that is waiting for a worker.
@@ -58,10 +61,18 @@ pub(crate) struct QueuedRun {
 /// Results by campaign and seed.
 pub(crate) type QueuedResults = BTreeMap<(String, u64), RunResult>;
 
+/// Follows a gate.
+pub struct Observer<'a> {
+    /// Gets each run.
+    pub on_result: &'a dyn Fn(&RunResult),
+    /// Saves the results so far, which are marked as interrupted.
+    pub save: &'a dyn Fn(&Results) -> anyhow::Result<()>,
+}
+
 /// A gate in progress.
 pub struct Gate {
     campaigns: Vec<Campaign>,
-    budget: Duration,
+    ledger: Arc<Ledger>,
     results: Results,
     runner: Runner,
     out: PathBuf,
@@ -74,9 +85,22 @@ impl Gate {
     /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O errors.
     pub fn new(file: GateFile, settings: &Settings, runner: Runner) -> anyhow::Result<Gate> {
         let day = Day::of(SystemTime::now());
-        let seed = settings.seed.unwrap_or(day.as_number());
-        let seeds = Seeds::consecutive(seed.saturating_mul(1_000_000), file.test_count, settings.shard)?;
-        let out = prepare_directory(&settings.out)?;
+        let seeds_of =
+            |seed: u64| Seeds::consecutive(seed.saturating_mul(1_000_000), file.test_count, settings.shard);
+        let subject = Subject {
+            out: &settings.out,
+            name: "gate",
+            campaigns: file.campaigns.clone(),
+            selection: format!("{:?} {:?}", settings.seed, settings.shard),
+            seed: settings.seed.unwrap_or(day.as_number()),
+            budget: file.budget,
+            resume: settings.resume,
+        };
+        seeds_of(subject.seed)?;
+        let ledger = Arc::new(Ledger::open(subject, runner.log)?);
+        let seed = ledger.seed();
+        let seeds = seeds_of(seed)?;
+        let out = fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
         let campaign = |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
         let campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<_>>()?;
         let results = Results {
@@ -85,32 +109,37 @@ impl Gate {
             day,
             shard_count: settings.shard.count,
             shards: BTreeSet::from([settings.shard.number]),
-            interrupted: false,
+            interrupted: true,
             campaigns: file.campaigns.keys().map(|name| (name.clone(), Vec::new())).collect(),
             findings: file.findings,
             reproductions: BTreeMap::new(),
         };
         (runner.log)(&format!("seed {seed}  {}", out.display()));
-        Ok(Gate { campaigns, budget: file.budget.unwrap_or(Duration::MAX), results, runner, out })
+        let gate = Gate { campaigns, runner: runner.with_ledger(&ledger), ledger, results, out };
+        // If this gate were killed, an earlier `gate.json` would be mistaken for its result.
+        gate.results().write(&gate.out)?;
+        Ok(gate)
     }
 
     /// Runs the campaigns on this machine until they are done or the budget is spent.
     ///
     /// Every campaign gets a turn before any violation is reproduced, because reproducing is slow. After that, the campaign that has
-    /// used the least time goes next. `on_result` is called after each run.
-    pub fn run_locally(&mut self, on_result: &dyn Fn(&RunResult)) {
-        let (started, budget) = (Instant::now(), self.budget);
-        let may_start = || started.elapsed() < budget && interrupt::received().is_none();
+    /// used the least time goes next.
+    pub fn run_locally(&mut self, observer: &Observer<'_>) {
+        self.save(observer);
+        let deadline = self.ledger.budget_left().and_then(|left| Instant::now().checked_add(left));
+        let may_start =
+            || deadline.is_none_or(|deadline| Instant::now() < deadline) && interrupt::received().is_none();
         let indices = 0..self.campaigns.len();
         let first_turns: Vec<_> =
-            indices.clone().take_while(|_| may_start()).map(|index| self.turn(index, on_result)).collect();
+            indices.clone().take_while(|_| may_start()).map(|index| self.turn(index, observer)).collect();
         for (index, runs) in first_turns.into_iter().enumerate() {
             self.record(index, runs);
         }
         while may_start() {
             let unfinished = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
             let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else { break };
-            let runs = self.turn(index, on_result);
+            let runs = self.turn(index, observer);
             self.record(index, runs);
         }
         self.results.interrupted = interrupt::received().is_some();
@@ -119,17 +148,28 @@ impl Gate {
     /// Queues all runs for workers and waits for their results. New violations are reproduced on this machine.
     ///
     /// The gate must have a test count.
-    pub fn run_on_workers(
-        &mut self,
-        server: &ServerAddr,
-        on_result: &dyn Fn(&RunResult),
-    ) -> anyhow::Result<()> {
+    pub fn run_on_workers(&mut self, server: &ServerAddr, observer: &Observer<'_>) -> anyhow::Result<()> {
         let log = self.runner.log;
         let mut runs: Vec<QueuedRun> = self.campaigns.iter().flat_map(Campaign::queued_runs).collect();
+        self.save(observer);
+        let earlier = self.results().campaigns;
+        runs.retain(|run| earlier[&run.campaign].binary_search_by_key(&run.seed, |done| done.seed).is_err());
         // All campaigns use the same seeds, so this interleaves them.
         runs.sort_by_key(|run| run.seed);
         log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
-        let submitted = queue::submit(server, &runs, &self.out, self.budget, log, on_result);
+        let on_result = |campaign: &str, run: &RunResult| {
+            self.ledger.add(campaign, &RunResult { run_directory: None, ..run.clone() });
+            self.save(observer);
+            (observer.on_result)(run);
+        };
+        let submitted = queue::submit(
+            server,
+            &runs,
+            &self.out,
+            self.ledger.budget_left().unwrap_or(Duration::MAX),
+            log,
+            on_result,
+        );
         let results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
         if results.len() < runs.len() {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
@@ -145,8 +185,32 @@ impl Gate {
     }
 
     /// Returns the results so far.
-    pub fn results(&self) -> &Results {
-        &self.results
+    pub fn results(&self) -> Results {
+        let mut results = self.results.clone();
+        for (name, runs) in &mut results.campaigns {
+            // The ledger also has the runs of earlier commands, those that await their repetitions, and the repetitions.
+            runs.extend(self.ledger.results(name));
+            runs.sort_by_key(|run| {
+                (run.seed, Reverse((run.is(Validity::Invalid), run.validity.is_none(), run.validity)))
+            });
+            runs.dedup_by_key(|run| run.seed);
+            for run in runs {
+                run.run_directory.take_if(|directory| !directory.is_dir());
+            }
+        }
+        results
+    }
+
+    /// Returns its ledger.
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    fn save(&self, observer: &Observer<'_>) {
+        self.ledger.save(|| {
+            let results = self.results();
+            results.write(&self.out).and((observer.save)(&results))
+        });
     }
 
     /// Returns the number of runs that have not started.
@@ -156,17 +220,19 @@ impl Gate {
 
     /// Writes `gate.json`, and each campaign's list of runs for the index.
     pub fn write_results(&self) -> anyhow::Result<()> {
-        self.results.write(&self.out)?;
+        let results = self.results();
+        results.write(&self.out)?;
         let mut campaigns = self.campaigns.iter();
-        campaigns.try_for_each(|campaign| campaign.write_list(&self.results.campaigns[&campaign.name]))
+        campaigns.try_for_each(|campaign| campaign.write_list(&results.campaigns[&campaign.name]))
     }
 
     /// Executes the next batch of a campaign.
-    fn turn(&mut self, index: usize, on_result: &dyn Fn(&RunResult)) -> Vec<RunResult> {
+    fn turn(&mut self, index: usize, observer: &Observer<'_>) -> Vec<RunResult> {
         let runs = self.campaigns[index].run_batch(&self.runner);
+        self.save(observer);
         for run in &runs {
             self.log_run(index, run);
-            on_result(run);
+            (observer.on_result)(run);
         }
         runs
     }
@@ -202,17 +268,6 @@ impl Gate {
 
     fn log_run(&self, index: usize, run: &RunResult) {
         (self.runner.log)(&format!("{} seed {}: {run}", self.campaigns[index].name, run.seed));
-    }
-}
-
-/// Creates the output directory and removes any earlier `gate.json`. If this gate were killed, that file would be mistaken for its result.
-fn prepare_directory(out: &Path) -> anyhow::Result<PathBuf> {
-    let context = || out.display().to_string();
-    output::create(out, Content::Tests).with_context(context)?;
-    let out = fs::canonicalize(out).with_context(context)?;
-    match fs::remove_file(out.join(FILE)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error).with_context(context),
-        _ => Ok(out),
     }
 }
 

@@ -59,14 +59,14 @@ struct Queue {
 }
 
 /// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with the
-/// first result of each run. The directories of runs that are not valid arrive below `out`.
+/// campaign and the first result of each run. The directories of runs that are not valid arrive below `out`.
 pub async fn submit(
     server: &ServerAddr,
     runs: &[QueuedRun],
     out: &Path,
     budget: Duration,
     log: fn(&str),
-    on_result: impl Fn(&RunResult),
+    on_result: impl Fn(&str, &RunResult),
 ) -> anyhow::Result<QueuedResults> {
     let queue = Queue::open(server, log).await?;
     // Gates with the same seed can be queued at the same time, so a gate is identified by a timestamp instead of its seed.
@@ -282,7 +282,7 @@ impl Queue {
         runs: &[QueuedRun],
         out: &Path,
         results: &mut QueuedResults,
-        on_result: impl Fn(&RunResult),
+        on_result: impl Fn(&str, &RunResult),
     ) -> anyhow::Result<()> {
         let mut messages = consumer.messages().await?;
         let expected: BTreeSet<_> = runs.iter().map(|run| (run.campaign.as_str(), run.seed)).collect();
@@ -309,9 +309,9 @@ impl Queue {
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
             let key = (campaign, run.seed);
             match results.get(&key) {
-                None => on_result(&run),
+                None => on_result(&key.0, &run),
                 // If a run has two results, the worse one counts.
-                Some(known) if run.validity > known.validity => {}
+                Some(known) if run.validity > known.validity => on_result(&key.0, &run),
                 Some(_) => continue,
             }
             // The result counts even if the budget ends during the transfer.

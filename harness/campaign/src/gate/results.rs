@@ -30,7 +30,7 @@ pub struct Results {
     pub shard_count: u64,
     /// The shards included here, numbered from 1.
     pub shards: BTreeSet<u64>,
-    /// Whether a signal stopped the gate, or one of its shards, early.
+    /// Whether the gate, or one of its shards, was stopped early or is still running.
     pub interrupted: bool,
     /// The runs of each campaign, ordered by seed.
     pub campaigns: BTreeMap<String, Vec<RunResult>>,

@@ -28,7 +28,7 @@ pub async fn submit(
     _out: &std::path::Path,
     _budget: Duration,
     _log: fn(&str),
-    _on_result: impl Fn(&RunResult),
+    _on_result: impl Fn(&str, &RunResult),
 ) -> anyhow::Result<QueuedResults> {
     bail!(NO_QUEUE)
 }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek as _, Write as _};
 use std::os::fd::AsFd as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 pub enum Message {
     /// What it is doing now. This replaces the previous such message.
     Progress(String),
+    /// The run with this seed has created its directory.
+    Began(u64, PathBuf),
     /// Something that has happened.
     Note(String),
     /// A problem after which it goes on.

@@ -75,6 +75,10 @@ pub(super) fn perform(
     if has_virtual_time {
         builder.worker_threads(1);
     }
+    if labrys_testbed::route_through_jump_hosts(&config.hosts.first(config.nodes))? {
+        // Each client, and the observer of each node, may now block a thread while it connects.
+        builder.worker_threads((config.threads() + config.nodes + 2).min(256));
+    }
     let runtime = builder.enable_all().build()?;
     let (sender, progress) = watch::channel(Progress::default());
     // From the main thread, every handoff to another task would be a system call, which makes the interpreter five times slower.

@@ -57,8 +57,9 @@ fn perform(
         tell(Message::Warning(format!("known bugs will not be recognized: {error}")));
     }
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
+    tell(Message::Began(config.seed.0, directory.path().to_owned()));
     directory.write_config(config)?;
-    tell(Message::Note(format!("seed {}  {}", config.seed, directory.path().display())));
+    let mut violation = None;
     let performed = if config.testbed == TestbedKind::Sim {
         simulated::perform(request, config, system, &directory)
     } else {
@@ -69,6 +70,8 @@ fn perform(
         ran.map(|ran| {
             if let Ran::Checked(outcome) = ran {
                 harness::tell_remarks(&outcome);
+                violation = Some(RunResult::of_verdict(config, &outcome.verdict))
+                    .filter(|it| it.is(Validity::Invalid));
             }
         })
     };
@@ -77,8 +80,25 @@ fn perform(
             tell(Message::Warning(format!("{}: {error}", written.display())));
         }
     }
-    performed?;
-    let run = RecordedRun::read(config, &directory)?;
+    let run_directory = Some(directory.path().to_owned());
+    match (performed, violation) {
+        (Err(error), _) if config.has_machines() && directory.verdict().exists() => {
+            if let Err(error) = report(request, config, &directory) {
+                tell(Message::Warning(format!("{error:#}")));
+            }
+            Ok(RunResult { run_directory, ..RunResult::failed(config.seed.0, &error) })
+        }
+        (Err(error), _) => Err(error),
+        // The disk is full.
+        (Ok(()), Some(violation)) if !directory.verdict().exists() => {
+            Ok(RunResult { run_directory, ..violation })
+        }
+        (Ok(()), _) => report(request, config, &directory),
+    }
+}
+
+fn report(request: &RunRequest, config: &TestConfig, directory: &RunDirectory) -> Result<RunResult> {
+    let run = RecordedRun::read(config, directory)?;
     if request.experiment().is_none() {
         unless_invalid(run.verdict.validity, run.write_report().context("the run has no report"), &tell)?;
     }

@@ -147,6 +147,9 @@ impl TestConfig {
                 "`{address}`: remove the port. Nodes that Labrys starts use the port of their description"
             )
         })?;
+        check(self.hosts.process.is_none() || self.testbed == TestbedKind::Attached, "--hosts", || {
+            "`process` describes a cluster that is running. Remove it, or use --attach".to_owned()
+        })?;
         self.hosts.check().map_err(|problem| invalid("--hosts", problem))?;
         check(count == 0 || count >= self.nodes, "--nodes", || {
             format!("{} nodes need as many machines, but --hosts has {count}", self.nodes)

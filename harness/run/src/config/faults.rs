@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use labrys_nemesis::{
-    ClockChange, DiskFault, Family, Fault, FaultKind, FaultList, MINIMUM_INTERVAL_MS, PlannedCut,
-    ResourceFault, why_unsupported_by_machine_clock,
+    ClockChange, DiskFault, Family, Fault, FaultKind, FaultList, MINIMUM_INTERVAL_MS, ResourceFault,
+    why_unsupported_by_machine_clock,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,8 +19,7 @@ const MACHINE_CLOCK_FAULTS: &str =
     "clock, clock-jump or clock-jump-hours; or, with --faults, a `drift-percent` from -10 to 10";
 
 /// The reason why some fault kinds are unsupported on remote machines.
-const AGENT_LIMITATION: &str =
-    "an agent acts only on its own node, and Labrys does not reconfigure the control machine";
+const AGENT_LIMITATION: &str = "an agent acts only on its own node";
 
 const ONLY_SIMULATED: &str = "only the simulator can inject faults at messages. Use `labrys sim`";
 
@@ -31,7 +30,7 @@ const MAX_SYNC_DELAY_MS: u64 = 3_000;
 pub(crate) fn tolerated_families() -> impl Iterator<Item = &'static str> {
     Family::ALL
         .into_iter()
-        .filter(|family| ![Family::Restart, Family::Message].contains(family))
+        .filter(|family| ![Family::Restart, Family::Reboot, Family::Message].contains(family))
         .map(Family::name)
 }
 
@@ -183,11 +182,11 @@ impl TestConfig {
             Family::Pause if process.is_none() => {
                 Some("hosts.toml must say how to find the processes: `process = { pid = … }` (docs/ssh.md)")
             }
-            Family::Kill if process.is_none_or(|process| process.restart.is_none()) => Some(
+            Family::Kill | Family::Reboot if process.is_none_or(|process| process.restart.is_none()) => Some(
                 "hosts.toml must say how to find and start the processes: `process = { pid = …, restart = … }` (docs/ssh.md)",
             ),
-            Family::Partition | Family::Network | Family::Pause | Family::Kill => None,
-            _ => Some("an attached cluster supports only partition, network, pause and kill"),
+            Family::Partition | Family::Network | Family::Pause | Family::Kill | Family::Reboot => None,
+            _ => Some("an attached cluster supports only partition, network, pause, kill and reboot"),
         }
     }
 
@@ -280,6 +279,7 @@ impl TestConfig {
         })?;
         self.check_explicit_faults_are_supported()?;
         self.check_faults_on_machines()?;
+        self.check_reboots()?;
         self.check_end_of_faults()?;
         self.check_targets()?;
         self.faults.first_out_of_range().map_or(Ok(()), |problem| Err(invalid("--faults", problem)))
@@ -306,17 +306,27 @@ impl TestConfig {
         Ok(())
     }
 
+    fn check_reboots(&self) -> Result<(), ConfigError> {
+        let (option, families) = if self.faults.0.is_empty() {
+            ("--nemesis", self.fault_kinds()?.iter().filter_map(FaultKind::family).collect())
+        } else {
+            ("--faults", self.faults.families())
+        };
+        if !families.contains(&Family::Reboot) {
+            return Ok(());
+        }
+        check(self.hosts.reboot, option, || {
+            "`reboot` needs other machines, and `reboot = true` in their hosts.toml (docs/ssh.md)".to_owned()
+        })?;
+        check(families.is_disjoint(&[Family::Disk, Family::PowerCut, Family::Clock].into()), option, || {
+            "the disks and clocks of `disk`, `power-cut` and `clock` faults do not survive a `reboot`. Test them in another run".to_owned()
+        })
+    }
+
     fn check_faults_on_machines(&self) -> Result<(), ConfigError> {
-        let not_for_agents = self.faults.0.iter().any(|timed| match &timed.fault {
-            Fault::Partition(PlannedCut { shape, .. }) => shape.cuts_client_links(),
-            Fault::Membership { .. } => true,
-            _ => false,
-        });
+        let not_for_agents = self.faults.families().contains(&Family::Membership);
         check(!self.has_machines() || !not_for_agents, "--faults", || {
-            format!(
-                "client partitions and `membership` do not work with --testbed {}: {AGENT_LIMITATION}",
-                self.testbed
-            )
+            format!("`membership` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed)
         })?;
         for family in self.faults.families() {
             let reason = self.why_unsupported_when_attached(family);

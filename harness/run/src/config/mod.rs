@@ -208,7 +208,7 @@ options! {
     /// Each entry is a fault kind; the end of `labrys test --help` lists the kinds. Related kinds form a family: for example,
     /// partition-halves belongs to the family partition.
     ///
-    /// `all` selects every family that the system and the testbed support, except restart and message.
+    /// `all` selects every family that the system and the testbed support, except restart, reboot and message.
     ///
     /// To give one kind its own --nemesis-interval, append a duration, as in `kill=3s`
     [value_name = "KIND[:TARGET]", value_delimiter = ',']
@@ -324,6 +324,8 @@ options! {
     /// The reference store is Labrys's own Raft store, and the default system. `labrys-store defects` lists the names of its bugs
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
     /// File that lists the machines for --testbed ssh, in node order; see docs/ssh.md
+    ///
+    /// A campaign file can also have the content of that file as a table
     [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();
     /// Inject the faults that this file lists, instead of random faults. The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`
     [value_name = "FILE", value_parser = read_faults]
@@ -382,7 +384,15 @@ impl TestOptions {
     pub fn read(path: &Path) -> Result<TestOptions, ConfigError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-        TestOptions::parse(&text, path)
+        TestOptions::parse(&text, path)?.with_hosts_read(path.parent().unwrap_or(path))
+    }
+
+    /// Reads the file that `hosts` names, if it does, for a campaign in `directory`.
+    pub fn with_hosts_read(mut self, directory: &Path) -> Result<TestOptions, ConfigError> {
+        if let Some(hosts) = &mut self.hosts {
+            hosts.read_named(directory).map_err(|problem| invalid("hosts", problem))?;
+        }
+        Ok(self)
     }
 
     /// Parses the text of a campaign file. `path` is used in error messages.

@@ -31,6 +31,7 @@ pub(crate) fn start_nemesis(
     let daemons = deployment.cluster.node_names().into_iter().enumerate();
     let daemons = daemons.map(|(node, name)| {
         let mut daemon = deployment.cluster.daemon_spec(node);
+        daemon.network = deployment.networks.get(node).cloned().map(Box::new);
         let known = daemon.commands.get_or_insert_default();
         known.by_name.extend(
             config
@@ -67,7 +68,7 @@ pub(crate) fn start_nemesis(
                     .context("cannot start the nemesis process")?,
             )
         }
-        (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag, &journal)?),
+        (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag)?),
         (None, None) => return Ok(None),
     };
     nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;

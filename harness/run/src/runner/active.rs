@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
+use labrys_checker::Checker as _;
+use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::Validity;
 use labrys_history::{MonotonicClock, Recorder};
@@ -14,7 +16,8 @@ use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
 use labrys_workloads::{Workload, WorkloadOptions};
 use tokio::task::JoinHandle;
 
-use crate::config::{InboundCut, TestConfig};
+use super::hosts::HostWatch;
+use crate::config::{InboundCut, TestConfig, TestbedKind};
 use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis};
@@ -63,6 +66,9 @@ pub(super) struct ActiveRun {
     observer: Option<(JoinHandle<Result<()>>, Stop)>,
     pub faults: Option<FaultDriver>,
     commands: Option<Arc<Commands>>,
+    hosts: Option<Arc<HostWatch>>,
+    /// What the replicas had before the first operation.
+    pub first_digests: Vec<String>,
 }
 
 impl ActiveRun {
@@ -70,6 +76,7 @@ impl ActiveRun {
         test: Test<'_>,
         deployment: &Deployment,
         commands: Option<Arc<Commands>>,
+        first_digests: Vec<String>,
         stop: &Stop,
     ) -> Result<ActiveRun> {
         let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory } = test;
@@ -93,6 +100,16 @@ impl ActiveRun {
         let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
         let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
         recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+        if config.testbed == TestbedKind::Attached {
+            recorder.record(
+                Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
+            )?;
+        }
+        let hosts = deployment
+            .testbed
+            .machines
+            .as_ref()
+            .map(|machines| HostWatch::start(machines, recorder.clone(), stop.clone()));
         commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
         let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
@@ -158,6 +175,8 @@ impl ActiveRun {
             observer: Some((observer, end)),
             faults,
             commands,
+            hosts,
+            first_digests,
         })
     }
 
@@ -329,6 +348,35 @@ impl ActiveRun {
         Ok(())
     }
 
+    /// Records whether a process of an attached cluster has exited. Its status is not known, so a crash cannot be told from an operator.
+    pub fn record_external_exits(&self, deployment: &Deployment) -> Result<()> {
+        let Some(machines) = &deployment.testbed.machines else { return Ok(()) };
+        // This also waits until it is known whether each machine is still there.
+        let nodes = tokio::task::block_in_place(|| machines.vanished())?.join(", ");
+        if machines.config.inventory.process.is_none() {
+            return Ok(());
+        }
+        if nodes.is_empty() {
+            return self.record(Observation::finding(NO_CRASHES.name(), Validity::Valid, ""));
+        }
+        let reason = format!(
+            "the process of {nodes} exited, although no fault had killed it. Its own log may say why. If it was only a launcher, let `pid` in hosts.toml read a PID file"
+        );
+        self.record(Observation::finding(NO_CRASHES.name(), Validity::Unknown, &reason))
+    }
+
+    /// Closes the history of a run that `error` has ended, with whatever the remaining nodes can still tell.
+    pub async fn abandon(&mut self, cluster: &Cluster, error: &anyhow::Error) -> Result<()> {
+        if let Some((observer, _)) = self.observer.take() {
+            observer.abort();
+        }
+        self.hosts.iter().try_for_each(|hosts| hosts.record())?;
+        let (observations, _of_lost_nodes) = cluster.remaining_observations().await?;
+        observations.into_iter().try_for_each(|observation| self.record(observation))?;
+        self.record(Observation::StoppedEarly { what: format!("{error:#}"), event: None })?;
+        self.end_history()
+    }
+
     /// Records how the nodes exited, and closes the history. Call it after teardown.
     pub async fn close(&mut self, cluster: &Cluster) -> Result<()> {
         for observation in cluster.closing_observations().await? {
@@ -338,6 +386,11 @@ impl ActiveRun {
         if let Some(features) = labrys_simulator::control::missing().ok().filter(|all| !all.is_empty()) {
             self.record(Observation::NotSimulated(features))?;
         }
+        self.end_history()
+    }
+
+    fn end_history(&mut self) -> Result<()> {
+        self.hosts.take().iter().try_for_each(|hosts| hosts.record())?;
         self.record(Observation::RunEnded)?;
         self.recorder.finish()?;
         Ok(())

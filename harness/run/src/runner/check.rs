@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use labrys_checker::invariants::environment_exit;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::{Budget, Checker};
@@ -13,6 +13,7 @@ use labrys_testbed::remove_data;
 use serde::{Deserialize, Serialize};
 
 use crate::config::TestConfig;
+use crate::error::Error;
 use crate::memory::memory_budget_bytes;
 use crate::run_directory::RunDirectory;
 use crate::under_test::System;
@@ -29,13 +30,13 @@ pub struct RunOutcome {
     pub warnings: Vec<String>,
 }
 
-/// A run whose history is complete, but has not been checked.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A run whose history has ended, but has not been checked.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Recorded {
     pub(super) stopped_early: Option<String>,
     pub(super) warnings: Vec<String>,
-    /// Why faults could not be undone.
-    pub(super) nemesis_error: Option<String>,
+    /// What has ended the run, or why faults could not be undone.
+    pub(super) error: Option<Error>,
 }
 
 /// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes its verdict.
@@ -63,20 +64,16 @@ pub(super) fn conclude(
     directory: &RunDirectory,
     recorded: Recorded,
 ) -> Result<RunOutcome> {
-    let Recorded { stopped_early, mut warnings, nemesis_error } = recorded;
+    let Recorded { stopped_early, mut warnings, error } = recorded;
     let history = read_history(directory.history(), &ReadOptions::default())?.history;
     let verdict = check_within_limits(config, own_checkers, &history)?;
-    directory.write_verdict(&verdict)?;
-    // A violation stands even if the environment killed a node.
-    if verdict.validity != Validity::Invalid
-        && let Some(reason) = environment_exit(&history)
-    {
-        bail!(reason);
-    }
-    match nemesis_error {
-        Some(error) if verdict.validity != Validity::Invalid => bail!(error),
-        // A violation stands even if faults could not be undone.
-        error => warnings.extend(error),
+    let unwritten = directory.write_verdict(&verdict).err();
+    let mut errors = error.map(anyhow::Error::new).into_iter().chain(unwritten);
+    // A violation stands, whatever else has gone wrong.
+    if verdict.validity == Validity::Invalid {
+        warnings.extend(errors.map(|error| format!("{error:#}")));
+    } else if let Some(error) = environment_exit(&history).map(anyhow::Error::msg).or_else(|| errors.next()) {
+        return Err(error);
     }
     Ok(RunOutcome { verdict, stopped_early, warnings })
 }

@@ -2,19 +2,23 @@
 //!
 //! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all faults, wait for
 //! recovery, check liveness, run the final phase, collect the last observations, tear down, and check the history.
-//! If a phase fails, the run ends with an error rather than a verdict, and keeps what it has recorded.
+//! If a phase fails, the run ends with an error rather than a verdict, and keeps what it has recorded. Other machines can fail at any
+//! time, so there the history is checked all the same, and a violation wins over the error.
 
 mod active;
 mod check;
+mod hosts;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use labrys_checker::Checker;
+use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{Validity, Verdict};
 use labrys_programs::Model;
+use labrys_testbed::Obstacle;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_workloads::register;
 use tokio::sync::watch;
@@ -22,8 +26,9 @@ use tokio::sync::watch;
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later, check_recorded_run};
-use crate::config::{ClockControl, TestConfig};
-use crate::deployment::{Deployment, only_steps_wall_clocks};
+use crate::config::{ClockControl, TestConfig, TestbedKind};
+use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
+use crate::error::ErrorKind;
 use crate::faults::{FaultDriver, announce, planned, unplanned_faults};
 use crate::interpreter::{Counters, Stop};
 use crate::interrupt;
@@ -118,12 +123,39 @@ async fn run_unmasked(
     let was_valid = result
         .as_ref()
         .is_ok_and(|ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid));
-    let problems =
-        tokio::task::block_in_place(|| deployment.testbed.tear_down(&directory.nodes(), was_valid));
+    let result = tokio::task::block_in_place(|| excuse(&deployment, result));
+    let problems = tokio::task::block_in_place(|| deployment.testbed.tear_down(was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     let mut ran = result?;
     ran.warnings().extend(problems);
     Ok(ran)
+}
+
+/// Names a machine that has been missing as the cause of an error, or of an unknown verdict.
+fn excuse(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
+    /// A machine that came back before this explains nothing. A series would repeat the run, and so forget a system that hangs.
+    const RECENT: Duration = Duration::from_secs(120);
+    let absences = deployment.testbed.machines.as_ref().map(|it| it.absences()()).unwrap_or_default();
+    let is_explained = |verdict: &Verdict| {
+        let has_exit = verdict
+            .checks
+            .iter()
+            .any(|it| it.checker == NO_CRASHES.name() && it.validity == Validity::Unknown);
+        absences.iter().any(|it| it.is_final || !has_exit && it.since.elapsed() < RECENT)
+    };
+    match result {
+        Ok(Ran::Checked(outcome))
+            if is_explained(&outcome.verdict)
+                && outcome.verdict.validity == Validity::Unknown
+                && outcome.stopped_early.is_none() =>
+        {
+            Err(blame_lost_host(&deployment.testbed, anyhow!("the verdict is unknown")))
+        }
+        Err(error) if ErrorKind::of(&error) != ErrorKind::Usage => {
+            Err(blame_lost_host(&deployment.testbed, error))
+        }
+        result => result,
+    }
 }
 
 async fn stop_on_interrupt(stop: Stop) {
@@ -140,21 +172,58 @@ async fn run_on(
     progress: watch::Sender<Progress>,
     stop: &Stop,
 ) -> Result<Ran> {
-    let Test { config, plan, directory, .. } = test;
-    let time_limit = config.time_limit;
-    progress.send_modify(|progress| progress.time_limit = time_limit);
-    let enter = |phase: Phase| {
-        tracing::info!("{phase}");
-        progress.send_modify(|progress| progress.phase = phase);
+    let Test { config, directory, .. } = test;
+    progress.send_modify(|progress| progress.time_limit = config.time_limit);
+    let mut active = begin(deployment, test, &progress, stop).await?;
+    let recorded = match record(&mut active, deployment, test, &progress, stop).await {
+        Err(error) if config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
+            tokio::task::block_in_place(|| deployment.testbed.machines.iter().for_each(|it| it.settle()));
+            let closed = active.abandon(&deployment.cluster, &error).await;
+            let warnings =
+                Vec::from_iter(closed.err().map(|error| format!("closing the history: {error:#}")));
+            Recorded { stopped_early: None, warnings, error: Some(error.into()) }
+        }
+        recorded => recorded?,
     };
+    enter(&progress, Phase::Checking);
+    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short could no longer be recognized.
+    tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
+    if config.capabilities().has_virtual_time {
+        return Ok(Ran::Unchecked(recorded));
+    }
+    let (config, directory) = (config.clone(), directory.clone());
+    let checked = tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
+    Ok(Ran::Checked(checked.await??))
+}
+
+fn enter(progress: &watch::Sender<Progress>, phase: Phase) {
+    tracing::info!("{phase}");
+    progress.send_modify(|progress| progress.phase = phase);
+}
+
+/// Starts the nodes and the clients, and begins the history.
+async fn begin(
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<ActiveRun> {
+    let Test { config, plan, .. } = test;
     let mut warnings = unplanned_faults(plan);
     // This may be why a node does not start.
     progress.send_modify(|progress| progress.warnings.extend(deployment.upload_warning.take()));
-    enter(Phase::Starting);
+    enter(progress, Phase::Starting);
     let starting = Instant::now();
     let show = |step| progress.send_modify(|progress| progress.slow_step = step);
     let started = set_up_and_start(&deployment.cluster, config.recovery_timeout);
-    deployment.cluster.with_progress(started, |step| show(Some(step))).await?;
+    deployment.cluster.with_progress(started, |step| show(Some(step))).await.map_err(|error| {
+        // Somebody else may be about to start an attached cluster again.
+        if config.testbed == TestbedKind::Attached {
+            ErrorKind::Unavailable(Obstacle::Unready).wrap(error)
+        } else {
+            error
+        }
+    })?;
     show(None);
     let start_time = starting.elapsed();
     tokio::select! {
@@ -175,7 +244,8 @@ async fn run_on(
     {
         stop.request();
     }
-    let mut active = ActiveRun::start(test, deployment, commands, stop)?;
+    tokio::task::block_in_place(|| deployment.prepare_machines())?;
+    let active = ActiveRun::start(test, deployment, commands, first_digests, stop)?;
     let client_nodes = deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
     active.record(announce(config, plan, client_nodes, start_time)?)?;
     if config.clock_by == ClockControl::Libfaketime
@@ -196,6 +266,20 @@ async fn run_on(
     // Report these now rather than with the outcome, which may be hours away.
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     progress.send_modify(|progress| progress.warnings.append(&mut warnings));
+    Ok(active)
+}
+
+/// Runs the clients and the faults, and then the final phases. Completes the history.
+async fn record(
+    active: &mut ActiveRun,
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<Recorded> {
+    let Test { config, plan, .. } = test;
+    let enter = |phase| enter(progress, phase);
+    let mut warnings = Vec::new();
     enter(Phase::Running);
     tracing::info!(seed = config.seed.0, faults = plan.schedule.faults.len(), "starting the clients");
     let reporter = tokio::spawn(report_progress(
@@ -227,7 +311,7 @@ async fn run_on(
                 .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);
             let digests = deployment
                 .cluster
-                .compare_replicas(&first_digests, leaves_data, config.recovery_timeout, &mut warnings)
+                .compare_replicas(&active.first_digests, leaves_data, config.recovery_timeout, &mut warnings)
                 .await?;
             digests.into_iter().try_for_each(|digest| active.record(digest))?;
         }
@@ -236,9 +320,10 @@ async fn run_on(
     active.run_final_reads(serves, has_recovered, stop).await?;
     enter(Phase::TearingDown);
     active.stop_observing(&deployment.cluster, &mut warnings).await?;
+    active.record_external_exits(deployment)?;
     active.record_unprotected_data(&deployment.cluster, &mut warnings)?;
     warnings.extend(deployment.tear_down().await);
-    let stopped_early = stopped_early.or(active.record_interrupt(ran_for, time_limit)?);
+    let stopped_early = stopped_early.or(active.record_interrupt(ran_for, config.time_limit)?);
     if let Some(error) = &nemesis_error {
         let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
         active.record(Observation::finding("faults-undone", Validity::Unknown, &reason))?;
@@ -247,17 +332,7 @@ async fn run_on(
     let (states, statements) = deployment.cluster.reached().await?;
     crate::reached::record(config, states, statements);
 
-    enter(Phase::Checking);
-    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short could no longer be recognized.
-    tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
-    let recorded =
-        Recorded { stopped_early, warnings, nemesis_error: nemesis_error.map(|error| format!("{error:#}")) };
-    if config.capabilities().has_virtual_time {
-        return Ok(Ran::Unchecked(recorded));
-    }
-    let (config, directory) = (config.clone(), directory.clone());
-    let checked = tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
-    Ok(Ran::Checked(checked.await??))
+    Ok(Recorded { stopped_early, warnings, error: nemesis_error.map(Into::into) })
 }
 
 async fn report_progress(

@@ -105,8 +105,14 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
 }
 
 /// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most two phrases, one
-/// for workloads and one for faults. A phrase is omitted if the user chose the workload or the faults.
-pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
+/// for workloads and one for faults. A phrase is omitted if the user chose the workload or the faults. The testbed lacks the
+/// `missing` families.
+pub fn not_drawn(
+    given: &TestOptions,
+    runs: &[TestConfig],
+    description: &Description,
+    missing: &[Family],
+) -> Vec<String> {
     let workloads = description.workloads.iter().filter(|name| {
         given.workload.is_none()
             && weight_of(name, description) > 0
@@ -115,8 +121,9 @@ pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Descrip
     let faults = runs.iter().filter_map(|run| planned(run).ok()).flat_map(|plan| plan.schedule.faults);
     let covered: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
     let is_planned = given.nemesis.is_none() && given.faults.is_none();
-    let offered: BTreeSet<Family> =
+    let mut offered: BTreeSet<Family> =
         tables::UNIVERSAL_FAMILIES.iter().chain(&description.faults).copied().collect();
+    offered.retain(|family| !missing.contains(family));
     let families =
         if is_planned { offered.difference(&covered).map(Family::to_string).collect() } else { Vec::new() };
     let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families)];

@@ -61,11 +61,11 @@ fn uncovered_workloads_and_faults_are_listed() {
     let expected =
         ["workloads register, watch", "faults network, power-cut, application, membership, resource"];
     let sorted = |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
-    let named = not_drawn(&given(""), &one, &description);
+    let named = not_drawn(&given(""), &one, &description, &[]);
     assert!(named.iter().map(|phrase| sorted(phrase)).eq(expected.map(sorted)), "{named:?}");
-    assert_eq!(not_drawn(&given("nemesis = ['kill']"), &one, &description), [expected[0]]);
+    assert_eq!(not_drawn(&given("nemesis = ['kill']"), &one, &description, &[]), [expected[0]]);
     let many: Vec<TestConfig> = (0..50).map(|seed| resolved("", seed)).collect();
-    assert_eq!(not_drawn(&given(""), &many, &description), Vec::<String>::new());
+    assert_eq!(not_drawn(&given(""), &many, &description, &[]), Vec::<String>::new());
 }
 
 fn families(config: &TestConfig) -> Vec<Family> {

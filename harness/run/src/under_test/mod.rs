@@ -14,6 +14,7 @@ mod cluster;
 mod description;
 mod fresh_keys;
 mod image;
+mod needs;
 mod node;
 mod offset;
 mod oracles;

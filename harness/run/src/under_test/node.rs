@@ -9,11 +9,10 @@ use labrys_nemesis::OTHER_VERSION;
 use labrys_testbed::image::Launcher;
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
-use super::cluster::join_existing;
 use super::oracles::{
     ASSERTION_FILES, ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE, OUTPUT_VARIABLE,
 };
-use super::program::find;
+use super::program::{find, is_our_own};
 use super::roles::Member;
 use super::{ClusterSettings, Description, NodeClock, RestartPolicy, System, Variables};
 
@@ -41,6 +40,16 @@ fn program(system: &System, member: &Member, directory: &Path, settings: &Cluste
         return launcher(Launcher::Start, directory);
     }
     let name = member.description.program();
+    if let Some(remote) = settings.remote_programs.get(directory) {
+        let path = if is_our_own(name) {
+            remote.uploaded.as_ref()
+        } else {
+            remote.installed.get(&system.installed_name(name))
+        };
+        if let Some(path) = path {
+            return path.clone();
+        }
+    }
     let program = if name == system.description.program() {
         settings.program.clone()
     } else {
@@ -219,7 +228,7 @@ pub(super) fn daemon_spec(
 ) -> Result<DaemonSpec, String> {
     let description = &member.description;
     // Put the program directories in `PATH`, for the node's child processes.
-    let directories = join_existing(&description.program_directories);
+    let directories = settings.node_path(&description.program_directories);
     let path = if directories.is_empty() { None } else { std::env::var("PATH").ok() };
     let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
     let mut env: Vec<_> = path.into_iter().chain(environment(description, directory, variables)).collect();
@@ -254,6 +263,7 @@ pub(super) fn daemon_spec(
         commands,
         data_directory: Some(data_directory(directory, settings)),
         disk_file: settings.disk_faults.then(|| disks::command_file(directory)),
+        network: None,
     };
     // The nemesis writes the spec to its journal, and conceals only registered secrets there.
     labrys_sanitize::secrets::register_url_passwords(&serde_json::to_string(&spec).unwrap_or_default());

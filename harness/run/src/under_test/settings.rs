@@ -1,10 +1,12 @@
 //! [`ClusterSettings`]: a run's settings for the system under test.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use labrys_checker::transactions::consistency::Level;
 use labrys_seed::Seed;
+use labrys_testbed::RemotePrograms;
 use labrys_workloads::Op;
 
 use super::Description;
@@ -33,6 +35,8 @@ pub struct AttachedCluster {
 pub struct ClusterSettings {
     /// The path of the node program on the nodes' machines.
     pub program: PathBuf,
+    /// The programs on each remote machine, by the directory of its node. They take precedence.
+    pub remote_programs: BTreeMap<PathBuf, RemotePrograms>,
     /// The path of its other version, if the run has upgrades.
     pub other_version: Option<PathBuf>,
     /// System options, as `NAME=VALUE`.
@@ -49,6 +53,8 @@ pub struct ClusterSettings {
     pub failpoints: bool,
     /// Whether the nodes' data is on fault-injecting disks ([`labrys_testbed::disks`]).
     pub disk_faults: bool,
+    /// Whether the machines will be rebooted.
+    pub reboots: bool,
     /// The source address for status requests. Faults on client links do not affect traffic from this address.
     pub observer_address: Option<IpAddr>,
     /// The file for the standard error of client programs.
@@ -74,6 +80,7 @@ impl ClusterSettings {
     pub fn new(program: PathBuf, seed: Seed) -> ClusterSettings {
         ClusterSettings {
             program,
+            remote_programs: BTreeMap::new(),
             other_version: None,
             options: Vec::new(),
             consistency: Level::default().to_string(),
@@ -82,6 +89,7 @@ impl ClusterSettings {
             clock: None,
             failpoints: false,
             disk_faults: false,
+            reboots: false,
             observer_address: None,
             clients_log: PathBuf::from("/dev/null"),
             scratch: None,
@@ -99,6 +107,13 @@ impl ClusterSettings {
             (workload.probe(description.supports_register()), matches!(workload, Source::Program(_)));
         let workload = if let Source::BuiltIn(entry) = workload { entry.name } else { "" };
         ClusterSettings { probe, workload, has_own_workload, ..self }
+    }
+
+    /// Joins `directories` in the format of `PATH`, without those that the nodes are known to lack.
+    pub(super) fn node_path(&self, directories: &[PathBuf]) -> String {
+        let possible =
+            directories.iter().filter(|directory| !self.remote_programs.is_empty() || directory.is_dir());
+        Vec::from_iter(possible.map(|directory| directory.to_string_lossy())).join(":")
     }
 
     /// Returns a node's client port.

@@ -25,7 +25,7 @@ use crate::output::is_output;
 const MAX_MIB: u64 = 64;
 
 /// The extensions of code that other code names without them, as in `import store`.
-const MODULES: [&str; 14] =
+pub(super) const MODULES: [&str; 14] =
     ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so"];
 
 /// What Node.js opens without being told.

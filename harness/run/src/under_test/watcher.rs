@@ -162,10 +162,15 @@ impl Watcher {
 
     /// Takes the observations made since the last call.
     pub(super) fn take_observations(&self) -> Result<Vec<Observation>> {
-        match lock(&self.shared.failure).take() {
-            Some(failure) => Err(failure),
-            None => Ok(std::mem::take(&mut *lock(&self.shared.seen))),
-        }
+        self.take_failure().map(|()| self.take_seen())
+    }
+
+    pub(super) fn take_failure(&self) -> Result<()> {
+        lock(&self.shared.failure).take().map_or(Ok(()), Err)
+    }
+
+    pub(super) fn take_seen(&self) -> Vec<Observation> {
+        std::mem::take(&mut *lock(&self.shared.seen))
     }
 
     /// Records exits that the caller has looked up, skipping duplicates.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use labrys_host::DaemonSpec;
@@ -17,8 +17,9 @@ use labrys_nemesis::{
 
 use super::connection::{AgentConnection, CallError};
 use super::protocol::{Response, Work};
+use super::remote_host::Caller;
 use crate::FaultLink;
-use crate::process::lock;
+use crate::process::{in_parallel, lock};
 
 /// The agents of all nodes, acting as one nemesis.
 pub struct Agents {
@@ -26,6 +27,8 @@ pub struct Agents {
     journal: Mutex<Journal>,
     /// For each fault, the nodes on which it is, or may be, in effect.
     applied: Mutex<BTreeMap<u64, BTreeSet<String>>>,
+    /// A reboot excludes all other requests, whose outcome it would leave unknown.
+    turn: RwLock<()>,
 }
 
 /// One agent's response to a nemesis request.
@@ -48,7 +51,12 @@ impl Agents {
     ) -> Result<Agents, JournalError> {
         let (journal, _) = Journal::open(journal, run_tag, testbed)?;
         let agents = agents.into_iter().map(|agent| (agent.setup().node.clone(), agent)).collect();
-        Ok(Agents { agents, journal: Mutex::new(journal), applied: Mutex::default() })
+        Ok(Agents {
+            agents,
+            journal: Mutex::new(journal),
+            applied: Mutex::default(),
+            turn: RwLock::default(),
+        })
     }
 
     /// Adds to `report` the evidence from those of `nodes` whose agent died while the fault was in effect. On such a node, the
@@ -82,15 +90,8 @@ impl Agents {
         step: Step,
         request: &Request,
     ) -> Vec<(String, AgentResult)> {
-        std::thread::scope(|threads| {
-            let mut requests = Vec::new();
-            for (node, agent) in self.agents.iter().filter(|(node, _)| nodes.contains(*node)) {
-                requests.push((node, threads.spawn(move || ask(agent, step, request))));
-            }
-            let panicked = |_| Err(unknown_outcome("the request thread panicked".to_owned()));
-            let results = requests.into_iter().map(|(node, thread)| (node.clone(), thread.join()));
-            results.map(|(node, result)| (node, result.unwrap_or_else(panicked))).collect()
-        })
+        let agents = self.agents.iter().filter(|(node, _)| nodes.contains(*node));
+        in_parallel(agents, |(node, agent)| (node.clone(), ask(agent, step, request)))
     }
 
     /// Sends a fault to every agent, each of which applies its own part. If any agent fails, the fault is undone wherever it may have
@@ -118,6 +119,13 @@ impl Agents {
             faults: vec![report],
             left_behind: if undone.is_ok() { Vec::new() } else { vec![fault_id] },
         }))
+    }
+
+    /// Restarts the machines of `nodes` at the same time, and waits until they are back.
+    fn reboot(&self, nodes: &Nodes) -> Result<(), ClientError> {
+        let agents = nodes.iter().filter_map(|node| self.agents.get(node));
+        let results = in_parallel(agents, |agent| agent.ask::<()>("reboot", agent.reboot_request()));
+        results.into_iter().collect::<Result<(), _>>().map_err(|error| refused(error.to_string()))
     }
 
     pub(super) fn undo(&self, fault_id: u64) -> Result<FaultReport, ClientError> {
@@ -190,6 +198,12 @@ impl Agents {
 
 impl FaultLink for Agents {
     fn request(&self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
+        if let Request::Apply { fault_id, resolved: resolved @ Fault::Reboot { target } } = &request {
+            let _alone = self.turn.write().unwrap_or_else(PoisonError::into_inner);
+            let report = self.apply(*fault_id, resolved)?;
+            return self.reboot(target).map(|()| vec![report]);
+        }
+        let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
         match request {
             Request::Apply { fault_id, resolved } => Ok(vec![self.apply(fault_id, &resolved)?]),
             Request::Undo { fault_id } => Ok(vec![self.undo(fault_id)?]),

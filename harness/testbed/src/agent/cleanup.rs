@@ -8,7 +8,8 @@
 //! The machine's clock is restored from its saved state. A fault-injecting disk is a process and a mount, so it is removed together
 //! with the other processes and mounts. None of this needs to write a file.
 
-use std::io::{BufReader, Write};
+use std::io::{BufRead, BufReader, Write};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -16,10 +17,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use labrys_host::{Host, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::machine_clock::restore;
-use labrys_nemesis::{Engine, Family, Journal, JournalError, RunTag, Timeouts};
+use labrys_nemesis::{Engine, Family, Journal, JournalError, RunTag, Timeouts, firewall_traces};
 
-use super::protocol::{AgentSetup, CleanupReport, FromAgent, MAXIMUM_LINE_BYTES, ToAgent, line, read_line};
-use super::{AGENT_MARKER, IDENTITY, JOURNAL, ThisMachine, attach, machine};
+use super::protocol::{
+    AgentSetup, CleanupReport, FromAgent, HostFailure, MAXIMUM_LINE_BYTES, Response, ToAgent, Work, line,
+    read_line,
+};
+use super::{AGENT_MARKER, IDENTITY, JOURNAL, ThisMachine, attach, boot, machine};
 use crate::LocalHost;
 use crate::process::{self, eventually};
 
@@ -42,13 +46,14 @@ pub(super) fn clear(engine: &mut Engine, host: &LocalHost, run_tag: &RunTag) -> 
     if let Err(failure) = engine.undo_all() {
         report.left.push(failure.to_string());
     }
-    sweep(host.directory(), run_tag, &mut report);
+    sweep(host, run_tag, &mut report);
     report
 }
 
 /// Performs the part of the cleanup that needs no nemesis engine: restores the clock, kills the processes that the agent of `directory`
 /// started, removes the mounts below `directory`, and lists what remains.
-fn sweep(directory: &Path, run_tag: &RunTag, report: &mut CleanupReport) {
+fn sweep(host: &LocalHost, run_tag: &RunTag, report: &mut CleanupReport) {
+    let directory = host.directory();
     match restore(directory, &mut ThisMachine) {
         Ok(None) => {}
         Ok(Some(off_ns)) => {
@@ -70,7 +75,9 @@ fn sweep(directory: &Path, run_tag: &RunTag, report: &mut CleanupReport) {
         marked_processes(directory).into_iter().map(|(_, description)| format!("process {description}")),
     );
     report.left.extend(mounts_below(directory).into_iter().map(|left| format!("a mount on {left}")));
-    report.left.extend(rules_of(run_tag).into_iter().map(|left| format!("a rule: {left}")));
+    report.left.extend(
+        firewall_traces(host, Some(run_tag)).into_iter().map(|left| format!("the firewall rules of {left}")),
+    );
 }
 
 /// Stops the daemon if it is running, and returns a description of it.
@@ -129,20 +136,6 @@ fn mounts_below(directory: &Path) -> Vec<String> {
     below
 }
 
-/// Returns the run's iptables rules and chains. A failure to list them is ignored, because a user who cannot list rules cannot have
-/// created any.
-fn rules_of(run_tag: &RunTag) -> Vec<String> {
-    let ours = format!("LABRYS-{run_tag}");
-    let is_ours = |line: &&str| line.split([' ', ':']).any(|word| word == ours);
-    let mut found = Vec::new();
-    for program in ["iptables-save", "ip6tables-save"] {
-        let output = Command::new(program).env("PATH", process::path_with_system_directories()).output();
-        let listed = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-        found.extend(listed.unwrap_or_default().lines().filter(is_ours).map(str::to_owned));
-    }
-    found
-}
-
 /// Cleans up the node in `directory` using only its journal: stops its agent, if any, and then whatever the agent left
 /// behind.
 ///
@@ -150,6 +143,7 @@ fn rules_of(run_tag: &RunTag) -> Vec<String> {
 /// `force` is set.
 pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
     let mut report = stop_agent(directory, force)?;
+    boot::forget_earlier(directory).with_context(|| directory.display().to_string())?;
     let path = directory.join(JOURNAL);
     let mut opened = Journal::open_existing(&path);
     // An exiting agent holds the journal's lock until its process is gone.
@@ -177,6 +171,41 @@ pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
     report.ended.extend(healed.ended);
     report.left = healed.left;
     Ok(report)
+}
+
+/// [Heals](heal) a node and writes the report. Then answers requests to read its files and to remove them, until `input` ends.
+pub fn serve_healing(
+    directory: &Path,
+    force: bool,
+    mut input: impl BufRead,
+    mut output: impl Write,
+) -> Result<()> {
+    let report = heal(directory, force)?;
+    let files = LocalHost::of_this_machine("this machine", Ipv4Addr::LOCALHOST.into(), Path::new("/"))?;
+    let mut response = Response::CleanedUp(report.clone());
+    loop {
+        output.write_all(line(&response)?.as_bytes())?;
+        output.flush()?;
+        let Some(request) = read_line(&mut input, MAXIMUM_LINE_BYTES)? else { return Ok(()) };
+        response = match serde_json::from_str(&request)? {
+            Work::Host(work) if !work.is_mutating() => {
+                Response::Host(machine::on_machine(&files, work).map_err(HostFailure::from))
+            }
+            Work::ShutDown { remove: true } if report.left.is_empty() => {
+                remove_directory(directory);
+                Response::CleanedUp(CleanupReport::default())
+            }
+            other => bail!("unexpected request: {other:?}"),
+        };
+    }
+}
+
+pub(super) fn remove_directory(directory: &Path) {
+    if let Err(error) = std::fs::remove_dir_all(directory) {
+        tracing::warn!(%error, "{} could not be removed", directory.display());
+    }
+    // Remove the run's directory too if this was its last node.
+    let _ = directory.parent().map(std::fs::remove_dir);
 }
 
 /// Asks the agent of `directory` to exit, and kills it if it does not respond.

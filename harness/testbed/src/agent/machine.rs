@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use labrys_host::{Host, HostError};
+use labrys_host::{CLIENTS, Host, HostError};
 use serde::Serialize;
 use serde_json::Value;
 use walkdir::WalkDir;
@@ -35,7 +36,9 @@ pub(super) fn hosts(setup: &AgentSetup, host: &LocalHost) -> Vec<Arc<dyn Host>> 
     let others = others.map(|(name, address)| {
         Arc::new(RemotePeer { name: name.clone(), address: *address }) as Arc<dyn Host>
     });
-    others.chain([Arc::new(host.clone()) as Arc<dyn Host>]).collect()
+    // Each node's `SharedNetwork` has the addresses of the clients.
+    let clients = RemotePeer { name: CLIENTS.to_owned(), address: Ipv4Addr::UNSPECIFIED.into() };
+    others.chain([Arc::new(host.clone()) as Arc<dyn Host>, Arc::new(clients)]).collect()
 }
 
 pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, HostError> {
@@ -79,7 +82,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
 }
 
 /// Converts a response to JSON. This cannot fail, because responses contain only numbers and strings.
-fn json(answer: impl Serialize) -> Value {
+pub(super) fn json(answer: impl Serialize) -> Value {
     serde_json::to_value(answer).unwrap_or_default()
 }
 

@@ -23,9 +23,12 @@
 
 mod agents;
 mod attach;
+mod boot;
 mod cleanup;
 mod connection;
 mod dedup;
+pub(crate) mod examine;
+mod external;
 mod gate;
 mod link;
 mod machine;
@@ -46,11 +49,13 @@ use crate::running_process::AGENT_MARKER;
 
 pub use agents::Agents;
 pub use attach::{attach, take_listener};
-pub use cleanup::heal;
-pub(crate) use connection::{AgentConnection, CONNECT_TIMEOUT, Channel, ConnectError, Transport};
+pub use cleanup::{heal, serve_healing};
+pub use connection::Absence;
+pub(crate) use connection::{AgentConnection, CONNECT_TIMEOUT, CallError, Channel, ConnectError, Transport};
+pub(crate) use external::VANISHED;
 pub use protocol::CleanupReport;
+pub(crate) use remote_host::Caller;
 pub use serve::serve;
-pub(crate) use system_clock::TIME_SERVICES;
 pub use system_clock::ThisMachine;
 pub(crate) use watchdog::Watchdog;
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind, Read};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use base64::Engine as _;
@@ -18,6 +18,7 @@ use labrys_host::{DaemonSpec, HostError, ProcessIdentity, Signal};
 use labrys_nemesis::{FaultReport, Outcome, Request, RunTag};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::examine::Needs;
 use crate::RunningProcess;
 
 /// Maximum line length: 16 MiB, as in the nemesis protocol.
@@ -26,7 +27,7 @@ pub const MAXIMUM_LINE_BYTES: u64 = 16 << 20;
 /// The settings that the harness sends in the handshake. The agent also stores them in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentSetup {
-    /// The version of Labrys. Both ends run the same version, because the harness uploads its own executable.
+    /// The version of Labrys. A release for another architecture may have another one, and then refuses.
     pub version: String,
     pub run_tag: RunTag,
     pub node: String,
@@ -41,6 +42,13 @@ pub struct AgentSetup {
     /// The node's process, if it is managed externally. The agent may pause and kill it, but leaves it running at the
     /// end.
     pub process: Option<RunningProcess>,
+}
+
+impl AgentSetup {
+    /// Returns what this agent answers on its node's ports during the preflight.
+    pub fn greeting(&self) -> String {
+        format!("labrys {}\n", self.directory.display())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,8 +69,27 @@ pub enum ToAgent {
 pub enum Work {
     Nemesis(Request),
     Host(HostWork),
+    Preflight(PreflightWork),
+    // Restarts the machine if it is still in this boot. So the response comes from the next agent, to which the request is sent again.
+    Reboot { boot: String },
     // Sent by the harness at the end of the run: clean up and exit. With `remove`, also delete the node's directory.
     ShutDown { remove: bool },
+}
+
+/// Questions about the machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PreflightWork {
+    // Returns an `Examination`.
+    Examine(Needs),
+    // Greets on exactly these ports from now on.
+    Greet { ports: Vec<u16> },
+    // Returns the result of `reach`.
+    Reach { address: SocketAddr, greeting: String },
+    // Returns the `SharedNetwork` of the running node that serves this port.
+    Network { port: u16 },
+    // Returns whether the clients of this port evidently do not reach the node's process.
+    IsBypassed { port: u16 },
 }
 
 /// The operations of [`labrys_host::Host`], plus file listing.
@@ -95,9 +122,9 @@ impl HostWork {
 #[serde(rename_all = "kebab-case")]
 pub enum FromAgent {
     // `incarnation` identifies the agent process: if it has changed, the agent was restarted and has lost its cached responses.
-    // `undone` reports the faults of the previous incarnation, which this one undid at startup.
-    Welcome { incarnation: ProcessIdentity, undone: Vec<FaultReport> },
-    // The agent rejects the handshake.
+    // `undone` reports the faults of the previous incarnation, which this one undid at startup. `boot` changes when the machine restarts.
+    Welcome { incarnation: ProcessIdentity, boot: String, undone: Vec<FaultReport> },
+    // The agent rejects the handshake, or gives up later.
     Refused { reason: String },
     Heartbeat,
     Response { id: u64, answer: Response },

@@ -8,7 +8,7 @@ use std::time::Duration;
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use serde::de::DeserializeOwned;
 
-use super::connection::AgentConnection;
+use super::connection::{AgentConnection, CallError};
 use super::protocol::{Bytes, HostWork, Response, Work};
 
 /// Chunk size for reads. It can be large, because every byte that arrives resets the idle timeout, even on a slow connection.
@@ -18,28 +18,24 @@ const READ_CHUNK_BYTES: usize = 1 << 20;
 /// whole chunk has arrived.
 const WRITE_CHUNK_BYTES: usize = 64 << 10;
 
-impl AgentConnection {
-    /// Returns the files below a remote directory, relative to it, with their sizes in bytes.
-    pub fn list_files(&self, directory: &Path) -> Result<BTreeMap<PathBuf, u64>, HostError> {
-        self.call_host("list files", HostWork::ListFiles { path: directory.to_owned() })
-    }
+/// The harness's end of a connection to an agent, or to `agent heal`.
+pub(crate) trait Caller {
+    fn node(&self) -> &str;
 
-    /// Downloads a file, which may still be growing, up to the first end of file.
-    pub fn download(&self, path: &Path, to: &Path) -> Result<(), HostError> {
-        let failed =
-            |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
-        let made = to.parent().map_or(Ok(()), std::fs::create_dir_all);
-        let mut file = made.and_then(|()| std::fs::File::create(to)).map_err(failed)?;
-        self.read_chunks(path, |chunk| std::io::Write::write_all(&mut file, chunk).map_err(failed))
+    fn request(&self, work: Work) -> Result<Response, CallError>;
+
+    /// Returns the files below a remote directory, relative to it, with their sizes in bytes.
+    fn list_files(&self, directory: &Path) -> Result<BTreeMap<PathBuf, u64>, HostError> {
+        self.call_host("list files", HostWork::ListFiles { path: directory.to_owned() })
     }
 
     /// Passes the file to `take` in chunks.
     fn read_chunks(
         &self,
         path: &Path,
+        mut offset: u64,
         mut take: impl FnMut(&[u8]) -> Result<(), HostError>,
     ) -> Result<(), HostError> {
-        let mut offset = 0_u64;
         loop {
             let work = HostWork::ReadFile { path: path.to_owned(), offset, limit: READ_CHUNK_BYTES as u64 };
             let Bytes(chunk) = self.call_host("read a file", work)?;
@@ -51,27 +47,44 @@ impl AgentConnection {
         }
     }
 
-    fn run_command(&self, within_ms: Option<u64>, program: &str, args: &[&str]) -> Result<String, HostError> {
-        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        self.call_host("run a command", HostWork::Run { program: program.to_owned(), args, within_ms })
+    fn call_host<T: DeserializeOwned>(&self, what: &str, work: HostWork) -> Result<T, HostError> {
+        self.ask(what, Work::Host(work))
     }
 
-    fn call_host<T: DeserializeOwned>(&self, what: &str, work: HostWork) -> Result<T, HostError> {
-        let detail = match self.call(Work::Host(work)) {
+    /// Returns the value of a [`Response::Host`]. `what` names the request in errors.
+    fn ask<T: DeserializeOwned>(&self, what: &str, work: Work) -> Result<T, HostError> {
+        let detail = match self.request(work) {
             Ok(Response::Host(Ok(value))) => match serde_json::from_value(value) {
                 Ok(value) => return Ok(value),
                 Err(error) => format!("malformed response from the agent: {error}"),
             },
-            Ok(Response::Host(Err(failure))) => return Err(failure.into_host_error(self.name())),
+            Ok(Response::Host(Err(failure))) => return Err(failure.into_host_error(self.node())),
             Ok(other) => format!("unexpected response from the agent: {other:?}"),
             Err(call_error) => call_error.to_string(),
         };
         Err(HostError::Command {
-            host: self.name().to_owned(),
+            host: self.node().to_owned(),
             exit_code: None,
             command: format!("({what})"),
             detail,
         })
+    }
+}
+
+impl Caller for AgentConnection {
+    fn node(&self) -> &str {
+        &self.setup().node
+    }
+
+    fn request(&self, work: Work) -> Result<Response, CallError> {
+        self.call(work)
+    }
+}
+
+impl AgentConnection {
+    fn run_command(&self, within_ms: Option<u64>, program: &str, args: &[&str]) -> Result<String, HostError> {
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        self.call_host("run a command", HostWork::Run { program: program.to_owned(), args, within_ms })
     }
 }
 
@@ -111,8 +124,12 @@ impl Host for AgentConnection {
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
+        self.read_file_from(path, 0)
+    }
+
+    fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
         let mut content = Vec::new();
-        self.read_chunks(path, |chunk| {
+        self.read_chunks(path, offset, |chunk| {
             content.extend_from_slice(chunk);
             Ok(())
         })?;

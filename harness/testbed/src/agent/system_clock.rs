@@ -8,7 +8,7 @@ use nix::libc;
 use nix::time::{ClockId, clock_gettime};
 
 /// systemd units that synchronize the clock, under their Debian names and those of other distributions.
-pub(crate) const TIME_SERVICES: &[&str] =
+const TIME_SERVICES: &[&str] =
     &["chronyd", "chrony", "ntpd", "ntp", "ntpsec", "openntpd", "systemd-timesyncd"];
 
 /// Number of samples per reading. Each sample reads the real-time clock between two reads of the raw monotonic clock. The sample whose

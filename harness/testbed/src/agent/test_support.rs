@@ -14,7 +14,7 @@ pub const LONG_TIMEOUT_MS: u64 = 600_000;
 pub fn setup(directory: &Path, silence_ms: u64) -> AgentSetup {
     let address = |last| IpAddr::V4(Ipv4Addr::new(127, 0, 0, last));
     AgentSetup {
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         run_tag: "agent".parse().expect("a tag"),
         node: "n1".to_owned(),
         addresses: [("n1".to_owned(), address(1)), ("n2".to_owned(), address(2))].into(),

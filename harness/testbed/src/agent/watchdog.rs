@@ -59,6 +59,10 @@ impl Watchdog {
         lock(&self.0).received_at = Instant::now();
     }
 
+    pub fn last_activity(&self) -> Instant {
+        lock(&self.0).received_at
+    }
+
     pub fn cut(&self) {
         let mut state = lock(&self.0);
         state.is_cut = true;

@@ -41,7 +41,7 @@ pub fn namespace_inode(path: &Path) -> std::io::Result<u64> {
 }
 
 /// Returns a hexadecimal mask from `/proc/self/status` (`CapEff`, `SigIgn`), or 0 if the field is absent.
-pub(super) fn status_mask(field: &str) -> Result<u64> {
+pub(crate) fn status_mask(field: &str) -> Result<u64> {
     const STATUS: &str = "/proc/self/status";
     let text = std::fs::read_to_string(STATUS).context(STATUS)?;
     Ok(mask_in(&text, field))

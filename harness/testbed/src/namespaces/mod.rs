@@ -31,6 +31,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde::{Deserialize, Serialize};
 
 pub use error::NoNamespaces;
+pub(crate) use inodes::status_mask;
 pub use inodes::{Namespaces, namespace_inode};
 
 /// The environment variable that tells the harness it is inside the namespaces. Holds a `Marker` as JSON.

@@ -12,6 +12,13 @@ pub(super) const SSH: &str = "ssh";
 
 /// Returns the `ssh` arguments that run `script` on the machine.
 pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
+    // Ignore the user's forwardings: a port in use would abort the connection.
+    let rest = ["-o", "ClearAllForwardings=yes", &login.target, "--", script];
+    [options(login), rest.map(str::to_owned).into()].concat()
+}
+
+/// Returns the options of every connection to a machine.
+pub(super) fn options(login: &Login) -> Vec<String> {
     let mut arguments = vec!["-T".to_owned()];
     let mut option = |text: String| arguments.extend(["-o".to_owned(), text]);
     // Never prompt, and never trust an unknown host key.
@@ -20,8 +27,7 @@ pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
     // Use a private connection, which detects a dead peer before the agent's heartbeat times out.
     option("ControlMaster=no".to_owned());
     option("ControlPath=none".to_owned());
-    // Ignore the user's forwardings: a port in use would abort the connection, and a test machine needs no keys.
-    option("ClearAllForwardings=yes".to_owned());
+    // A test machine needs no keys.
     option("ForwardAgent=no".to_owned());
     option("ConnectTimeout=5".to_owned());
     option("ServerAliveInterval=2".to_owned());
@@ -40,14 +46,14 @@ pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
     if let Some(user) = &login.user {
         arguments.extend(["-l".to_owned(), user.clone()]);
     }
-    arguments.extend([login.target.clone(), "--".to_owned(), script.to_owned()]);
     arguments
 }
 
 /// Returns the remote shell script. It prints the platform, receives those of `programs` that the machine lacks, and executes the first
 /// of `programs` with `arguments`.
 ///
-/// The script first prints a line such as `machine Linux x86_64`. For each program, it then prints either `have NAME` or `need NAME`.
+/// The script first prints a line such as `machine Linux x86_64`, followed by the addresses and ports of the connection.
+/// For each program of that architecture, it then prints either `have NAME` or `need NAME`.
 /// After `need NAME` we send the file, and the script prints `stored NAME`, or prints `corrupt NAME` and exits. Its last line is
 /// `ready`. Each file is installed atomically, under a name that contains its checksum. With `is_verified`, a file that is there is
 /// trusted.
@@ -64,9 +70,23 @@ pub(super) fn script(
     let mut script = format!(
         "umask 022; mkdir -p '{programs_directory}' || exit 1; \
          for d in '{directory_text}' '{programs_directory}'; do if [ -L \"$d\" ] || [ ! -O \"$d\" ]; then \
-         echo \"foreign directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \"$d\"; done; echo \"machine $(uname -s) $(uname -m)\"; \
+         echo \"foreign directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \"$d\"; done; echo \"machine $(uname -s) $(uname -m) $SSH_CONNECTION\"; \
          sum() {{ sha256sum | cut -d ' ' -f 1; }}; "
     );
+    let sudo = if sudo { "sudo -n -- " } else { "" };
+    let quoted = Vec::from_iter(arguments.iter().map(|argument| format!("'{argument}'"))).join(" ");
+    for programs in programs.chunk_by(|a, b| a.architecture == b.architecture) {
+        let first = programs[0].on(directory).display().to_string();
+        script.push_str(&format!(
+"if [ \"$(uname -m)\" = {} ]; then {}[ -x '{first}' ] || {{ echo noexec; exit 1; }}; echo ready; exec {sudo}'{first}' {quoted}; fi; ",
+programs[0].architecture, installation(directory, programs, is_verified)));
+    }
+    script
+}
+
+/// Returns the part of the script that receives programs. It also removes the partial files of shells that have died.
+fn installation(directory: &Path, programs: &[Program], is_verified: bool) -> String {
+    let mut script = String::new();
     for program @ Program { name, sum, length_bytes, .. } in programs {
         let file = program.on(directory).display().to_string();
         let is_intact =
@@ -74,15 +94,12 @@ pub(super) fn script(
         script.push_str(&format!(
             "f='{file}'; \
              if [ -f \"$f\" ] && {is_intact}; then echo 'have {name}'; else echo 'need {name}'; \
+             for t in $(find \"${{f%/*}}\" -name \"${{f##*/}}.*\"); do [ -d \"/proc/${{t##*.}}\" ] || rm -f \"$t\"; done; \
              t=\"$f.$$\"; head -c {length_bytes} > \"$t\" || {{ rm -f \"$t\"; exit 1; }}; \
              if [ \"$(sum < \"$t\")\" != {sum} ]; then rm -f \"$t\"; echo 'corrupt {name}'; exit 1; fi; \
              chmod 755 \"$t\" && mv -f \"$t\" \"$f\" && echo 'stored {name}' || exit 1; fi; "
         ));
     }
-    let sudo = if sudo { "sudo -n -- " } else { "" };
-    let program = programs.first().map(|program| program.on(directory)).unwrap_or_default();
-    let quoted: Vec<String> = arguments.iter().map(|argument| format!("'{argument}'")).collect();
-    script.push_str(&format!("echo ready; exec {sudo}'{}' {}", program.display(), quoted.join(" ")));
     script
 }
 
@@ -115,7 +132,7 @@ pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
             "{target} refuses {key}{user}. Add the public key to ~/.ssh/authorized_keys on the machine (ssh-copy-id), or set another \
              user or key in hosts.toml"
         )
-    } else if has("sudo: ") {
+    } else if last.contains("sudo: ") && !last.contains("unable to resolve") {
         format!(
             "sudo failed ({last}). Allow passwordless sudo on the machine (NOPASSWD in /etc/sudoers.d), or \
              set sudo = false in hosts.toml and log in as root"
@@ -128,7 +145,7 @@ pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
         format!("{last}. Set `directory` in hosts.toml to one that the user may write to")
     } else if has("GLIBC_") || has("cannot execute") || has("Exec format error") {
         format!(
-            "labrys cannot run there ({last}). It needs the same architecture there. For another C library, use the static programs \
+            "labrys cannot run there ({last}). For another C library, use the static programs \
              of a release, which `cargo xtask dist` builds"
         )
     } else if has("Could not resolve hostname") {

@@ -28,7 +28,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::RunningProcess;
 
@@ -37,8 +37,12 @@ const DEFAULT_DIRECTORY: &str = "/var/tmp/labrys";
 
 /// The machines of a testbed, and how to reach them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default, remote = "Self")]
+#[schemars(!remote, extend("type" = ["object", "string"]))]
 pub struct Inventory {
+    /// The file that a campaign names in place of a table, until it has been [read](Inventory::read_named).
+    #[serde(skip)]
+    pub file: Option<PathBuf>,
     /// The login user. By default, ssh chooses it.
     pub user: Option<String>,
     /// The private key. By default, ssh chooses it.
@@ -54,15 +58,50 @@ pub struct Inventory {
     /// Whether clock faults change the machines' clocks rather than only the clocks that the daemons see.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub real_clock: bool,
+    /// Whether the fault `reboot` may restart the machines without syncing their disks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reboot: bool,
+    /// The unpacked release of Labrys for the machines that have another architecture than this one.
+    pub release: Option<PathBuf>,
     /// Whether faults may be injected into a cluster that Labrys did not start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faults: bool,
-    /// How to find the nodes' processes in a cluster that Labrys did not start. Required for pauses and kills.
+    /// How to find the nodes' processes in a cluster that Labrys did not start. Required for pauses and kills, and to notice crashes.
     pub process: Option<RunningProcess>,
     /// The machines in node order: `[[hosts]]` tables, or one `[hosts]` table of lines such as `n1 = "192.168.7.11"`.
     #[serde(rename = "hosts", skip_serializing_if = "Vec::is_empty", deserialize_with = "machines")]
     #[schemars(schema_with = "machines_schema")]
     pub machines: Vec<Machine>,
+}
+
+impl Serialize for Inventory {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Inventory::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Inventory {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Inventory, D::Error> {
+        struct FileOrTable;
+
+        impl<'de> Visitor<'de> for FileOrTable {
+            type Value = Inventory;
+
+            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str("the path of a hosts.toml, or a table with its keys")
+            }
+
+            fn visit_str<E>(self, path: &str) -> Result<Inventory, E> {
+                Ok(Inventory { file: Some(path.into()), ..Inventory::default() })
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Inventory, A::Error> {
+                Inventory::deserialize(MapAccessDeserializer::new(table))
+            }
+        }
+
+        deserializer.deserialize_any(FileOrTable)
+    }
 }
 
 fn machines_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
@@ -102,13 +141,34 @@ impl Inventory {
         let directory = path.parent().unwrap_or(Path::new("/"));
         let home = std::env::var_os("HOME").map(PathBuf::from);
         let keys = inventory.machines.iter_mut().map(|machine| &mut machine.key);
-        for file in keys.chain([&mut inventory.key, &mut inventory.known_hosts]).flatten() {
+        for file in
+            keys.chain([&mut inventory.key, &mut inventory.known_hosts, &mut inventory.release]).flatten()
+        {
             *file = match (file.strip_prefix("~"), &home) {
                 (Ok(below), Some(home)) => home.join(below),
                 _ => directory.join(&*file),
             };
         }
         Ok(inventory)
+    }
+
+    /// Reads the file that a campaign in `directory` has named, if it has. It lies beside the campaign, or else in the current directory.
+    pub fn read_named(&mut self, directory: &Path) -> Result<(), String> {
+        let Some(name) = &self.file else { return Ok(()) };
+        let beside = directory.join(name);
+        let file = [&beside, name].into_iter().find(|file| file.is_file());
+        *self = file
+            .ok_or_else(|| format!("{}: there is no such file", beside.display()))?
+            .to_string_lossy()
+            .parse()?;
+        Ok(())
+    }
+
+    /// Returns whether it has keys that only make sense for a cluster that is already running.
+    pub fn is_of_running_cluster(&self) -> bool {
+        self.faults
+            || self.process.is_some()
+            || self.machines.iter().any(|machine| machine.client_port().is_some())
     }
 
     /// Validates the inventory.

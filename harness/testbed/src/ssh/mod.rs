@@ -1,52 +1,53 @@
 //! [`SshTestbed`]: nodes on remote machines, each with an agent and one ssh connection.
 //!
-//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and [`examine_machines`] implements
-//! `labrys doctor --hosts`.
+//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and the [`preflight`] of each run
+//! is also `labrys doctor --hosts`. Clients reach private networks through a [`tunnel`].
 //!
 //! Each machine has one working directory. `bin/` caches uploaded programs by checksum across runs. `runs/RUN/NODE/` is
 //! removed once the run has ended and its logs are downloaded. See `docs/ssh.md`.
 
 mod command;
-mod doctor;
 mod inventory;
+mod leftovers;
+pub(crate) mod preflight;
 mod programs;
 mod signature;
 mod transport;
+mod tunnel;
 mod upload;
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::net::IpAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use labrys_host::Host;
-use labrys_nemesis::RunTag;
+use anyhow::{Result, bail, ensure};
+use labrys_host::{Host, ProcessIdentity, SharedNetwork};
+use labrys_nemesis::{Journal, RunTag};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::disks::DATA_DIRECTORIES;
-use super::{RunningProcess, TestbedNode};
-use crate::agent::protocol::{AgentSetup, CleanupReport, MAXIMUM_LINE_BYTES, Response, Work};
-use crate::agent::{
-    AgentConnection, Agents, CONNECT_TIMEOUT, Channel, HEARTBEAT_TIMEOUT_MS, Transport, Watchdog,
-};
-use inventory::is_shell_safe;
-use programs::Program;
+use super::TestbedNode;
+use crate::agent::examine::{Examination, Needs};
+use crate::agent::protocol::{AgentSetup, PreflightWork, Response, Work};
+use crate::agent::{Absence, AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, VANISHED};
+use crate::lifecycle::lines_of;
+use crate::probe::Diagnosis;
+use crate::process::in_parallel;
+use preflight::Findings;
 use transport::SshTransport;
 
-pub use doctor::examine_machines;
 pub use inventory::{Inventory, Login, Machine};
+pub use leftovers::{Healing, LocalFiles, heal_machines};
+pub use preflight::{Obstacle, Unavailable};
+pub use tunnel::route_through_jump_hosts;
 pub use upload::{Upload, UploadFile};
 
 /// The subdirectory of a node's directory that receives the files of the system description.
 pub const SYSTEM_DIRECTORY: &str = "system";
 
-/// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent is asked to exit, and may wait for
-/// its harness to reconnect, for in-flight actions and for slow undos. If the agent takes too long, it is killed, and the cleanup is
-/// then repeated from its journal.
-const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
+/// Time for writing all that a machine has cached, the uploaded programs included.
+const SYNC_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
 
 /// The serializable description of the testbed, stored in the nemesis journal for `labrys heal`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,234 +58,292 @@ pub struct SshTestbedConfig {
     pub nodes: Vec<TestbedNode>,
 }
 
+impl SshTestbedConfig {
+    /// Describes a run on all machines of `inventory`. `run` names its directory there.
+    pub fn new(inventory: Inventory, run: &str) -> Result<SshTestbedConfig> {
+        let runs = inventory.directory().join("runs").join(run);
+        let nodes = inventory.machines.iter().map(|machine| {
+            Ok(TestbedNode {
+                name: machine.name.clone(),
+                address: machine.ip_address()?,
+                directory: runs.join(&machine.name),
+            })
+        });
+        let nodes = all(nodes)
+            .map_err(|error| Unavailable { obstacle: Obstacle::Unready, message: error.to_string() })?;
+        Ok(SshTestbedConfig { inventory, nodes })
+    }
+
+    fn for_journal(&self) -> serde_json::Value {
+        serde_json::json!({ "ssh": self, "signature": self.sign() })
+    }
+}
+
+/// What a run asks of remote machines.
+pub struct SshRequest<'a> {
+    /// The machines.
+    pub config: SshTestbedConfig,
+    /// The tag of the run's faults.
+    pub run_tag: RunTag,
+    /// What each machine must have, in their order.
+    pub needs: Vec<Needs>,
+    /// What they get.
+    pub upload: Upload<'a>,
+}
+
+/// A machine whose agent has answered.
+struct Remote {
+    agent: AgentConnection,
+    transport: Arc<SshTransport>,
+    needs: Needs,
+    examination: Examination,
+}
+
+impl Remote {
+    fn ask<T: DeserializeOwned>(&self, work: PreflightWork) -> Result<T, labrys_host::HostError> {
+        self.agent.ask("examine the machine", Work::Preflight(work))
+    }
+
+    /// Shuts down the agent and everything that it has started.
+    fn finish(&self, remove: bool) -> Result<()> {
+        let response = self.agent.call(Work::ShutDown { remove });
+        self.agent.close();
+        match response? {
+            Response::CleanedUp(report) if report.left.is_empty() => Ok(()),
+            Response::CleanedUp(report) => bail!("{}", report.left.join("; ")),
+            other => bail!("unexpected response from the agent: {other:?}"),
+        }
+    }
+}
+
+impl SshRequest<'_> {
+    /// Starts an agent on each machine, and performs the preflight. Returns the machines that have answered.
+    fn connect(&self, files: Option<&LocalFiles>) -> Result<(Vec<Remote>, Findings)> {
+        let SshTestbedConfig { inventory, nodes } = &self.config;
+        let programs = Arc::new(programs::programs(inventory, self.upload.program)?);
+        if let Some(files) = files {
+            Journal::open(&files.journal, &self.run_tag, &self.config.for_journal())?;
+            nodes.iter().try_for_each(|node| files.mark_unfetched(&node.name))?;
+        }
+        let connected =
+            in_parallel(inventory.machines.iter().zip(nodes).zip(&self.needs), |((machine, node), needs)| {
+                let transport = SshTransport::new(
+                    inventory,
+                    machine,
+                    &programs,
+                    agent_arguments("attach", &node.directory),
+                );
+                let agent = AgentConnection::open(self.setup(node), Box::new(Arc::clone(&transport)));
+                if let Some(files) = files
+                    && !transport.has_started()
+                {
+                    files.mark_fetched(&node.name);
+                }
+                agent.map(|agent| Remote {
+                    agent,
+                    transport,
+                    needs: needs.clone(),
+                    examination: Examination::default(),
+                })
+            });
+        Ok(preflight::perform(nodes, connected))
+    }
+
+    fn setup(&self, node: &TestbedNode) -> AgentSetup {
+        AgentSetup {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            run_tag: self.run_tag.clone(),
+            node: node.name.clone(),
+            addresses: self.config.nodes.iter().map(|node| (node.name.clone(), node.address)).collect(),
+            directory: node.directory.clone(),
+            silence_ms: HEARTBEAT_TIMEOUT_MS,
+            real_clock: self.config.inventory.real_clock,
+            process: self.config.inventory.process.clone(),
+        }
+    }
+
+    /// Performs only the preflight. It leaves nothing on the machines but the programs.
+    pub fn examine(&self) -> Result<Diagnosis> {
+        let (remotes, findings) = self.connect(None)?;
+        let finished: Result<()> = in_parallel(&remotes, |remote| remote.finish(true)).into_iter().collect();
+        let diagnosis = findings.into_diagnosis();
+        if diagnosis.can_run_tests() {
+            finished?;
+        }
+        Ok(diagnosis)
+    }
+}
+
 /// Remote machines reached by ssh, each with an agent.
 pub struct SshTestbed {
     /// The serializable description.
     pub config: SshTestbedConfig,
-    hosts: Vec<AgentConnection>,
-    /// The path of the `labrys` executable on the machines.
+    remotes: Vec<Remote>,
+    files: LocalFiles,
+}
+
+/// The paths of programs on one machine.
+#[derive(Clone, Debug)]
+pub struct RemotePrograms {
+    /// Labrys.
     pub labrys: PathBuf,
-    /// The path of the uploaded node program on the machines, if any.
-    pub program: Option<PathBuf>,
+    /// The nodes' program, if it was uploaded.
+    pub uploaded: Option<PathBuf>,
+    /// Those of [`Needs::programs`].
+    pub installed: BTreeMap<String, PathBuf>,
 }
 
 impl SshTestbed {
-    /// Connects to the first `count` machines in parallel, uploads this executable and `upload`, and starts an agent on
-    /// each.
+    /// Connects to the machines in parallel, performs the preflight, and uploads the files.
     ///
-    /// `run` names the run's directory on the machines. `process` says how to find externally managed node processes.
-    /// If any machine fails, the others are cleaned up.
-    pub fn build(
-        inventory: &Inventory,
-        count: usize,
-        run: &str,
-        run_tag: &RunTag,
-        upload: Upload<'_>,
-        process: Option<&RunningProcess>,
-    ) -> Result<SshTestbed> {
-        let inventory = inventory.first(count);
-        let runs = inventory.directory().join("runs").join(run);
-        let nodes = inventory.machines.iter().map(|machine| {
-            let directory = runs.join(&machine.name);
-            Ok(TestbedNode { name: machine.name.clone(), address: machine.ip_address()?, directory })
-        });
-        let nodes = all(nodes)?;
-        let read =
-            |name: &str, path: &Path| Program::read(name, path).with_context(|| path.display().to_string());
-        let mut programs = vec![read("labrys", Path::new("/proc/self/exe"))?];
-        if let Some(path) = upload.program {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            // The name becomes part of a shell script on each machine.
-            anyhow::ensure!(
-                inventory::is_shell_safe(&name),
-                "{}: to upload this program, give it a name of letters, digits and ._-+",
-                path.display()
-            );
-            programs.push(read(&name, path)?);
-        }
-        let labrys = programs[0].on(inventory.directory());
-        let program = programs.get(1).map(|program| program.on(inventory.directory()));
-        let programs = Arc::new(programs);
-        let addresses: BTreeMap<String, IpAddr> =
-            nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
-        let connect = |(machine, node): (&Machine, &TestbedNode)| {
-            let attach = agent_arguments("attach", &node.directory);
-            let transport = SshTransport::new(&inventory, machine, &programs, attach);
-            let setup = AgentSetup {
-                version: env!("CARGO_PKG_VERSION").to_owned(),
-                run_tag: run_tag.clone(),
-                node: node.name.clone(),
-                addresses: addresses.clone(),
-                directory: node.directory.clone(),
-                silence_ms: HEARTBEAT_TIMEOUT_MS,
-                real_clock: inventory.real_clock,
-                process: process.cloned(),
-            };
-            AgentConnection::open(setup, Box::new(transport)).map_err(|error| error.to_string())
+    /// # Errors
+    /// [`Unavailable`] if waiting may help. The machines that have answered are cleaned up.
+    pub fn build(request: SshRequest<'_>, files: LocalFiles) -> Result<SshTestbed> {
+        let (remotes, findings) = request.connect(Some(&files))?;
+        let send = |Remote { agent, .. }: &Remote| {
+            let sent = request.upload.send_files(agent, &agent.setup().directory.join(SYSTEM_DIRECTORY));
+            sent.map_err(|error| {
+                Unavailable { obstacle: Obstacle::Unready, message: error.to_string() }.into()
+            })
         };
-        let connected = in_parallel(inventory.machines.iter().zip(&nodes), connect);
-        let mut problems: Vec<String> =
-            connected.iter().filter_map(|host| host.as_ref().err().cloned()).collect();
-        let hosts: Vec<AgentConnection> = connected.into_iter().flatten().collect();
-        if problems.is_empty() {
-            let sent = in_parallel(&hosts, |host| {
-                upload
-                    .send_files(host, &host.setup().directory.join(SYSTEM_DIRECTORY))
-                    .map_err(|error| error.to_string())
+        let prepared: Result<()> =
+            findings.into_result().and_then(|()| in_parallel(&remotes, send).into_iter().collect());
+        if prepared.is_err() {
+            in_parallel(&remotes, |remote| match remote.finish(true) {
+                Ok(()) => files.mark_fetched(remote.agent.name()),
+                Err(error) => tracing::warn!("{error:#}"),
             });
-            problems.extend(sent.into_iter().filter_map(Result::err));
         }
-        if !problems.is_empty() {
-            problems.extend(stop_agents(&hosts, true));
-            bail!(problems.join("\n"));
-        }
-        Ok(SshTestbed { config: SshTestbedConfig { inventory, nodes }, hosts, labrys, program })
-    }
-
-    /// Checks that the `process` command finds every node's process. Faults would have no effect on a node whose process is not found.
-    pub(super) fn find_processes(&self) -> Result<()> {
-        let Some(process) = &self.config.inventory.process else { return Ok(()) };
-        let find = |host: &AgentConnection| match host.daemon() {
-            Ok(Some(_)) => Ok(()),
-            Ok(None) => Err(format!(
-                "{}: `{}` did not print the PID of a running process. Change `process` in hosts.toml",
-                host.name(),
-                process.pid
-            )),
-            Err(error) => Err(error.to_string()),
-        };
-        all(in_parallel(&self.hosts, find)).map(drop)
+        prepared.map(|()| SshTestbed { config: request.config, remotes, files })
     }
 
     /// Returns the hosts, in inventory order.
     pub fn hosts(&self) -> Vec<Arc<dyn Host>> {
-        self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
+        self.remotes.iter().map(|remote| Arc::new(remote.agent.clone()) as Arc<dyn Host>).collect()
     }
 
-    /// Returns the agents as one nemesis that writes its journal to `journal`.
-    pub fn agents(&self, run_tag: &RunTag, journal: &Path) -> Result<Agents, labrys_nemesis::JournalError> {
-        let testbed = serde_json::json!({ "ssh": self.config, "signature": self.config.sign() });
-        Agents::new(self.hosts.iter().cloned(), run_tag, journal, &testbed)
-    }
-
-    /// Downloads each node's files to `to/NODE/`, including its data only if `with_data`. Returns the error messages.
-    pub fn collect(&self, to: &Path, with_data: bool) -> Vec<String> {
-        let collect = |host: &AgentConnection| {
-            download_files(host, &to.join(host.name()), with_data)
-                .map_err(|error| format!("downloading the files of {}: {error}", host.name()))
-        };
-        in_parallel(&self.hosts, collect).into_iter().filter_map(Result::err).collect()
-    }
-
-    /// Shuts down the agents and everything they started, and deletes the nodes' directories if `remove`. Returns the
-    /// error messages.
-    pub fn finish(&self, remove: bool) -> Vec<String> {
-        stop_agents(&self.hosts, remove)
-    }
-}
-
-fn stop_agents(hosts: &[AgentConnection], remove: bool) -> Vec<String> {
-    let end = |host: &AgentConnection| {
-        let response = host.call(Work::ShutDown { remove });
-        host.close();
-        let name = host.name();
-        match response {
-            Ok(Response::CleanedUp(report)) if report.left.is_empty() => Ok(()),
-            Ok(Response::CleanedUp(report)) => {
-                Err(format!("{name} is not clean: {}", report.left.join("; ")))
+    /// Returns where each machine has its programs.
+    pub fn programs(&self) -> Vec<RemotePrograms> {
+        let of_remote = |remote: &Remote| {
+            let mut uploaded = remote.transport.programs().map(|it| it.on(self.config.inventory.directory()));
+            RemotePrograms {
+                labrys: uploaded.next().expect("it runs there"),
+                uploaded: uploaded.next(),
+                installed: remote.examination.programs.clone(),
             }
-            Ok(other) => Err(format!("unexpected response from the agent of {name}: {other:?}")),
-            Err(error) => Err(format!("the agent of {name}: {error}")),
+        };
+        self.remotes.iter().map(of_remote).collect()
+    }
+
+    /// Returns the agents as one nemesis.
+    pub fn agents(&self, run_tag: &RunTag) -> Result<Agents, labrys_nemesis::JournalError> {
+        Agents::new(
+            self.remotes.iter().map(|remote| remote.agent.clone()),
+            run_tag,
+            &self.files.journal,
+            &self.config.for_journal(),
+        )
+    }
+
+    /// Finds out how faults reach each running node, given the ports of their clients.
+    ///
+    /// # Errors
+    /// Fails if the inventory's `process` is not the server, so that kills and pauses would miss.
+    pub fn networks(&self, ports: &[Option<u16>]) -> Result<Vec<SharedNetwork>> {
+        let inventory = &self.config.inventory;
+        let greetings = || self.remotes.iter().filter_map(|remote| remote.transport.greeting());
+        let found = in_parallel(
+            self.remotes.iter().zip(&inventory.machines).zip(ports),
+            |((remote, machine), port)| {
+                if let (Some(process), Some(port)) = (&inventory.process, *port) {
+                    ensure!(
+                        !remote.ask::<bool>(PreflightWork::IsBypassed { port })?,
+                        "{}: `{}` names a process that does not serve port {port}. Change `process` in hosts.toml",
+                        machine.name,
+                        process.pid
+                    );
+                }
+                let mut network: SharedNetwork =
+                    remote.ask(PreflightWork::Network { port: port.unwrap_or(0) })?;
+                network.firewall = remote.examination.firewall;
+                network.tcp_ports.retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
+                network.clients.extend(remote.transport.greeting().and_then(|greeting| greeting.client));
+                let address = remote.agent.address();
+                network.clients.extend(match tunnel::may_end_on(address) {
+                    Some(may_end_there) => may_end_there.then_some(address),
+                    None => source_for(SocketAddr::new(address, 9)).ok().map(|source| source.ip()),
+                });
+                Ok(network)
+            },
+        );
+        found.into_iter().collect()
+    }
+
+    /// Writes what was uploaded to the disks, so that it survives a reboot.
+    pub fn sync(&self) -> Result<()> {
+        let sync = |remote: &Remote| Ok(remote.agent.run_within(SYNC_TIMEOUT, "sync", &[]).map(drop)?);
+        in_parallel(&self.remotes, sync).into_iter().collect()
+    }
+
+    /// Returns a function that lists the absences of all machines so far.
+    pub fn absences(&self) -> impl Fn() -> Vec<Absence> + Send + Sync + use<> {
+        let agents = Vec::from_iter(self.remotes.iter().map(|remote| remote.agent.clone()));
+        let of_tunnel = |agent: &AgentConnection| {
+            Some(Absence {
+                since: tunnel::broken_since(agent.address())?,
+                node: agent.name().to_owned(),
+                reason: format!("{}: the clients' tunnel through the jump host broke", agent.name()),
+                is_final: false,
+            })
+        };
+        move || agents.iter().flat_map(|agent| agent.absences().into_iter().chain(of_tunnel(agent))).collect()
+    }
+
+    /// Waits until each machine has answered or has been given up.
+    pub fn settle(&self) {
+        in_parallel(&self.remotes, |remote| drop(remote.agent.daemon()));
+    }
+
+    /// Returns the nodes of an attached cluster whose process has exited without a fault.
+    pub fn vanished(&self) -> Result<Vec<&str>> {
+        let mut nodes = Vec::new();
+        for Remote { agent, .. } in &self.remotes {
+            if !lines_of::<ProcessIdentity>(agent, &agent.setup().directory.join(VANISHED))?.is_empty() {
+                nodes.push(agent.name());
+            }
         }
-    };
-    in_parallel(hosts, end).into_iter().filter_map(Result::err).collect()
+        Ok(nodes)
+    }
+
+    /// Moves each node's files here, including its data only if `with_data`, and shuts down the agents. Returns warnings.
+    pub fn finish(&self, with_data: bool) -> Vec<String> {
+        let finish = |remote: &Remote| {
+            let name = remote.agent.name();
+            let downloaded = self.files.download(&remote.agent, &remote.agent.setup().directory, with_data);
+            match remote.finish(downloaded.is_ok()).and(downloaded) {
+                Ok(warning) => {
+                    self.files.mark_fetched(name);
+                    warning
+                }
+                Err(error) => Some(format!(
+                    "{name} is not clean yet ({error:#}). A series tries again; otherwise use `labrys heal`"
+                )),
+            }
+        };
+        in_parallel(&self.remotes, finish).into_iter().flatten().collect()
+    }
 }
 
-/// Copies a node's files into `to`, except those that were uploaded.
-fn download_files(host: &AgentConnection, to: &Path, with_data: bool) -> Result<()> {
-    let directory = &host.setup().directory;
-    for file in host.list_files(directory)?.keys() {
-        let is_data = DATA_DIRECTORIES.iter().any(|data| file.starts_with(data));
-        if file.starts_with(SYSTEM_DIRECTORY) || (is_data && !with_data) {
-            continue;
-        }
-        // Reject path traversal from an untrusted machine.
-        let is_inside = file.components().all(|part| matches!(part, std::path::Component::Normal(_)));
-        anyhow::ensure!(is_inside, "{} is outside the node's directory", file.display());
-        host.download(&directory.join(file), &to.join(file))?;
-    }
-    Ok(())
-}
-
-/// Validates the machines in a journal like user input, because a run directory may come from someone else.
-fn validate_journal(config: &SshTestbedConfig) -> Result<(), String> {
-    config.inventory.check()?;
-    let ours = config.inventory.directory();
-    let is_ours = |directory: &Path| {
-        let below = directory.strip_prefix(ours).map(|rest| rest.to_string_lossy().into_owned());
-        below.is_ok_and(|rest| !rest.split('/').any(|part| part == "..") && is_shell_safe(&rest))
-    };
-    match config.nodes.iter().find(|node| !is_ours(&node.directory)) {
-        Some(node) => Err(format!(
-            "invalid journal: the directory of {} is {}, which is outside {}",
-            node.name,
-            node.directory.display(),
-            ours.display()
-        )),
-        None => Ok(()),
-    }
+/// Returns the address from which this machine would send to `target`. Sends nothing.
+fn source_for(target: SocketAddr) -> std::io::Result<SocketAddr> {
+    let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+    socket.connect(target)?;
+    socket.local_addr()
 }
 
 /// Returns the `labrys` arguments for an agent subcommand.
 fn agent_arguments(verb: &str, directory: &Path) -> Vec<String> {
     ["agent", verb, "--directory", &directory.to_string_lossy()].map(str::to_owned).to_vec()
-}
-
-/// Heals all machines of a run in parallel, and returns the result for each node. With `force`, also heals a run that
-/// is still active.
-pub fn heal_machines(
-    config: &SshTestbedConfig,
-    force: bool,
-) -> std::io::Result<Vec<(String, Result<CleanupReport, String>)>> {
-    validate_journal(config).map_err(std::io::Error::other)?;
-    let programs = Arc::new(vec![Program::read("labrys", Path::new("/proc/self/exe"))?]);
-    let heal = |(machine, node): (&Machine, &TestbedNode)| {
-        let mut arguments = agent_arguments("heal", &node.directory);
-        arguments.extend(force.then(|| "--force".to_owned()));
-        let transport = SshTransport::new(&config.inventory, machine, &programs, arguments);
-        let watchdog = Watchdog::start(CONNECT_TIMEOUT).map_err(|error| error.to_string())?;
-        let silent = |reason: String| {
-            let idle_for = watchdog.timed_out_after();
-            idle_for.map_or(reason, |silent| {
-                format!("{}: nothing was received for {} s", node.name, silent.as_secs())
-            })
-        };
-        let Channel { reader, close_reason, writer } =
-            transport.open(&watchdog).map_err(|connect_error| silent(connect_error.reason))?;
-        watchdog.set_timeout(HEAL_TIMEOUT);
-        let mut text = String::new();
-        let read = reader.take(MAXIMUM_LINE_BYTES).read_to_string(&mut text);
-        drop(writer);
-        match serde_json::from_str(&text) {
-            Ok(report) => Ok(report),
-            Err(_) => Err(silent(read.err().map_or_else(close_reason, |error| error.to_string()))),
-        }
-    };
-    let healed = in_parallel(config.inventory.machines.iter().zip(&config.nodes), heal);
-    Ok(config.nodes.iter().map(|node| node.name.clone()).zip(healed).collect())
-}
-
-/// Runs `work` on each item in its own thread. Returns the results in order.
-fn in_parallel<I: Send, T: Send>(
-    items: impl IntoIterator<Item = I>,
-    work: impl Fn(I) -> Result<T, String> + Sync,
-) -> Vec<Result<T, String>> {
-    std::thread::scope(|threads| {
-        let work = &work;
-        let working: Vec<_> = items.into_iter().map(|item| threads.spawn(move || work(item))).collect();
-        let panicked = |_| Err("a thread panicked".to_owned());
-        working.into_iter().map(|thread| thread.join().unwrap_or_else(panicked)).collect()
-    })
 }
 
 /// Returns all values, or one error that lists every failure.

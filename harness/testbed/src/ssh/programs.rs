@@ -1,8 +1,12 @@
 //! [`Program`]: an executable to upload, identified by its checksum.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
+
+use super::inventory::{Inventory, is_shell_safe};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Program {
@@ -11,6 +15,50 @@ pub(super) struct Program {
     /// SHA-256, in hexadecimal digits.
     pub sum: String,
     pub length_bytes: u64,
+    /// As `uname -m` prints it.
+    pub architecture: &'static str,
+}
+
+/// Returns Labrys and then `node_program`, for this architecture and then for that of the inventory's release.
+pub(super) fn programs(inventory: &Inventory, node_program: Option<&Path>) -> Result<Vec<Program>> {
+    let read =
+        |name: &str, path: &Path| Program::read(name, path).with_context(|| path.display().to_string());
+    let mut programs = vec![read("labrys", Path::new("/proc/self/exe"))?];
+    if let Some(path) = node_program {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // The name becomes part of a shell script on each machine.
+        ensure!(
+            is_shell_safe(&name),
+            "{}: to upload this program, give it a name of letters, digits and ._-+",
+            path.display()
+        );
+        programs.push(read(&name, path)?);
+    }
+    if let Some(release) = &inventory.release {
+        let directory = if release.join("bin").is_dir() { release.join("bin") } else { release.clone() };
+        let labrys = directory.join("labrys");
+        let architecture = architecture_of(&labrys).with_context(|| {
+            format!(
+                "`release` in hosts.toml must be the directory of an unpacked release: {}",
+                labrys.display()
+            )
+        })?;
+        for Program { name, .. } in programs.clone().iter().filter(|own| own.architecture != architecture) {
+            programs.push(Program { architecture, ..read(name, &directory.join(name))? });
+        }
+    }
+    Ok(programs)
+}
+
+/// Reads `e_machine` from the header of a program (elf(5)).
+fn architecture_of(program: &Path) -> Result<&'static str> {
+    let mut header = [0; 20];
+    std::fs::File::open(program)?.read_exact(&mut header)?;
+    match header {
+        [0x7f, b'E', b'L', b'F', .., 62, 0] => Ok("x86_64"),
+        [0x7f, b'E', b'L', b'F', .., 183, 0] => Ok("aarch64"),
+        _ => bail!("it is not a program for x86-64 or arm64"),
+    }
 }
 
 impl Program {
@@ -18,7 +66,13 @@ impl Program {
         let content = std::fs::read(path)?;
         let length_bytes = content.len() as u64;
         let sum = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Program { name: name.to_owned(), path: path.to_owned(), sum, length_bytes })
+        Ok(Program {
+            name: name.to_owned(),
+            path: path.to_owned(),
+            sum,
+            length_bytes,
+            architecture: std::env::consts::ARCH,
+        })
     }
 
     /// Returns the program's remote path under the working directory `directory`.

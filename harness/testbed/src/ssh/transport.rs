@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
+use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use super::command::{SSH, arguments, explain, script};
@@ -41,6 +42,15 @@ pub(super) struct SshTransport {
     arguments: Vec<String>,
     /// Whether the machine has had intact programs.
     is_verified: AtomicBool,
+    greeting: OnceLock<Greeting>,
+}
+
+/// What a machine says about itself.
+pub(super) struct Greeting {
+    pub architecture: String,
+    /// The address from which it sees us connect, which may be that of a jump host or of NAT.
+    pub client: Option<IpAddr>,
+    pub ssh_port: Option<u16>,
 }
 
 impl SshTransport {
@@ -49,15 +59,32 @@ impl SshTransport {
         machine: &Machine,
         programs: &Arc<Vec<Program>>,
         arguments: Vec<String>,
-    ) -> SshTransport {
+    ) -> Arc<SshTransport> {
         let (login, directory) = (inventory.login(machine), inventory.directory().to_owned());
-        SshTransport {
+        Arc::new(SshTransport {
             login,
             directory,
             programs: Arc::clone(programs),
             arguments,
             is_verified: AtomicBool::new(false),
-        }
+            greeting: OnceLock::new(),
+        })
+    }
+
+    /// Returns whether Labrys has ever been started on the machine, and may have left something there.
+    pub fn has_started(&self) -> bool {
+        self.is_verified.load(Ordering::Relaxed)
+    }
+
+    pub fn greeting(&self) -> Option<&Greeting> {
+        self.greeting.get()
+    }
+
+    /// Returns the programs for the machine's architecture.
+    pub fn programs(&self) -> impl Iterator<Item = &Program> {
+        self.programs
+            .iter()
+            .filter(|it| self.greeting().is_some_and(|machine| machine.architecture == it.architecture))
     }
 
     fn fatal_error(&self, problem: &str) -> ConnectError {
@@ -110,31 +137,38 @@ impl SshTransport {
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
-                ["machine", system, architecture] => self.check_machine(system, architecture)?,
+                ["machine", system, architecture, ref ends @ ..] => self.check_machine(system, architecture, ends)?,
+["noexec"] => return Err(self.fatal_error(&format!("programs cannot be executed in {}, which is mounted with `noexec`. Set another `directory` in hosts.toml", self.directory.display()))),
                 ["need", name] => self.send(name, connection, watchdog)?,
                 ["corrupt", name] => {
                     return Err(self.fatal_error(&format!("{name} was corrupted during the upload")));
                 }
-                ["ready"] => return Ok(()),
+                ["ready"] if self.greeting().is_some() => return Ok(()),
                 // `have`, `stored`, or a login banner.
                 _ => {}
             }
         }
     }
 
-    fn check_machine(&self, system: &str, architecture: &str) -> Result<(), ConnectError> {
-        let ours = std::env::consts::ARCH;
-        if system == "Linux" && architecture == ours {
-            return Ok(());
+    /// `ends` are the words of `SSH_CONNECTION`.
+    fn check_machine(&self, system: &str, architecture: &str, ends: &[&str]) -> Result<(), ConnectError> {
+        self.greeting.get_or_init(|| Greeting {
+            architecture: architecture.to_owned(),
+            client: ends.first().and_then(|address| address.parse().ok()),
+            ssh_port: ends.get(3).and_then(|port| port.parse().ok()),
+        });
+        if system != "Linux" {
+            return Err(self.fatal_error(&format!("the machine runs {system}, and Labrys needs Linux")));
         }
-        Err(self.fatal_error(&format!(
-            "the machine runs {system} on {architecture}, but this labrys is for Linux on {ours}. Run a labrys that was built for \
-             {architecture}, from a machine of that kind"
-        )))
+        if self.programs().next().is_none() {
+            let release = format!("labrys-{}-{architecture}-linux", env!("CARGO_PKG_VERSION"));
+            return Err(self.fatal_error(&format!("the machine has the architecture {architecture}. Unpack {release}.tar.gz beside hosts.toml, and add `release = \"{release}\"`")));
+        }
+        Ok(())
     }
 
     fn send(&self, name: &str, connection: &mut Connection, watchdog: &Watchdog) -> Result<(), ConnectError> {
-        let Some(program) = self.programs.iter().find(|program| program.name == name) else {
+        let Some(program) = self.programs().find(|program| program.name == name) else {
             return Err(self.fatal_error(&format!("the machine requested the unknown program `{name}`")));
         };
         tracing::info!(node = self.login.name, bytes = program.length_bytes, "uploading {name}");
@@ -155,7 +189,7 @@ impl SshTransport {
     }
 }
 
-impl Transport for SshTransport {
+impl Transport for Arc<SshTransport> {
     /// The first connection verifies the checksums, and uploads corrupted programs again. Later ones do not, because on a slow machine that
     /// takes longer than an agent waits for its harness.
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError> {

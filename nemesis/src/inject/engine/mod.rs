@@ -182,6 +182,28 @@ impl Engine {
         self.ahead_of_schedule(Engine::undo_all_with_retries)
     }
 
+    /// Undoes what an earlier process has left, and returns the reports of the faults that are gone. A reboot stays, and keeps the node down
+    /// for its duration.
+    pub fn undo_inherited(&mut self) -> Vec<FaultReport> {
+        let ids = Vec::from_iter(
+            self.active()
+                .filter(|fault| fault.resolved.family() != Family::Reboot)
+                .map(|fault| fault.report.fault_id),
+        );
+        let mut reports = BTreeMap::new();
+        let timeouts = self.run.timeouts;
+        timeouts.retry_undo(|| {
+            for &fault_id in &ids {
+                match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
+                    Ok(report) => drop(reports.entry(fault_id).or_insert(report)),
+                    Err(failure) => tracing::warn!(%failure, "cannot undo a fault of the previous process"),
+                }
+            }
+            reports.len() == ids.len()
+        });
+        reports.into_values().collect()
+    }
+
     fn ahead_of_schedule<T>(&mut self, undo: impl FnOnce(&mut Engine) -> T) -> T {
         let before = std::mem::replace(&mut self.run.is_early, true);
         let undone = undo(self);

@@ -4,7 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Engine;
-use crate::types::{Family, Lane, Outcome, Request};
+use crate::inject::step;
+use crate::types::{Lane, Outcome, Request};
 
 /// An engine that serves several threads. Requests about faults of one lane take turns, and a request about all faults waits for every lane.
 /// A request about a fault on other nodes waits for none.
@@ -62,8 +63,7 @@ impl Engine {
             }
             Request::Undo { .. } | Request::UndoAll | Request::SetDaemons { .. } => return Scope::AllLanes,
         };
-        // A network fault also acts on the nodes that receive from its target.
-        let is_elsewhere = |node: &str| fault.family() != Family::Network && !fault.nodes().contains(&node);
+        let is_elsewhere = |node: &str| !step::nodes_of(&self.run, fault).contains(&node);
         if self.run.only.as_deref().is_some_and(is_elsewhere) {
             return Scope::Nothing;
         }

@@ -101,7 +101,8 @@ impl StatusClient {
     ) -> Result<T, StatusError> {
         let detail = match reply {
             Ok(Ok(reply)) => return Ok(reply.into_inner()),
-            Ok(Err(status)) => chain(&status),
+            // The status itself would show its cause as a dump of structs.
+            Ok(Err(status)) => chain(std::error::Error::source(&status).unwrap_or(&status)),
             Err(_) => "no answer in time".to_owned(),
         };
         self.connection = None;

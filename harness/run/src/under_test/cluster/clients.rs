@@ -165,6 +165,9 @@ fn described_clients(
                 // Clients run on this machine, so they use the local copy of the description's files.
                 let mut variables = variables.clone();
                 variables.set("system", system.directory.to_string_lossy());
+                if !settings.remote_programs.is_empty() {
+                    variables.set("program", settings.program.to_string_lossy());
+                }
                 variables.set_words(&system.description.words);
                 ProgramCommand { address: address.clone(), command: variables.fill_line(command) }
             };

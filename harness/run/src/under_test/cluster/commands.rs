@@ -34,7 +34,7 @@ pub(in crate::under_test) struct CommandLine {
 impl Cluster {
     /// Expands a command for `node`. Like clients, it runs in the description's directory.
     pub(super) fn line(&self, node: usize, line: &[String]) -> CommandLine {
-        let directories = join_existing(&self.system.description.program_directories);
+        let directories = self.settings.node_path(&self.system.description.program_directories);
         let variables = &self.variables[node];
         CommandLine {
             words: variables.fill_line(line),
@@ -178,7 +178,7 @@ pub(super) fn search_path(description: &Description) -> Option<String> {
 }
 
 /// Joins the directories that exist, in the format of `PATH`.
-pub(crate) fn join_existing(directories: &[PathBuf]) -> String {
+fn join_existing(directories: &[PathBuf]) -> String {
     let existing = directories.iter().filter(|directory| directory.is_dir());
     existing.map(|directory| directory.to_string_lossy().into_owned()).collect::<Vec<_>>().join(":")
 }

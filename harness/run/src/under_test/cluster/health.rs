@@ -139,6 +139,12 @@ impl Cluster {
     /// Like `observe`, plus the findings in the complete logs and the final exits, which reveal crashes during
     /// shutdown. Call it after teardown.
     pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
+        let (found, result) = self.remaining_observations().await?;
+        result.map(|()| found)
+    }
+
+    /// Like `closing_observations`, but returns what some nodes have even if others cannot be asked.
+    pub(crate) async fn remaining_observations(&self) -> Result<(Vec<Observation>, Result<()>)> {
         let protocol = self.system.protocol.clone();
         let (patterns, has_disk_faults) = (self.system.description.logs.clone(), self.settings.disk_faults);
         let (followed, state_patterns) = (self.with_watcher(Watcher::followed), self.state_patterns());
@@ -168,15 +174,18 @@ impl Cluster {
                 findings.extend(processes.assertions(node)?);
                 Ok((findings, watcher::exits_with_log(processes, node)?))
             };
-            (0..processes.nodes.len()).map(exits_of).collect::<Result<Vec<_>>>()
+            Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())
         });
         let mut found = self.assertions_of_clients().context("reading the assertions of the clients")?;
-        for (node, (from_log, exits)) in pending.await?.into_iter().enumerate() {
-            found.extend(from_log);
-            self.with_watcher(|watcher| watcher.record_exits(node, exits));
+        let mut result = self.with_watcher(Watcher::take_failure);
+        for (node, of_node) in pending.await?.into_iter().enumerate() {
+            result = result.and(of_node.map(|(from_log, exits)| {
+                found.extend(from_log);
+                self.with_watcher(|watcher| watcher.record_exits(node, exits));
+            }));
         }
-        found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
-        Ok(self.deduplicate(found))
+        found.extend(self.with_watcher(Watcher::take_seen));
+        Ok((self.deduplicate(found), result))
     }
 
     /// Returns how often the nodes together reached each state, and the hashes of their distinct log statements. Call it after

@@ -32,7 +32,7 @@ use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, Sys
 use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
-pub(super) use commands::{CommandLine, join_existing};
+pub(super) use commands::CommandLine;
 pub(crate) use executions::{Executed, Execution, Place};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
@@ -247,11 +247,16 @@ impl Cluster {
         })
         .await?;
         self.run_all(node, lines, commands::PREPARE_TIMEOUT).await?;
+        let reboots = self.settings.reboots;
         self.blocking(move |processes| {
             let NodeProcess { host, data_directory, spec, .. } = &processes.nodes[node];
             // Sync, so that the installation survives a power cut as it would in production.
-            if spec.disk_file.is_some() {
-                host.run("sync", &["-f", &data_directory.to_string_lossy()])?;
+            if spec.disk_file.is_some() || reboots {
+                host.run_within(
+                    commands::PREPARE_TIMEOUT,
+                    "sync",
+                    &["-f", &data_directory.to_string_lossy()],
+                )?;
             }
             Ok(())
         })

@@ -36,7 +36,8 @@ pub trait Transport: Send + Sync {
     fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError>;
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct ConnectError {
     pub reason: String,
     /// Whether retrying is pointless.
@@ -80,6 +81,7 @@ struct PendingRequest {
     /// The agent process (its *incarnation*) to which the request was last sent.
     sent_to: Option<ProcessIdentity>,
     is_idempotent: bool,
+    is_reboot: bool,
     response: Option<Result<Response, CallError>>,
 }
 
@@ -95,6 +97,28 @@ struct State {
     /// Why the connection was closed permanently.
     closed: Option<String>,
     lost: u64,
+    /// The boot of the machine, according to its agent.
+    boot: Option<String>,
+    absences: Vec<Absence>,
+}
+
+impl State {
+    fn is_rebooting(&self) -> bool {
+        self.pending.values().any(|pending| pending.is_reboot && pending.response.is_none())
+    }
+}
+
+/// A time in which a machine was out of reach or out of order, although no fault had asked for that.
+#[derive(Clone, Debug)]
+pub struct Absence {
+    /// The machine's node.
+    pub node: String,
+    /// When it was last known to work.
+    pub since: Instant,
+    /// A sentence that begins with the node's name.
+    pub reason: String,
+    /// Whether the run cannot go on.
+    pub is_final: bool,
 }
 
 struct Shared {
@@ -130,7 +154,7 @@ impl fmt::Debug for AgentConnection {
 
 impl AgentConnection {
     /// Connects and waits for the handshake. If this first attempt fails, it is not retried.
-    pub fn open(setup: AgentSetup, transport: Box<dyn Transport>) -> Result<AgentConnection, CallError> {
+    pub fn open(setup: AgentSetup, transport: Box<dyn Transport>) -> Result<AgentConnection, ConnectError> {
         AgentConnection::open_with(Timing::default(), setup, transport)
     }
 
@@ -138,7 +162,7 @@ impl AgentConnection {
         timing: Timing,
         setup: AgentSetup,
         transport: Box<dyn Transport>,
-    ) -> Result<AgentConnection, CallError> {
+    ) -> Result<AgentConnection, ConnectError> {
         let shared = Arc::new(Shared {
             setup,
             transport,
@@ -147,12 +171,10 @@ impl AgentConnection {
             changed: Condvar::new(),
             writer: Mutex::default(),
         });
-        let reader = shared
-            .connect(timing.connect_timeout)
-            .map_err(|connect_error| CallError(connect_error.reason))?;
+        let reader = shared.connect(timing.connect_timeout)?;
         let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
             let name = format!("{name}-{}", shared.setup.node);
-            std::thread::Builder::new().name(name).spawn(body).map_err(|error| CallError(error.to_string()))
+            std::thread::Builder::new().name(name).spawn(body).map_err(|error| shared.temporary_error(error))
         };
         let (reader_state, heartbeat_state) = (Arc::clone(&shared), Arc::clone(&shared));
         spawn("agent", Box::new(move || reader_state.maintain(reader)))?;
@@ -162,6 +184,16 @@ impl AgentConnection {
 
     pub fn setup(&self) -> &AgentSetup {
         &self.shared.setup
+    }
+
+    /// Returns the absences so far, in order.
+    pub fn absences(&self) -> Vec<Absence> {
+        lock(&self.shared.state).absences.clone()
+    }
+
+    /// Returns the request that restarts the machine, and is answered when it is back.
+    pub fn reboot_request(&self) -> Work {
+        Work::Reboot { boot: lock(&self.shared.state).boot.clone().expect("the handshake has set it") }
     }
 
     /// If a restarted agent undid the fault early, returns the fault's report and how long ago we learned of the undo.
@@ -186,11 +218,13 @@ impl AgentConnection {
         state.last_id += 1;
         let id = state.last_id;
         let is_idempotent = is_idempotent(&work);
+        let is_reboot = matches!(work, Work::Reboot { .. });
         let line = line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
         let sent_to = state.incarnation;
-        state
-            .pending
-            .insert(id, PendingRequest { line: line.clone(), sent_to, is_idempotent, response: None });
+        state.pending.insert(
+            id,
+            PendingRequest { line: line.clone(), sent_to, is_idempotent, is_reboot, response: None },
+        );
         drop(state);
         shared.write(&line);
         let state = lock(&shared.state);
@@ -219,7 +253,7 @@ impl AgentConnection {
 fn is_idempotent(work: &Work) -> bool {
     match work {
         Work::Nemesis(Request::Apply { .. }) => false,
-        Work::Nemesis(_) | Work::ShutDown { .. } => true,
+        Work::Nemesis(_) | Work::Preflight(_) | Work::Reboot { .. } | Work::ShutDown { .. } => true,
         Work::Host(work) => !work.is_mutating() || matches!(work, HostWork::WriteFile { append: false, .. }),
     }
 }

@@ -6,10 +6,16 @@ use std::time::{Duration, Instant};
 
 use super::super::protocol::{ActivityReader, FromAgent, Response, ToAgent, line, read_line};
 use super::super::watchdog::Watchdog;
-use super::{CallError, Channel, ConnectError, Shared};
+use super::{Absence, CallError, Channel, ConnectError, Shared};
 use crate::process::lock;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// Time for a machine to come back from a reboot. Requests wait a minute longer.
+const REBOOT_TIMEOUT: Duration = Duration::from_secs(240);
+
+/// An agent that gives up may have noticed the cause this much later than its node.
+const NOTICE_TIME: Duration = Duration::from_secs(2);
 
 pub(super) type Reader = BufReader<Box<dyn Read + Send>>;
 
@@ -35,7 +41,7 @@ impl Shared {
     }
 
     /// Returns an error after which another attempt to connect may succeed.
-    fn temporary_error(&self, problem: impl std::fmt::Display) -> ConnectError {
+    pub(super) fn temporary_error(&self, problem: impl std::fmt::Display) -> ConnectError {
         ConnectError { reason: format!("{}: {problem}", self.setup.node), is_final: false }
     }
 
@@ -50,7 +56,10 @@ impl Shared {
         let reply = message.and_then(|()| read_line(&mut reader, self.timing.max_line_bytes));
         let read = reply.as_ref().ok().cloned().flatten().and_then(|text| serde_json::from_str(&text).ok());
         let (incarnation, undone) = match read {
-            Some(FromAgent::Welcome { incarnation, undone }) => (incarnation, undone),
+            Some(FromAgent::Welcome { incarnation, boot, undone }) => {
+                self.check_boot(boot)?;
+                (incarnation, undone)
+            }
             Some(FromAgent::Refused { reason }) => {
                 let reason = format!("{node}: the agent rejected the connection: {reason}");
                 return Err(ConnectError { reason, is_final: true });
@@ -92,44 +101,88 @@ impl Shared {
         Ok(reader)
     }
 
+    /// Fails if the machine has restarted by itself.
+    fn check_boot(&self, boot: String) -> Result<(), ConnectError> {
+        let mut state = lock(&self.state);
+        if state.boot.as_ref().is_some_and(|known| *known != boot) && !state.is_rebooting() {
+            return Err(ConnectError {
+                reason: format!("{}: the machine has restarted", self.setup.node),
+                is_final: true,
+            });
+        }
+        state.boot = Some(boot);
+        Ok(())
+    }
+
     pub(super) fn maintain(&self, mut reader: Reader) {
-        let heartbeat_timeout = Duration::from_millis(self.setup.silence_ms);
         loop {
             self.read_all(&mut reader);
-            let lost_at = Instant::now();
-            self.drop_connection();
-            reader = loop {
-                if lock(&self.state).closed.is_some() {
-                    return;
-                }
-                match self.connect(heartbeat_timeout) {
-                    Ok(reader) => break reader,
-                    Err(connect_error) => {
-                        tracing::warn!(node = self.setup.node, "{}", connect_error.reason);
-                        // After twice the heartbeat timeout, the agent has certainly shut down.
-                        let given_up = lost_at.elapsed() > 2 * heartbeat_timeout;
-                        if connect_error.is_final || given_up {
-                            self.close(&connect_error.reason);
-                            return;
-                        }
-                    }
-                }
-                std::thread::sleep(RETRY_DELAY);
-            };
+            let since = self.drop_connection();
+            if !lock(&self.state).is_rebooting() {
+                self.record_absence(
+                    since,
+                    format!("{}: the connection to the agent was lost", self.setup.node),
+                    false,
+                );
+            }
+            match self.reconnect() {
+                Ok(next) => reader = next,
+                Err(error) => return self.record_absence(since, error.reason, true),
+            }
             tracing::info!(node = self.setup.node, "reconnected to the agent");
         }
     }
 
-    fn drop_connection(&self) {
+    fn reconnect(&self) -> Result<Reader, ConnectError> {
+        let heartbeat_timeout = Duration::from_millis(self.setup.silence_ms);
+        let lost_at = Instant::now();
+        loop {
+            let error = match self.connect(heartbeat_timeout) {
+                Ok(reader) => return Ok(reader),
+                Err(error) => error,
+            };
+            let gives_up = if lock(&self.state).is_rebooting() {
+                // A machine refuses logins in many ways while it boots.
+                lost_at.elapsed() > REBOOT_TIMEOUT
+            } else {
+                // After twice the heartbeat timeout, the agent has certainly shut down.
+                error.is_final || lost_at.elapsed() > 2 * heartbeat_timeout
+            };
+            if gives_up {
+                return Err(error);
+            }
+            tracing::warn!(node = self.setup.node, "{error}");
+            std::thread::sleep(RETRY_DELAY.max(lost_at.elapsed() / 20));
+        }
+    }
+
+    /// Records an absence, unless the connection was closed on purpose. A final one closes it.
+    fn record_absence(&self, since: Instant, reason: String, is_final: bool) {
+        let mut state = lock(&self.state);
+        if state.closed.is_some() {
+            return;
+        }
+        tracing::warn!("{reason}");
+        state.absences.push(Absence {
+            node: self.setup.node.clone(),
+            since,
+            reason: reason.clone(),
+            is_final,
+        });
+        drop(state);
+        if is_final {
+            self.close(&reason);
+        }
+    }
+
+    /// Returns when the agent was last heard from.
+    fn drop_connection(&self) -> Instant {
         // Close first, to unblock a thread that holds the writer.
         self.cut();
         *lock(&self.writer) = None;
         let mut state = lock(&self.state);
-        state.watchdog = None;
         state.lost += 1;
-        if state.closed.is_none() {
-            tracing::warn!(node = self.setup.node, "the connection to the agent was lost");
-        }
+        state.watchdog.take().map_or_else(Instant::now, |watchdog| watchdog.last_activity())
     }
 
     fn read_all(&self, reader: &mut Reader) {
@@ -138,6 +191,7 @@ impl Shared {
             self.close(&format!("{}: malformed message from the agent: {error}", self.setup.node));
         };
         loop {
+            let since = Instant::now();
             let text = match read_line(reader, self.timing.max_line_bytes) {
                 Ok(Some(text)) => text,
                 Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
@@ -145,8 +199,27 @@ impl Shared {
                 }
                 Ok(None) | Err(_) => return,
             };
+            // A connection survives an outage that is long enough to fail operations.
+            if since.elapsed() > self.timing.heartbeat_interval * 3 / 2 {
+                self.record_absence(
+                    since,
+                    format!(
+                        "{}: the machine did not answer for {} s",
+                        self.setup.node,
+                        since.elapsed().as_secs()
+                    ),
+                    false,
+                );
+            }
             match serde_json::from_str(&text) {
                 Ok(FromAgent::Response { id, answer }) => self.record_response(id, answer),
+                Ok(FromAgent::Refused { reason }) => {
+                    return self.record_absence(
+                        Instant::now() - NOTICE_TIME,
+                        format!("{}: {reason}", self.setup.node),
+                        true,
+                    );
+                }
                 // Any other message, such as a heartbeat, needs no handling: receiving it has already reset the watchdog.
                 Ok(_) => {}
                 Err(error) => return malformed(error.to_string()),

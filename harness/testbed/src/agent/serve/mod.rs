@@ -11,28 +11,29 @@
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use labrys_host::{Host, ProcessIdentity, ProcessState};
 use labrys_nemesis::{
-    Engine, Failure, FaultReport, Journal, Outcome, Programs, Request, SharedEngine, Timeouts,
+    Engine, Failure, Family, FaultReport, Journal, Outcome, Programs, Request, SharedEngine, Timeouts,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::dedup::{DedupTable, RequestStatus};
+use super::examine::{Greeter, MIN_FREE_MIB, examine, reach};
+use super::external::Watch;
 use super::gate::Gate;
 use super::link::{Link, WRITE_TIMEOUT};
-use super::machine::{hosts, local_host, on_machine};
+use super::machine::{hosts, json, local_host, on_machine};
 use super::protocol::{
     ActivityReader, AgentSetup, CleanupReport, FromAgent, HostFailure, HostWork, MAXIMUM_LINE_BYTES,
-    Response, ToAgent, Work, line, read_line,
+    PreflightWork, Response, ToAgent, Work, line, read_line,
 };
-use super::{EXIT_REASON, HEARTBEAT_TIMEOUT_MS, IDENTITY, JOURNAL, cleanup};
-use crate::LocalHost;
+use super::{EXIT_REASON, HEARTBEAT_TIMEOUT_MS, IDENTITY, JOURNAL, boot, cleanup};
 use crate::process::{self, lock};
+use crate::{LocalHost, sockets};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -66,6 +67,43 @@ struct Session {
     engine: SharedEngine,
     /// Faults that a killed predecessor left behind, and that this agent undid.
     undone: Vec<FaultReport>,
+    boot: String,
+    greeters: Mutex<Vec<Greeter>>,
+    watch: Mutex<Option<Watch>>,
+}
+
+impl Session {
+    fn preflight(&self, work: PreflightWork) -> Response {
+        let host = &self.host;
+        Response::Host(Ok(match work {
+            PreflightWork::Examine(needs) => json(examine(host, &self.setup, &needs)),
+            PreflightWork::Greet { ports } => {
+                let mut greeters = lock(&self.greeters);
+                greeters.clear();
+                for port in ports {
+                    match Greeter::start((host.address(), port).into(), self.setup.greeting()) {
+                        Ok(greeter) => greeters.push(greeter),
+                        Err(error) => return refusal(&format!("(listen on port {port})"), error.to_string()),
+                    }
+                }
+                json(())
+            }
+            PreflightWork::Reach { address, greeting } => json(reach(address, &greeting)),
+            PreflightWork::Network { port } => json(sockets::network_of(host, port)),
+            PreflightWork::IsBypassed { port } => {
+                json(sockets::bypasses(host, port, &host.daemon_processes()))
+            }
+        }))
+    }
+
+    fn reboot(&self, boot: &str) -> Response {
+        if self.boot == boot
+            && let Err(error) = boot::reboot(&self.setup.directory)
+        {
+            return refusal("(reboot)", error.to_string());
+        }
+        Response::Host(Ok(json(())))
+    }
 }
 
 enum Lifecycle {
@@ -113,6 +151,12 @@ impl Agent {
                     self.end(&format!("it had received nothing for {seconds:.1} s"), false);
                     return Ok(());
                 }
+                if self.is_disk_full() {
+                    let reason = format!("its disk had less than {MIN_FREE_MIB} MiB free");
+                    self.link.send(&FromAgent::Refused { reason: reason.clone() });
+                    self.end(&reason, false);
+                    return Ok(());
+                }
                 // Retry on EINTR.
                 if poll(&mut [PollFd::new(listener, PollFlags::IN)], Some(&check_every)).unwrap_or(0) > 0 {
                     break;
@@ -124,6 +168,11 @@ impl Agent {
             std::thread::Builder::new().name(format!("connection-{number}")).spawn(reader)?;
         }
         Ok(())
+    }
+
+    fn is_disk_full(&self) -> bool {
+        let Lifecycle::Running(session) = &*lock(&self.lifecycle) else { return false };
+        process::free_mib(&session.setup.directory).is_ok_and(|free_mib| free_mib < MIN_FREE_MIB)
     }
 
     fn heartbeat_timeout(&self) -> Duration {
@@ -192,7 +241,11 @@ impl Agent {
                 return false;
             }
         };
-        let welcome = FromAgent::Welcome { incarnation: self.incarnation, undone: session.undone.clone() };
+        let welcome = FromAgent::Welcome {
+            incarnation: self.incarnation,
+            boot: session.boot.clone(),
+            undone: session.undone.clone(),
+        };
         match self.link.take_over(number, stream, &welcome) {
             Ok(true) => {
                 tracing::info!(number, "connection accepted");
@@ -245,7 +298,16 @@ impl Agent {
     }
 
     fn create_session(&self, setup: AgentSetup) -> Result<Session> {
+        let version = env!("CARGO_PKG_VERSION");
+        ensure!(
+            setup.version == version,
+            "`release` in hosts.toml has version {version}. Use {}",
+            setup.version
+        );
         let host = local_host(&setup)?;
+        let in_directory = || setup.directory.display().to_string();
+        let has_restarted = boot::forget_earlier(&setup.directory).with_context(in_directory)?;
+        boot::record(&setup.directory, has_restarted).with_context(in_directory)?;
         let testbed = serde_json::to_value(&setup).unwrap_or_default();
         let journal = Journal::open(&setup.directory.join(JOURNAL), &setup.run_tag, &testbed)?;
         let identity = serde_json::to_vec(&self.incarnation).unwrap_or_default();
@@ -267,13 +329,21 @@ impl Agent {
         {
             host.adopt(orphan);
         }
-        // Undo the faults that a killed predecessor left behind.
-        let undone = engine.undo_all().unwrap_or_else(|failure| {
-            tracing::warn!(%failure, "cannot undo the previous agent's faults");
-            let is_undone = |report: &FaultReport| !failure.left_behind.contains(&report.fault_id);
-            failure.faults.iter().filter(|report| is_undone(report)).cloned().collect()
-        });
-        Ok(Session { setup, host, engine: SharedEngine::new(engine), undone })
+        // After a restart that nobody has asked for, the run is over, and the node's disk may be gone.
+        let is_surprise =
+            has_restarted && engine.active().all(|fault| fault.resolved.family() != Family::Reboot);
+        if is_surprise && !host.has_external_process() {
+            engine.shut_down_nodes();
+        }
+        Ok(Session {
+            undone: engine.undo_inherited(),
+            boot: boot::current()?,
+            greeters: Mutex::default(),
+            watch: Mutex::new(host.has_external_process().then(|| Watch::start(host.clone()))),
+            engine: SharedEngine::new(engine),
+            setup,
+            host,
+        })
     }
 
     /// Starts a new request on its own thread. For a duplicate, resends the cached response if there is one.
@@ -317,6 +387,8 @@ impl Agent {
             (_, None) => refusal("(anything)", SHUTTING_DOWN.to_owned()),
             (Work::Nemesis(request), Some(session)) => Response::Nemesis(faults(&session, request)),
             (Work::Host(work), Some(session)) => self.on_machine(&session, work),
+            (Work::Preflight(work), Some(session)) => session.preflight(work),
+            (Work::Reboot { boot }, Some(session)) => session.reboot(&boot),
         }));
         done.unwrap_or_else(|_| refusal("(a request)", "the agent panicked; see its log".to_owned()))
     }
@@ -352,6 +424,10 @@ impl Agent {
         // finds no outstanding faults and no daemon.
         let _ = std::fs::write(session.setup.directory.join(EXIT_REASON), why);
         let unfinished = self.gate.close(DRAIN_TIMEOUT);
+        lock(&session.greeters).clear();
+        if let Some(watch) = lock(&session.watch).take() {
+            watch.end();
+        }
         let engine = session.engine.take();
         // Dropping the engine unlocks its journal for `heal`.
         let mut report = engine.map_or_else(CleanupReport::default, |mut engine| {
@@ -363,7 +439,7 @@ impl Agent {
             report.left.push(format!("{unfinished} requests that did not finish"));
         }
         if remove && report.left.is_empty() {
-            remove_directory(&session.setup.directory);
+            cleanup::remove_directory(&session.setup.directory);
         }
         report
     }
@@ -371,14 +447,6 @@ impl Agent {
 
 const SHUTTING_DOWN: &str =
     "the agent has stopped the node and undone all faults, and accepts no more requests";
-
-fn remove_directory(directory: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(directory) {
-        tracing::warn!(%error, "{} could not be removed", directory.display());
-    }
-    // Remove the run's directory too if this was its last node.
-    let _ = directory.parent().map(std::fs::remove_dir);
-}
 
 /// Reads the next message. Returns `None` at end of input or on a malformed line.
 fn next(reader: &mut impl BufRead) -> Option<ToAgent> {

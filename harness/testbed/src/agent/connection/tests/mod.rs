@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::agent::test_support::{LONG_TIMEOUT_MS, eventually, setup, sleeper};
-use crate::agent::{Agents, JOURNAL, heal, serve};
+use crate::agent::{Agents, Caller, JOURNAL, heal, serve};
 
 mod restarts;
 mod slowness;
@@ -26,7 +26,7 @@ struct Local {
 }
 
 impl Local {
-    fn connect(setup: &AgentSetup, timing: Timing) -> Result<(Local, AgentConnection), CallError> {
+    fn connect(setup: &AgentSetup, timing: Timing) -> Result<(Local, AgentConnection), ConnectError> {
         let socket = setup.directory.join("agent.sock");
         let local = Local { socket, opened: Arc::default(), refused: Arc::default() };
         let connection = AgentConnection::open_with(timing, setup.clone(), Box::new(local.clone()))?;

@@ -28,7 +28,7 @@ fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
         let undone = if pid == 0 { Vec::new() } else { vec![report([cut(), dropped()])] };
         let incarnation =
             ProcessIdentity { pid: i32::try_from(pid).expect("the pid fits in an i32"), start_ticks: 1 };
-        write_message(&stream, &FromAgent::Welcome { incarnation, undone });
+        write_message(&stream, &FromAgent::Welcome { incarnation, boot: String::new(), undone });
         for line in BufReader::new(&stream).lines().map_while(Result::ok) {
             let message: ToAgent = serde_json::from_str(&line).expect("valid message");
             let ToAgent::Request { id, work: Work::Nemesis(request) } = message else { continue };

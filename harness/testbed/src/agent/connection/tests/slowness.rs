@@ -34,7 +34,7 @@ pub(super) fn fake_agent(serve: impl Fn(UnixStream) + Send + 'static) -> FakeAge
 }
 
 impl FakeAgent {
-    pub fn connect(&self, timing: Timing) -> Result<AgentConnection, CallError> {
+    pub fn connect(&self, timing: Timing) -> Result<AgentConnection, ConnectError> {
         Local::connect(&self.setup, timing).map(|(_, connection)| connection)
     }
 }
@@ -46,7 +46,7 @@ pub(super) fn write_message(mut stream: &UnixStream, what: &FromAgent) {
 
 fn welcome(stream: &UnixStream) {
     let incarnation = ProcessIdentity { pid: 1, start_ticks: 1 };
-    write_message(stream, &FromAgent::Welcome { incarnation, undone: Vec::new() });
+    write_message(stream, &FromAgent::Welcome { incarnation, boot: String::new(), undone: Vec::new() });
 }
 
 #[test]

@@ -1,0 +1,180 @@
+//! The file of a ledger: JSON Lines in `OUT/.NAME.CHECKSUM.jsonl`, readable after a crash at any byte.
+//!
+//! The checksum covers the options and the files under test, so that no result of another system is resumed. A run is known by its name,
+//! because `OUT` may be restored on another machine. The file is not trusted.
+
+use std::fs::{self, File, TryLockError};
+use std::io::Read as _;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_harness::error::usage;
+use labrys_seed::Seed;
+use serde::{Deserialize, Serialize};
+
+use super::Subject;
+use super::salvage::Attempt;
+use crate::{RunResult, configure};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Entry {
+    /// A series starts. Earlier entries are those of one that was given up.
+    Series {
+        seed: u64,
+    },
+    Began(Attempt),
+    Ended {
+        campaign: String,
+        result: Box<RunResult>,
+        spent: Duration,
+    },
+    /// The machines have kept a seed from ending. That counts until a later command has tried it again.
+    Prevented {
+        campaign: String,
+        result: Box<RunResult>,
+    },
+    /// The series has ended, and only some machines remain to be cleaned.
+    Finished,
+}
+
+impl Entry {
+    /// Returns its campaign and its run directory.
+    fn place(&mut self) -> Option<(&str, Option<&mut PathBuf>)> {
+        match self {
+            Entry::Series { .. } | Entry::Finished => None,
+            Entry::Began(Attempt { campaign, directory, .. }) => Some((campaign, Some(directory))),
+            Entry::Ended { campaign, result, .. } | Entry::Prevented { campaign, result } => {
+                Some((campaign, result.run_directory.as_mut()))
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct LedgerFile {
+    pub path: PathBuf,
+    /// `None` if an identical command is running, and has the lock.
+    file: Option<File>,
+    /// The end of the last complete line.
+    end_bytes: u64,
+    /// The lines that a full disk has refused so far.
+    unwritten: Vec<u8>,
+}
+
+impl LedgerFile {
+    pub fn open(out: &Path, subject: &Subject<'_>) -> Result<(LedgerFile, Vec<Entry>)> {
+        let prefix = format!(".{}.", subject.name);
+        let path = out.join(format!("{prefix}{:08x}.jsonl", checksum(subject)?));
+        if subject.resume && !path.exists() {
+            refuse_other_series(out, &prefix)?;
+        }
+        let named = || path.display().to_string();
+        ensure!(
+            !fs::symlink_metadata(&path).is_ok_and(|it| !it.is_file()),
+            "{} is not a regular file. Remove it",
+            named()
+        );
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)
+            .with_context(named)?;
+        let mut content = Vec::new();
+        let file = match file.try_lock() {
+            Err(TryLockError::WouldBlock) if subject.resume => {
+                bail!(usage(anyhow!("--resume: that command is still running")))
+            }
+            Err(TryLockError::WouldBlock) => None,
+            // Some file systems have no locks.
+            Ok(()) | Err(TryLockError::Error(_)) => {
+                Some(file.read_to_end(&mut content).map(|_| file).with_context(named)?)
+            }
+        };
+        content.truncate(content.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+        let entries: Result<_> =
+            content.split_inclusive(|byte| *byte == b'\n').map(|line| parse(line, out, subject)).collect();
+        let entries = entries
+            .map_err(|error| usage(anyhow!("{}: {error}. Remove this file to start again", named())))?;
+        Ok((LedgerFile { path, file, end_bytes: content.len() as u64, unwritten: Vec::new() }, entries))
+    }
+
+    /// Appends durably. After an error, the next call tries this entry again.
+    pub fn append(&mut self, entry: &Entry) -> Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        let mut entry = entry.clone();
+        if let Some((_, Some(directory))) = entry.place() {
+            *directory = directory.file_name().context("a run directory has a name")?.into();
+        }
+        self.unwritten.extend((serde_json::to_string(&entry)? + "\n").bytes());
+        let written =
+            file.set_len(self.end_bytes).and_then(|()| file.write_all_at(&self.unwritten, self.end_bytes));
+        written.and_then(|()| file.sync_data()).with_context(|| self.path.display().to_string())?;
+        self.end_bytes += std::mem::take(&mut self.unwritten).len() as u64;
+        Ok(())
+    }
+
+    pub fn remove(&self) -> Result<()> {
+        if self.file.is_some() {
+            fs::remove_file(&self.path).with_context(|| self.path.display().to_string())?;
+        }
+        Ok(())
+    }
+}
+
+fn parse(line: &[u8], out: &Path, subject: &Subject<'_>) -> Result<Entry> {
+    let mut entry: Entry = serde_json::from_slice(line)?;
+    let Some((campaign, directory)) = entry.place() else { return Ok(entry) };
+    ensure!(subject.campaigns.contains_key(campaign), "unknown campaign `{campaign}`");
+    if let Some(directory) = directory {
+        labrys_sanitize::fs::check_name(&directory.to_string_lossy()).map_err(anyhow::Error::msg)?;
+        *directory = out.join(campaign).join(&directory);
+        ensure!(
+            !directory.ancestors().take(2).any(Path::is_symlink),
+            "{} is behind a link",
+            directory.display()
+        );
+    }
+    Ok(entry)
+}
+
+fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
+    for entry in fs::read_dir(out).with_context(|| out.display().to_string())? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(|name| name.starts_with(prefix) && name.ends_with(".jsonl"))
+            && !is_finished(&entry.path())
+        {
+            bail!(usage(anyhow!(
+                "--resume: the interrupted command had other options, or its programs have changed. Repeat it as it was, or remove {} to start again",
+                entry.path().display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn is_finished(file: &Path) -> bool {
+    let text = crate::runs::read_text(file).unwrap_or_default();
+    matches!(text.lines().last().map(serde_json::from_str), Some(Ok(Entry::Finished)))
+}
+
+fn checksum(subject: &Subject<'_>) -> Result<u32> {
+    let mut sum = crc32c::crc32c(subject.selection.as_bytes());
+    for options in subject.campaigns.values() {
+        let (config, system) = configure(options, Seed(0))?;
+        sum = crc32c::crc32c_append(sum, (options.to_toml() + &system.text).as_bytes());
+        for file in system.files_under_test(&config) {
+            let mut reader = crc32c::Crc32cReader::new_with_seed(
+                File::open(&file).with_context(|| file.display().to_string())?,
+                sum,
+            );
+            std::io::copy(&mut reader, &mut std::io::sink()).with_context(|| file.display().to_string())?;
+            sum = reader.crc32c();
+        }
+    }
+    Ok(sum)
+}

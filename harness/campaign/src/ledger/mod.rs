@@ -1,0 +1,453 @@
+//! [`Ledger`]: what lets a series or a gate run unattended.
+//!
+//! - Each run is noted in a [file](mod@file) when it begins and when it ends. A command that resumes goes through its seeds again, and
+//!   gets the results from there.
+//! - A run that was killed is still checked, and what it has left on other machines is [fetched](salvage).
+//! - A run that lacks a machine waits, and one that has lost a machine is repeated. A violation counts in any case.
+//! - Old runs are [trimmed](retention), so that the disk does not fill up.
+
+mod file;
+mod retention;
+mod salvage;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestOptions;
+use labrys_harness::interrupt;
+use labrys_harness::output::{self, Content};
+use labrys_testbed::process::{free_mib, lock, wait_for};
+use labrys_testbed::{Obstacle, Unavailable};
+
+use self::file::{Entry, LedgerFile};
+use self::retention::Retention;
+use self::salvage::Attempt;
+use crate::files::from_here;
+use crate::{Message, RunRequest, RunResult, Runner};
+
+/// How long a series without a budget waits for machines that have worked: enough for a server to reboot.
+const WAIT_WITHOUT_BUDGET: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// If a seed loses a machine this often, the system itself may be what brings it down.
+const MAX_LOSSES_PER_SEED: usize = 5;
+
+/// No run on other machines begins with less free space here. A history has some megabytes.
+const MIN_FREE_MIB: u64 = 16;
+
+/// Says which series a [`Ledger`] is for.
+pub struct Subject<'a> {
+    /// The directory of its runs.
+    pub out: &'a Path,
+    /// The name of the test or the gate.
+    pub name: &'a str,
+    /// The valid options of each campaign, by the name of its runs.
+    pub campaigns: BTreeMap<String, TestOptions>,
+    /// Whatever else chooses the runs. Only a command with the same text and the same campaigns can resume.
+    pub selection: String,
+    /// The first seed, unless an earlier command has chosen one.
+    pub seed: u64,
+    /// The time for all commands together.
+    pub budget: Option<Duration>,
+    /// Whether to go on with an interrupted command, if there is one.
+    pub resume: bool,
+}
+
+/// The runs of a series or a gate so far.
+#[derive(Debug)]
+pub struct Ledger {
+    out: PathBuf,
+    campaigns: BTreeMap<String, TestOptions>,
+    seed: u64,
+    budget: Option<Duration>,
+    spent_before: Duration,
+    opened: Instant,
+    log: fn(&str),
+    state: Mutex<State>,
+    next_save: Mutex<Instant>,
+}
+
+#[derive(Debug)]
+struct State {
+    file: LedgerFile,
+    /// The results that count, by campaign, in the order in which they came.
+    results: BTreeMap<String, Vec<RunResult>>,
+    /// Those of earlier commands that this one has not asked for yet, by campaign and seed.
+    unclaimed: BTreeMap<(String, u64), Vec<RunResult>>,
+    /// The seeds that earlier commands have given up on for lack of machines.
+    prevented: BTreeMap<(String, u64), RunResult>,
+    /// The runs that still lack their verdict, their report, or files from other machines.
+    unsettled: Vec<Attempt>,
+    retention: Retention,
+    /// The runs that were cut short without a violation.
+    cut_short: Vec<Attempt>,
+}
+
+impl Ledger {
+    /// Opens the ledger, and completes the runs of an earlier command that was interrupted.
+    ///
+    /// # Errors
+    /// A usage error if the series to resume had other options or files.
+    pub fn open(subject: Subject<'_>, log: fn(&str)) -> Result<Ledger> {
+        let out = output::create(subject.out, Content::Tests).and_then(|()| subject.out.canonicalize());
+        let out = out.with_context(|| subject.out.display().to_string())?;
+        let (file, mut entries) = LedgerFile::open(&out, &subject)?;
+        let state = State {
+            file,
+            results: BTreeMap::new(),
+            unclaimed: BTreeMap::new(),
+            prevented: BTreeMap::new(),
+            unsettled: Vec::new(),
+            retention: Retention::default(),
+            cut_short: Vec::new(),
+        };
+        let mut ledger = Ledger {
+            out,
+            campaigns: subject.campaigns,
+            seed: subject.seed,
+            budget: subject.budget,
+            spent_before: Duration::ZERO,
+            opened: Instant::now(),
+            log,
+            state: Mutex::new(state),
+            next_save: Mutex::new(Instant::now()),
+        };
+        let is_over = matches!(entries.last(), None | Some(Entry::Finished));
+        match (subject.resume, is_over) {
+            (true, true) => {
+                log("labrys: note: there is nothing to resume, so the runs start from the beginning")
+            }
+            (false, false) => log(
+                "labrys: note: an interrupted command had the same options. Without --resume, its runs do not count",
+            ),
+            (true, false) | (false, true) => {}
+        }
+        if !subject.resume || is_over {
+            entries.push(Entry::Series { seed: subject.seed });
+            lock(&ledger.state).file.append(&Entry::Series { seed: subject.seed })?;
+        }
+        ledger.restore(entries);
+        Ok(ledger)
+    }
+
+    fn restore(&mut self, entries: Vec<Entry>) {
+        let start = entries.iter().rposition(|entry| matches!(entry, Entry::Series { .. })).unwrap_or(0);
+        let mut state = lock(&self.state);
+        let mut unended: Vec<Attempt> = Vec::new();
+        for (position, entry) in entries.into_iter().enumerate() {
+            match entry {
+                Entry::Series { seed } => self.seed = seed,
+                Entry::Began(attempt) if position < start => state.unsettled.push(attempt),
+                Entry::Began(attempt) => {
+                    unended.push(attempt.clone());
+                    state.unsettled.push(Attempt { is_own: true, ..attempt });
+                }
+                Entry::Finished => {}
+                Entry::Ended { .. } | Entry::Prevented { .. } if position < start => {}
+                Entry::Prevented { campaign, result } => {
+                    state.prevented.insert((campaign, result.seed), *result);
+                }
+                Entry::Ended { campaign, result, spent } => {
+                    unended.retain(|attempt| Some(&attempt.directory) != result.run_directory.as_ref());
+                    state.count(&campaign, *result);
+                    self.spent_before = spent;
+                }
+            }
+        }
+        drop(state);
+        for attempt in unended.into_iter().filter(Attempt::has_history) {
+            match attempt.check(&self.campaigns[&attempt.campaign]) {
+                // A valid run is repeated, because it may have been only one step in showing that a failure is fixed.
+                Ok(result)
+                    if result.is(Validity::Invalid)
+                        || result.is(Validity::Unknown) && attempt.was_undisturbed() =>
+                {
+                    self.add(&attempt.campaign, &result)
+                }
+                // `settle` checks it again.
+                Ok(_) | Err(_) => lock(&self.state).cut_short.push(attempt),
+            }
+        }
+        let State { results, unclaimed, .. } = &mut *lock(&self.state);
+        for (campaign, results) in results {
+            (self.log)(&format!("{campaign}: resuming; runs so far: {}", results.len()));
+            for result in results.iter().rev() {
+                unclaimed.entry((campaign.clone(), result.seed)).or_default().push(result.clone());
+            }
+        }
+    }
+
+    /// Returns the first seed.
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// Returns the time that this command and the earlier ones have taken.
+    pub fn spent(&self) -> Duration {
+        self.spent_before.saturating_add(self.opened.elapsed())
+    }
+
+    /// Returns what is left of the budget.
+    pub fn budget_left(&self) -> Option<Duration> {
+        self.budget.map(|budget| budget.saturating_sub(self.spent()))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        lock(&self.state).file.path.clone()
+    }
+
+    /// Returns the results of a campaign, in the order of their seeds.
+    pub fn results(&self, campaign: &str) -> Vec<RunResult> {
+        let state = lock(&self.state);
+        let mut results = state.results.get(campaign).cloned().unwrap_or_default();
+        results.extend(
+            state
+                .prevented
+                .iter()
+                .filter(|((name, _), _)| name == campaign)
+                .map(|(_, result)| result.clone()),
+        );
+        results.sort_by_key(|result| result.seed);
+        for result in &mut results {
+            result.run_directory.take_if(|directory| !directory.is_dir());
+        }
+        results
+    }
+
+    /// Calls `save`, unless saving would then take more than a tenth of the time. An error is a warning, because the next call may succeed.
+    pub fn save(&self, save: impl FnOnce() -> Result<()>) {
+        let mut next = lock(&self.next_save);
+        let began = Instant::now();
+        if began >= *next {
+            self.warn(save());
+            *next = began + 10 * began.elapsed();
+        }
+    }
+
+    fn warn(&self, result: Result<()>) {
+        if let Err(error) = result {
+            (self.log)(&format!("labrys: warning: {error:#}"));
+        }
+    }
+
+    /// Counts a result. If a signal or a missing machine has spoilt it, a later command repeats its seed.
+    pub(crate) fn add(&self, campaign: &str, result: &RunResult) {
+        let mut state = lock(&self.state);
+        state.count(campaign, result.clone());
+        let is_decided = result.is(Validity::Valid) || result.is(Validity::Invalid);
+        if !is_decided && interrupt::received().is_some() {
+            return;
+        }
+        let (campaign, result) = (campaign.to_owned(), Box::new(result.clone()));
+        let entry = if is_decided || result.obstacle.is_none() {
+            Entry::Ended { campaign, result, spent: self.spent() }
+        } else {
+            Entry::Prevented { campaign, result }
+        };
+        self.warn(state.file.append(&entry));
+    }
+
+    /// Returns the result of a run: that of an earlier command, or a new one.
+    pub(crate) fn perform(&self, runner: &Runner, request: &RunRequest, seed: u64) -> RunResult {
+        let campaign =
+            request.options.name.as_ref().or(self.campaigns.keys().next()).expect("there is a campaign");
+        if let Some(result) =
+            lock(&self.state).unclaimed.get_mut(&(campaign.clone(), seed)).and_then(Vec::pop)
+        {
+            return result;
+        }
+        let mut losses = 0;
+        let mut waiting: Option<Instant> = None;
+        loop {
+            let known = self.violations(campaign, seed).len();
+            self.settle();
+            // The last attempt may have been checked only now.
+            if let Some(result) = self.violations(campaign, seed).get(known).filter(|_| losses > 0) {
+                return result.clone();
+            }
+            let (result, attempt) = self.attempt(runner, request, campaign, seed);
+            let has_begun = attempt.as_ref().is_some_and(Attempt::has_history);
+            if has_begun {
+                losses += 1;
+                waiting = None;
+            }
+            let waited = waiting.map_or(Duration::ZERO, |since| since.elapsed());
+            let repeats =
+                losses < MAX_LOSSES_PER_SEED && self.waits_after(&result, campaign, has_begun, waited);
+            if repeats && waiting.is_none() {
+                (self.log)(&format!(
+                    "waiting, to try seed {seed} again: {}",
+                    result.error.as_deref().unwrap_or_default()
+                ));
+                waiting = Some(Instant::now());
+            }
+            let repeats =
+                repeats && wait_for(RETRY_DELAY, || interrupt::check().map(|()| None::<()>)).is_ok();
+            if !repeats {
+                self.add(campaign, &result);
+                lock(&self.state).unsettled.extend(attempt);
+                return result;
+            }
+            let mut state = lock(&self.state);
+            state.cut_short.extend(attempt.clone().filter(|_| has_begun));
+            state.unsettled.extend(attempt.map(|it| Attempt { is_void: !has_begun, ..it }));
+        }
+    }
+
+    fn violations(&self, campaign: &str, seed: u64) -> Vec<RunResult> {
+        let state = lock(&self.state);
+        state
+            .results
+            .get(campaign)
+            .into_iter()
+            .flatten()
+            .filter(|it| it.seed == seed && it.is(Validity::Invalid))
+            .cloned()
+            .collect()
+    }
+
+    fn has_machines(&self, campaign: &str) -> bool {
+        !self.campaigns[campaign].capabilities().is_local
+    }
+
+    fn is_disk_full(&self) -> bool {
+        free_mib(&self.out).is_ok_and(|free_mib| free_mib < MIN_FREE_MIB)
+    }
+
+    fn attempt(
+        &self,
+        runner: &Runner,
+        request: &RunRequest,
+        campaign: &str,
+        seed: u64,
+    ) -> (RunResult, Option<Attempt>) {
+        if self.has_machines(campaign) && self.is_disk_full() {
+            let message =
+                format!("{} has less than {MIN_FREE_MIB} MiB free. Free some space", self.out.display());
+            return (
+                RunResult::failed(seed, &Unavailable { obstacle: Obstacle::Unready, message }.into()),
+                None,
+            );
+        }
+        let began = Mutex::new(None);
+        let mut result = runner.run(request, &|message| {
+            let Message::Began(_, directory) = message else {
+                return runner.log_new_warning(request, message);
+            };
+            let attempt =
+                Attempt { campaign: campaign.to_owned(), seed, directory, is_own: true, is_void: false };
+            self.warn(lock(&self.state).file.append(&Entry::Began(attempt.clone())));
+            *lock(&began) = Some(attempt);
+        });
+        let attempt = lock(&began).take();
+        if self.has_machines(campaign) && result.error.is_some() && !result.is_usage_error {
+            result.obstacle = result.obstacle.or(self.is_disk_full().then_some(Obstacle::Unready));
+            // The run's process may have been killed before its check.
+            let checked = attempt
+                .iter()
+                .filter(|it| it.has_history())
+                .flat_map(|it| it.check(&self.campaigns[campaign]));
+            result = checked.into_iter().find(|checked| checked.is(Validity::Invalid)).unwrap_or(result);
+        }
+        (result, attempt)
+    }
+
+    fn waits_after(&self, result: &RunResult, campaign: &str, has_begun: bool, waited: Duration) -> bool {
+        let Some(obstacle) = result.obstacle else { return false };
+        let state = lock(&self.state);
+        let has_verdict =
+            state.results.get(campaign).is_some_and(|all| all.iter().any(|it| it.validity.is_some()));
+        let has_worked = has_begun || has_verdict || state.cut_short.iter().any(|it| it.campaign == campaign);
+        // The other campaigns of a gate must get their turn.
+        let share = self.budget.unwrap_or_default() / self.campaigns.len() as u32;
+        let is_worthwhile = match self.budget_left() {
+            Some(left) => {
+                !left.is_zero() && waited < share && (has_worked || obstacle == Obstacle::Unreachable)
+            }
+            None => has_worked && waited < WAIT_WITHOUT_BUDGET,
+        };
+        is_worthwhile && self.has_machines(campaign) && interrupt::received().is_none()
+    }
+
+    /// Completes the unsettled runs as far as possible, and trims old ones. Returns why some remain.
+    fn settle(&self) -> Vec<anyhow::Error> {
+        let unsettled = std::mem::take(&mut lock(&self.state).unsettled);
+        let mut errors = Vec::new();
+        for attempt in unsettled {
+            let on_violation = |result: &RunResult| {
+                if attempt.is_own && self.violations(&attempt.campaign, attempt.seed).is_empty() {
+                    lock(&self.state).cut_short.retain(|it| it.directory != attempt.directory);
+                    self.add(&attempt.campaign, result);
+                }
+            };
+            match attempt.settle(&self.campaigns[&attempt.campaign], on_violation) {
+                Ok(()) if attempt.is_own => {
+                    let mut state = lock(&self.state);
+                    let is_cut_short = state.cut_short.iter().any(|it| it.directory == attempt.directory);
+                    self.warn(state.retention.add(&attempt, is_cut_short));
+                }
+                Ok(()) => {}
+                Err(error) => {
+                    errors.push(
+                        error.context(format!("try `labrys heal {}` later", from_here(&attempt.directory))),
+                    );
+                    lock(&self.state).unsettled.push(attempt);
+                }
+            }
+        }
+        errors
+    }
+
+    /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted, and how to go on.
+    pub fn conclude(&self) -> String {
+        self.settle().into_iter().for_each(|error| self.warn(Err(error)));
+        let mut state = lock(&self.state);
+        for attempt in state.cut_short.clone().iter().filter(|it| it.has_history()) {
+            // It may hold a violation, so the series cannot be valid.
+            if let Err(error) = attempt.check(&self.campaigns[&attempt.campaign]) {
+                state.count(&attempt.campaign, RunResult::failed(attempt.seed, &error));
+            }
+        }
+        let mut lines = state.retention.summary();
+        if !state.cut_short.is_empty() {
+            lines += &format!(
+                "note    runs that were cut short without a violation, and do not count: {}\n",
+                state.cut_short.len()
+            );
+        }
+        if state.is_unfinished() {
+            lines += "next    add --resume to go on\n";
+        }
+        lines
+    }
+
+    /// Removes the file, unless there is something to resume or to clean. Call it once the results are written elsewhere.
+    pub fn close(&self) {
+        let mut state = lock(&self.state);
+        if !state.is_unfinished() {
+            self.warn(if state.unsettled.is_empty() {
+                state.file.remove()
+            } else {
+                state.file.append(&Entry::Finished)
+            });
+        }
+    }
+}
+
+impl State {
+    fn count(&mut self, campaign: &str, result: RunResult) {
+        self.prevented.remove(&(campaign.to_owned(), result.seed));
+        self.results.entry(campaign.to_owned()).or_default().push(result);
+    }
+
+    fn is_unfinished(&self) -> bool {
+        let mut results = self.results.values().flatten();
+        let has_run = !self.cut_short.is_empty()
+            || results.clone().any(|it| it.validity.is_some() || it.run_directory.is_some());
+        has_run && (interrupt::received().is_some() || results.any(|it| it.obstacle.is_some()))
+    }
+}

@@ -1,0 +1,113 @@
+//! Completes a run that was killed, or has lost a machine.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail, ensure};
+use labrys_checker::observer::{Observation, observations};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_harness::heal::Leftovers;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::runner::{Recorded, check_later};
+use labrys_seed::Seed;
+use labrys_testbed::{Healing, heal_machines};
+use serde::{Deserialize, Serialize};
+
+use crate::runs::RecordedRun;
+use crate::{RunResult, configure};
+
+/// A run that has created its directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Attempt {
+    pub campaign: String,
+    pub seed: u64,
+    pub directory: PathBuf,
+    /// Whether it belongs to this series, which may then delete its files.
+    #[serde(skip)]
+    pub is_own: bool,
+    /// Whether it has only found that the machines were not there yet.
+    #[serde(skip)]
+    pub is_void: bool,
+}
+
+impl Attempt {
+    pub fn has_history(&self) -> bool {
+        RunDirectory::open(&self.directory)
+            .is_ok_and(|run| run.history().metadata().is_ok_and(|it| it.len() > 0))
+    }
+
+    /// Returns whether the run has reached its end with all its machines.
+    pub fn was_undisturbed(&self) -> bool {
+        let Ok(history) = RunDirectory::open(&self.directory).and_then(|run| run.read_history()) else {
+            return false;
+        };
+        let seen = Vec::from_iter(observations(&history).map(|(_, seen)| seen));
+        seen.contains(&Observation::RunEnded)
+            && !seen
+                .iter()
+                .any(|it| matches!(it, Observation::HostLost { .. } | Observation::StoppedEarly { .. }))
+    }
+
+    /// Returns the result of what the run has recorded. Its own `test.toml` could name any program as the model, so `options` count.
+    pub fn check(&self, options: &TestOptions) -> Result<RunResult> {
+        let (config, system) = configure(options, Seed(self.seed))?;
+        let run = RunDirectory::open(&self.directory)?;
+        let verdict = run.read_verdict().or_else(|_| {
+            run.mask_secrets(run.path())?;
+            let checked = check_later(&config, &system, &run, Recorded::default());
+            checked.map(|outcome| outcome.verdict).or_else(|error| run.read_verdict().or(Err(error)))
+        });
+        let verdict = verdict.with_context(|| format!("checking {}", self.directory.display()))?;
+        Ok(RunResult {
+            run_directory: Some(self.directory.clone()),
+            ..RunResult::of_verdict(&config, &verdict)
+        })
+    }
+
+    /// Fetches what the run has left on other machines, and writes its verdict and its report if it lacks them.
+    pub fn settle(&self, options: &TestOptions, on_violation: impl Fn(&RunResult)) -> Result<()> {
+        if let Ok(run) = RunDirectory::open(&self.directory) {
+            let is_unfetched = run.unfetched().exists();
+            let is_checkable = run.verdict().exists() || !options.capabilities().is_local;
+            let needs_report = self.has_history() && is_checkable && (is_unfetched || !run.suite().exists());
+            if is_unfetched || needs_report {
+                let (config, _) = configure(options, Seed(self.seed))?;
+                let result = needs_report.then(|| self.check(options)).transpose();
+                let violation = result.iter().flatten().find(|it| it.is(Validity::Invalid));
+                violation.into_iter().for_each(on_violation);
+                let with_data = violation.is_some() || result.is_err();
+                let fetched = if is_unfetched { fetch(&config, &run, with_data) } else { Ok(()) };
+                if result?.is_some() && (fetched.is_ok() || !run.suite().exists()) {
+                    RecordedRun::read(&config, &run)?.write_report()?;
+                }
+                fetched?;
+            }
+        }
+        if self.is_void {
+            fs::remove_dir_all(&self.directory).with_context(|| self.directory.display().to_string())?;
+        }
+        Ok(())
+    }
+}
+
+fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()> {
+    let Leftovers::Remote { machines, .. } = Leftovers::of(run)? else {
+        bail!("its journal names no machines")
+    };
+    let own = machines.inventory.directory().join("runs").join(run.path().file_name().unwrap_or_default());
+    let is_own = machines.inventory == config.hosts.first(config.nodes)
+        && machines.nodes.iter().all(|node| node.directory.parent() == Some(&own));
+    ensure!(is_own, "its journal names other machines, or another run");
+    // The run's process has ended, so no agent needs to wait for it.
+    let healed = heal_machines(
+        &machines,
+        Healing { force: true, fetch_to: Some(&run.for_machines()), with_data, only_unfetched: true },
+    )?;
+    run.mask_secrets(run.path())?;
+    for (node, report) in healed {
+        let left = report?.left;
+        ensure!(left.is_empty(), "{node} is not clean: {}", left.join("; "));
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! What a run asks of remote machines. `labrys doctor --hosts` asks the same, and stops after the preflight.
+
+use anyhow::Result;
+use labrys_nemesis::{Family, RuleKind, RunTag, Schedule};
+use labrys_testbed::probe::Diagnosis;
+use labrys_testbed::{
+    Feature, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed, Upload, route_through_jump_hosts,
+};
+
+use crate::config::{InboundCut, TestConfig, TestbedKind};
+use crate::faults::planned;
+use crate::run_directory::RunDirectory;
+use crate::under_test::{System, is_our_own};
+
+/// Builds the testbed of a run whose nodes are on other machines.
+pub(crate) fn build(
+    config: &TestConfig,
+    system: &System,
+    schedule: &Schedule,
+    directory: &RunDirectory,
+    run_tag: &RunTag,
+    upload: Upload<'_>,
+) -> Result<Testbed> {
+    let inventory = config.hosts.first(config.nodes);
+    let connect = || {
+        let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
+        let mut features = features(config, schedule);
+        features.retain(|(_, is_required)| *is_required);
+        let request = SshRequest {
+            config: SshTestbedConfig::new(inventory.clone(), &run)?,
+            run_tag: run_tag.clone(),
+            needs: needs(config, system, &features),
+            upload,
+        };
+        SshTestbed::build(request, directory.for_machines())
+    };
+    if config.testbed == TestbedKind::Ssh {
+        return connect().map(Testbed::ssh);
+    }
+    let needs_agents = config.has_faults()? || inventory.process.is_some();
+    Testbed::attached(&inventory, &directory.nodes(), needs_agents.then(connect).transpose()?)
+}
+
+/// Performs the preflight of a run, and also examines what only other faults would need.
+pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
+    let inventory = config.hosts.first(config.nodes);
+    route_through_jump_hosts(&inventory)?;
+    let mut features = features(config, &planned(config)?.schedule);
+    for (feature, is_required) in &mut features {
+        *is_required |= matches!(feature, Feature::RealClock | Feature::Reboot);
+    }
+    let mut needs = needs(config, system, &features);
+    // A run would wait for an attached cluster that is still starting.
+    for ((needs, machine), default) in
+        needs.iter_mut().zip(&inventory.machines).zip(system.client_ports(config.nodes))
+    {
+        needs.client_port = machine.client_port().or(default);
+    }
+    let unpacked = tempfile::tempdir()?;
+    let system = system.unpacked(unpacked.path())?;
+    let program = (config.testbed == TestbedKind::Ssh).then(|| system.program_for_machines()).transpose()?;
+    let request = SshRequest {
+        config: SshTestbedConfig::new(inventory, &format!("doctor-{}", config.seed))?,
+        run_tag: "doctor".parse()?,
+        needs,
+        upload: Upload {
+            program: if is_our_own(system.description.program()) { program.as_deref() } else { None },
+            ..Upload::default()
+        },
+    };
+    request.examine()
+}
+
+fn needs(config: &TestConfig, system: &System, features: &[(Feature, bool)]) -> Vec<Needs> {
+    let needs = if config.testbed == TestbedKind::Ssh {
+        system.needs(config.nodes)
+    } else {
+        vec![Needs::default(); config.nodes]
+    };
+    needs.into_iter().map(|needs| Needs { features: features.to_vec(), ..needs }).collect()
+}
+
+/// Returns the features that runs on these machines may use, and whether this one does.
+fn features(config: &TestConfig, schedule: &Schedule) -> Vec<(Feature, bool)> {
+    let has = |family| schedule.faults.iter().any(|it| it.fault.family() == family);
+    let has_rules = |kind: RuleKind| {
+        schedule.faults.iter().any(|it| kind.is_needed_by(&it.fault))
+            || kind == RuleKind::DropData && config.inbound_cut != InboundCut::None
+    };
+    let mut features = Vec::from(RuleKind::ALL.map(|kind| (Feature::Rule(kind), has_rules(kind))));
+    if config.testbed == TestbedKind::Ssh {
+        features.push((Feature::Fuse, has(Family::Disk) || has(Family::PowerCut)));
+    }
+    if config.hosts.real_clock {
+        features.push((Feature::RealClock, has(Family::Clock)));
+    }
+    if config.hosts.reboot {
+        features.push((Feature::Reboot, has(Family::Reboot)));
+    }
+    features
+}

@@ -1,0 +1,59 @@
+//! Notices that the machine has restarted, and restarts it.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use crate::identity::boot_id;
+use crate::lifecycle::{DAEMON, LIFECYCLE};
+use crate::namespaces::namespace_inode;
+use crate::process;
+
+/// The file in a node's directory that has the [`current`] boot of its last agent.
+const FILE: &str = "boot.txt";
+
+/// Returns a text that changes whenever the machine restarts, even if it is a container.
+pub(super) fn current() -> io::Result<String> {
+    Ok(format!("{} {}", boot_id()?, process::start_ticks(1).unwrap_or(0)))
+}
+
+/// Returns whether the machine has restarted since an agent has last used `directory`. If so, forgets that agent's processes, because others
+/// may have their identities now.
+pub(super) fn forget_earlier(directory: &Path) -> io::Result<bool> {
+    let current = current()?;
+    let has_restarted = fs::read(directory.join(FILE)).is_ok_and(|earlier| earlier != current.as_bytes());
+    if has_restarted && directory.join(DAEMON).exists() {
+        fs::remove_file(directory.join(DAEMON))?;
+    }
+    Ok(has_restarted)
+}
+
+/// Records the current boot durably, and ends a line that a restart may have torn.
+pub(super) fn record(directory: &Path, has_restarted: bool) -> io::Result<()> {
+    if has_restarted {
+        File::options().create(true).append(true).open(directory.join(LIFECYCLE))?.write_all(b"\n")?;
+    }
+    process::write_atomically(&directory.join(FILE), current()?.as_bytes())?;
+    File::open(directory.join(FILE))?.sync_all()
+}
+
+/// Returns whether this is a whole machine, and not a container on somebody else's kernel.
+pub(super) fn has_own_kernel() -> bool {
+    const PROC_PID_INIT_INO: u64 = 0xEFFF_FFFC;
+    namespace_inode(Path::new("/proc/self/ns/pid")).is_ok_and(|inode| inode == PROC_PID_INIT_INO)
+}
+
+/// Restarts the machine at once. reboot(2) writes no cached data, and tells no process.
+pub(super) fn reboot(directory: &Path) -> io::Result<()> {
+    if !has_own_kernel() {
+        return Err(io::Error::other("this is a container"));
+    }
+    // These files have the node's crashes so far.
+    for file in [LIFECYCLE, super::VANISHED, "."].map(|name| directory.join(name)) {
+        if file.exists() {
+            File::open(file)?.sync_all()?;
+        }
+    }
+    let Err(errno) = nix::sys::reboot::reboot(nix::sys::reboot::RebootMode::RB_AUTOBOOT);
+    Err(errno.into())
+}

@@ -1,0 +1,68 @@
+//! Watches a node's process that Labrys did not start. A service manager would hide its crashes, and cut its kills short.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use labrys_host::{Host, HostError, ProcessIdentity, ProcessState};
+
+use crate::LocalHost;
+use crate::lifecycle::{LIFECYCLE, LifecycleEvent, lines_of};
+use crate::process::append_json_line;
+
+/// The file in a node's directory that lists the processes which have exited without a fault.
+pub(crate) const VANISHED: &str = "vanished.jsonl";
+
+/// A fifth of the time after which systemd restarts a service.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The thread that watches.
+pub(super) struct Watch {
+    stop: Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Watch {
+    pub fn start(host: LocalHost) -> Watch {
+        let (stop, stopped) = channel();
+        // The preflight reports a command that finds no process.
+        let mut watched = host.daemon().ok().flatten();
+        let thread = std::thread::spawn(move || {
+            while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                if let Err(error) = poll(&host, &mut watched) {
+                    tracing::warn!(%error, "cannot watch the node's process");
+                }
+            }
+        });
+        Watch { stop, thread }
+    }
+
+    pub fn end(self) {
+        drop(self.stop);
+        // A panic has been logged.
+        let _ = self.thread.join();
+    }
+}
+
+fn poll(host: &LocalHost, watched: &mut Option<ProcessIdentity>) -> Result<(), HostError> {
+    if watched.is_none() {
+        *watched = host.daemon()?;
+    }
+    let Some(process) = watched else { return Ok(()) };
+    match host.process_state(*process)? {
+        ProcessState::Running => host.stop_if_held_down(*process)?,
+        ProcessState::Stopped => {}
+        ProcessState::Gone => {
+            let events: Vec<LifecycleEvent> = lines_of(host, &host.directory().join(LIFECYCLE))?;
+            let was_killed = events.iter().any(
+                |event| matches!(event, LifecycleEvent::Signal { process: killed, .. } if killed == process),
+            );
+            if !was_killed {
+                let file = host.directory().join(VANISHED);
+                append_json_line(&file, process).map_err(|source| host.file_error(&file, source))?;
+            }
+            *watched = None;
+        }
+    }
+    Ok(())
+}

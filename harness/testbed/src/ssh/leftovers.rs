@@ -1,0 +1,222 @@
+//! Fetches what a run has on its machines: when it ends, or later if it could not.
+
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_host::HostError;
+
+use super::inventory::is_shell_safe;
+use super::programs::programs;
+use super::transport::SshTransport;
+use super::{SYSTEM_DIRECTORY, SshTestbedConfig, agent_arguments};
+use crate::TestbedNode;
+use crate::agent::protocol::{CleanupReport, MAXIMUM_LINE_BYTES, Response, Work, line, read_line};
+use crate::agent::{CONNECT_TIMEOUT, CallError, Caller, Channel, Transport, Watchdog};
+use crate::disks::DATA_DIRECTORIES;
+use crate::process::{free_mib, in_parallel};
+
+/// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent is asked to exit, and may wait for
+/// its harness to reconnect, for in-flight actions and for slow undos. If the agent takes too long, it is killed, and the cleanup is
+/// then repeated from its journal.
+const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
+
+/// A node's data, or one of its logs, may take this part of the free space here. The nodes of a run are downloaded at the same time.
+const PARTS_OF_FREE_SPACE: u64 = 10;
+
+/// Where a run keeps what concerns its machines.
+#[derive(Clone, Debug)]
+pub struct LocalFiles {
+    /// The journal of faults, whose first entry names the machines.
+    pub journal: PathBuf,
+    /// The directory that gets one for each node.
+    pub nodes: PathBuf,
+    /// The directory that has a file for each node whose machine may still have something of the run. It is removed with the last.
+    pub unfetched: PathBuf,
+}
+
+impl LocalFiles {
+    pub(super) fn mark_unfetched(&self, node: &str) -> io::Result<()> {
+        fs::create_dir_all(&self.unfetched)?;
+        fs::write(self.unfetched.join(node), "")
+    }
+
+    /// If this fails, the node is only fetched once more.
+    pub(super) fn mark_fetched(&self, node: &str) {
+        let _ = fs::remove_file(self.unfetched.join(node)).and_then(|()| fs::remove_dir(&self.unfetched));
+    }
+
+    /// Copies a node's files, except those that were uploaded. Returns a warning about what was too large.
+    pub(super) fn download(
+        &self,
+        agent: &impl Caller,
+        directory: &Path,
+        with_data: bool,
+    ) -> Result<Option<String>> {
+        let files = match agent.list_files(directory) {
+            Err(HostError::File { source, .. }) if source.kind() == ErrorKind::NotFound => return Ok(None),
+            files => files?,
+        };
+        let is_data = |file: &Path| DATA_DIRECTORIES.iter().any(|data| file.starts_with(data));
+        let data_mib = files
+            .iter()
+            .filter(|(file, _)| is_data(file))
+            .map(|(_, bytes)| *bytes)
+            .fold(0, u64::saturating_add)
+            >> 20;
+        fs::create_dir_all(&self.nodes)?;
+        let room_mib = free_mib(&self.nodes)? / PARTS_OF_FREE_SPACE;
+        // The files stay on the machine until there is room.
+        ensure!(room_mib > 0, "the disk of {} is full", self.nodes.display());
+        let is_too_large = with_data && data_mib > room_mib;
+        let mut left_out = Vec::from_iter(is_too_large.then(|| format!("its data ({data_mib} MiB)")));
+        for (file, length_bytes) in &files {
+            if file.starts_with(SYSTEM_DIRECTORY) || is_data(file) && (is_too_large || !with_data) {
+                continue;
+            }
+            // Reject path traversal from an untrusted machine.
+            let is_inside = file.components().all(|part| matches!(part, Component::Normal(_)));
+            ensure!(is_inside, "{} is outside the node's directory", file.display());
+            let start = if is_data(file) { 0 } else { length_bytes.saturating_sub(room_mib << 20) };
+            left_out.extend((start > 0).then(|| format!("the start of {}", file.display())));
+            download_file(agent, &directory.join(file), start, &self.nodes.join(agent.node()).join(file))?;
+        }
+        Ok((!left_out.is_empty())
+            .then(|| format!("{}: this disk has no room for {}", agent.node(), left_out.join(", "))))
+    }
+}
+
+/// Copies a file, with holes for its zeros. Many systems allocate their logs in advance.
+fn download_file(agent: &impl Caller, path: &Path, start: u64, to: &Path) -> Result<(), HostError> {
+    let failed = |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
+    let file =
+        to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| File::create(to)).map_err(failed)?;
+    let mut length = 0;
+    agent.read_chunks(path, start, |chunk| {
+        if chunk != vec![0; chunk.len()] {
+            file.write_all_at(chunk, length).map_err(failed)?;
+        }
+        length += chunk.len() as u64;
+        Ok(())
+    })?;
+    file.set_len(length).map_err(failed)
+}
+
+/// How [`heal_machines`] works.
+#[derive(Clone, Copy, Default)]
+pub struct Healing<'a> {
+    /// Whether to end a run that is still active.
+    pub force: bool,
+    /// Where to move the files that the run has left on the machines.
+    pub fetch_to: Option<&'a LocalFiles>,
+    /// Whether the nodes' data is among them.
+    pub with_data: bool,
+    /// Whether to leave out the machines that are known to be clean.
+    pub only_unfetched: bool,
+}
+
+/// Heals the machines of a run in parallel, and returns the result for each node.
+pub fn heal_machines(
+    config: &SshTestbedConfig,
+    how: Healing<'_>,
+) -> Result<Vec<(String, Result<CleanupReport>)>> {
+    validate_journal(config).map_err(anyhow::Error::msg)?;
+    let programs = Arc::new(programs(&config.inventory, None)?);
+    let fetch_to =
+        |node: &TestbedNode| how.fetch_to.filter(|files| files.unfetched.join(&node.name).exists());
+    let machines = config.inventory.machines.iter().zip(&config.nodes);
+    let machines = machines.filter(|(_, node)| !how.only_unfetched || fetch_to(node).is_some());
+    Ok(in_parallel(machines, |(machine, node)| {
+        let mut arguments = agent_arguments("heal", &node.directory);
+        arguments.extend(how.force.then(|| "--force".to_owned()));
+        let transport = SshTransport::new(&config.inventory, machine, &programs, arguments);
+        (node.name.clone(), heal(&transport, node, Healing { fetch_to: fetch_to(node), ..how }))
+    }))
+}
+
+fn heal(transport: &dyn Transport, node: &TestbedNode, how: Healing<'_>) -> Result<CleanupReport> {
+    let watchdog = Watchdog::start(CONNECT_TIMEOUT)?;
+    let explained = |reason: String| match watchdog.timed_out_after() {
+        Some(silent) => anyhow!("{}: nothing was received for {} s", node.name, silent.as_secs()),
+        None => anyhow!(reason),
+    };
+    let Channel { reader, writer, close_reason } =
+        transport.open(&watchdog).map_err(|error| explained(error.reason))?;
+    watchdog.set_timeout(HEAL_TIMEOUT);
+    let healer = Healer {
+        node,
+        reader: RefCell::new(BufReader::new(reader)),
+        writer: RefCell::new(writer),
+        watchdog: &watchdog,
+    };
+    let Ok(Response::CleanedUp(mut report)) = healer.receive() else { bail!(explained(close_reason())) };
+    if let Some(files) = how.fetch_to
+        && report.left.is_empty()
+    {
+        let warning = files
+            .download(&healer, &node.directory, how.with_data)
+            .with_context(|| format!("downloading the files of {}", node.name))?;
+        report.ended.extend(warning);
+        healer.request(Work::ShutDown { remove: true })?;
+        files.mark_fetched(&node.name);
+    }
+    Ok(report)
+}
+
+/// The connection to `agent heal`.
+struct Healer<'a> {
+    node: &'a TestbedNode,
+    reader: RefCell<BufReader<Box<dyn Read + Send>>>,
+    writer: RefCell<Box<dyn Write + Send>>,
+    watchdog: &'a Watchdog,
+}
+
+impl Healer<'_> {
+    fn receive(&self) -> io::Result<Response> {
+        let text = read_line(&mut *self.reader.borrow_mut(), MAXIMUM_LINE_BYTES)?
+            .ok_or(ErrorKind::ConnectionAborted)?;
+        self.watchdog.record_activity();
+        Ok(serde_json::from_str(&text)?)
+    }
+}
+
+impl Caller for Healer<'_> {
+    fn node(&self) -> &str {
+        &self.node.name
+    }
+
+    fn request(&self, work: Work) -> Result<Response, CallError> {
+        let sent = line(&work).and_then(|line| self.writer.borrow_mut().write_all(line.as_bytes()));
+        sent.and_then(|()| self.receive()).map_err(|error| CallError(format!("{}: {error}", self.node.name)))
+    }
+}
+
+impl Drop for Healer<'_> {
+    fn drop(&mut self) {
+        self.watchdog.cut();
+    }
+}
+
+/// Validates the machines in a journal like user input, because a run directory may come from someone else.
+fn validate_journal(config: &SshTestbedConfig) -> Result<(), String> {
+    config.inventory.check()?;
+    let ours = config.inventory.directory();
+    let is_ours = |directory: &Path| {
+        let below = directory.strip_prefix(ours).map(|rest| rest.to_string_lossy().into_owned());
+        below.is_ok_and(|rest| !rest.split('/').any(|part| part == "..") && is_shell_safe(&rest))
+    };
+    match config.nodes.iter().find(|node| !is_ours(&node.directory)) {
+        Some(node) => Err(format!(
+            "invalid journal: the directory of {} is {}, which is outside {}",
+            node.name,
+            node.directory.display(),
+            ours.display()
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,238 @@
+//! The preflight: before anything is written to a node, finds out through the agents whether the machines can do what a run needs.
+//!
+//! Each agent [examines](crate::agent::examine) its machine. Then it listens on its node's ports, and this machine and the other agents
+//! connect. That finds firewalls, and addresses that lead to somebody else's server.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, bail};
+use labrys_host::{Host, HostError};
+use serde::{Deserialize, Serialize};
+
+use super::Remote;
+use crate::TestbedNode;
+use crate::agent::ConnectError;
+use crate::agent::examine::{Feature, reach};
+use crate::agent::protocol::PreflightWork;
+use crate::lifecycle::unix_ms;
+use crate::probe::{Diagnosis, Probe, ProbeResult, degraded, missing, probe};
+use crate::process::in_parallel;
+
+/// A larger skew makes logs from several machines hard to compare. No checker depends on these clocks.
+const MAX_CLOCK_SKEW_MS: u64 = 500;
+
+/// Why machines cannot be used at the moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Obstacle {
+    /// One refuses the login, or has a full disk, a port in use or the like. If it has never worked, that is a mistake in the set-up.
+    Unready,
+    /// One does not answer, or was lost during a run.
+    Unreachable,
+}
+
+/// An error that waiting may cure.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Unavailable {
+    /// What to wait for.
+    pub obstacle: Obstacle,
+    /// What is wrong, where, and how to fix it.
+    pub message: String,
+}
+
+#[derive(Default)]
+pub(super) struct Findings(Vec<Finding>);
+
+struct Finding {
+    node: String,
+    probe: Probe,
+    /// What a failure means; `None` if waiting does not help.
+    obstacle: Option<Obstacle>,
+}
+
+impl Findings {
+    fn add(&mut self, node: &str, obstacle: Option<Obstacle>, mut probe: Probe) {
+        if let Some(rest) = probe.detail.strip_prefix(&format!("{node}: ")) {
+            probe.detail = rest.to_owned();
+        }
+        self.0.push(Finding { node: node.to_owned(), probe, obstacle });
+    }
+
+    fn add_error(&mut self, remote: &Remote, error: &HostError) {
+        let detail =
+            remote.agent.absences().pop().map_or_else(|| error.to_string(), |absence| absence.reason);
+        self.add(
+            remote.agent.name(),
+            Some(Obstacle::Unready),
+            probe("agent", "everything", true, Err(missing(detail, ""))),
+        );
+    }
+
+    fn failures(&self) -> impl Iterator<Item = &Finding> {
+        self.0.iter().filter(|finding| finding.probe.prevents_tests())
+    }
+
+    pub fn into_diagnosis(self) -> Diagnosis {
+        let named = |Finding { node, probe, .. }| Probe { name: format!("{node}: {}", probe.name), ..probe };
+        Diagnosis { probes: self.0.into_iter().map(named).collect() }
+    }
+
+    /// Fails with a line for each requirement that is not met.
+    pub fn into_result(self) -> Result<()> {
+        let line = |Finding { node, probe, .. }: &Finding| match &probe.fix {
+            Some(fix) => format!("{node}: {}: {}. Fix: {fix}", probe.name, probe.detail),
+            None => format!("{node}: {}", probe.detail),
+        };
+        let message = Vec::from_iter(self.failures().map(line)).join("\n");
+        match self.failures().map(|finding| finding.obstacle).min() {
+            None => Ok(()),
+            Some(None) => bail!(message),
+            Some(Some(obstacle)) => bail!(Unavailable { obstacle, message }),
+        }
+    }
+}
+
+/// Examines the machines that have been `connected`, and returns them.
+pub(super) fn perform(
+    nodes: &[TestbedNode],
+    connected: Vec<Result<Remote, ConnectError>>,
+) -> (Vec<Remote>, Findings) {
+    let mut findings = Findings::default();
+    let mut remotes = Vec::new();
+    for (node, result) in nodes.iter().zip(connected) {
+        let is_refused = result.as_ref().is_err_and(|error| error.is_final);
+        let obstacle = if is_refused { Obstacle::Unready } else { Obstacle::Unreachable };
+        let detail = result.as_ref().map(|_| format!("connected to {}, and started the agent", node.address));
+        findings.add(
+            &node.name,
+            Some(obstacle),
+            probe("ssh", "everything", true, detail.map_err(|error| missing(&error.reason, ""))),
+        );
+        remotes.extend(result);
+    }
+    findings.0.extend(in_parallel(&mut remotes, examine).into_iter().flat_map(|found| found.0));
+    refuse_shared_kernels(&remotes, &mut findings);
+    if findings.failures().all(|finding| finding.obstacle.is_none()) {
+        examine_network(&remotes, &mut findings);
+    }
+    findings.0.sort_by_key(|finding| nodes.iter().position(|node| node.name == finding.node));
+    (remotes, findings)
+}
+
+fn examine(remote: &mut Remote) -> Findings {
+    let mut findings = Findings::default();
+    let asked_ms = unix_ms();
+    match remote.ask(PreflightWork::Examine(remote.needs.clone())) {
+        Ok(examination) => remote.examination = examination,
+        Err(error) => {
+            findings.add_error(remote, &error);
+            return findings;
+        }
+    }
+    let Remote { agent, examination, .. } = remote;
+    examination.equipment.drain(..).for_each(|probe| findings.add(agent.name(), None, probe));
+    examination
+        .condition
+        .drain(..)
+        .for_each(|probe| findings.add(agent.name(), Some(Obstacle::Unready), probe));
+    findings.add(
+        agent.name(),
+        None,
+        probe("clock", "comparing logs", false, clock(asked_ms, examination.unix_ms, unix_ms())),
+    );
+    findings
+}
+
+/// The machine has read its clock between the question and the answer, so only a reading outside that interval proves a skew.
+fn clock(asked_ms: u64, read_ms: u64, answered_ms: u64) -> ProbeResult {
+    let skew_ms = read_ms.saturating_sub(answered_ms).max(asked_ms.saturating_sub(read_ms));
+    if skew_ms <= MAX_CLOCK_SKEW_MS {
+        return Ok("agrees with this machine's clock".to_owned());
+    }
+    let direction = if read_ms > answered_ms { "ahead of" } else { "behind" };
+    Err(degraded(
+        format!("at least {skew_ms} ms {direction} this machine's clock"),
+        "run an NTP client there",
+    ))
+}
+
+/// A reboot must hit neither this machine nor a second node.
+fn refuse_shared_kernels(remotes: &[Remote], findings: &mut Findings) {
+    let mut seen = Vec::from_iter(crate::identity::boot_id());
+    for remote in remotes.iter().filter(|remote| remote.needs.features.contains(&(Feature::Reboot, true))) {
+        let Some(boot_id) = &remote.examination.boot_id else { continue };
+        if seen.contains(boot_id) {
+            let problem = missing(
+                "it shares its kernel with this machine or another node",
+                "remove `reboot` from hosts.toml",
+            );
+            findings.add(
+                remote.agent.name(),
+                None,
+                probe("kernel", "`reboot` in hosts.toml", true, Err(problem)),
+            );
+        }
+        seen.push(boot_id.clone());
+    }
+}
+
+fn examine_network(remotes: &[Remote], findings: &mut Findings) {
+    let greet = |findings: &mut Findings, ports_of: fn(&Remote) -> Vec<u16>| {
+        let results =
+            in_parallel(remotes, |remote| remote.ask::<()>(PreflightWork::Greet { ports: ports_of(remote) }));
+        for (remote, result) in remotes.iter().zip(results) {
+            result.unwrap_or_else(|error| findings.add_error(remote, &error));
+        }
+    };
+    greet(findings, |remote| remote.needs.ports.iter().copied().collect());
+    for (remote, result) in remotes.iter().zip(in_parallel(remotes, |remote| reachability(remote, remotes))) {
+        findings.add(
+            remote.agent.name(),
+            Some(Obstacle::Unready),
+            probe("network", "clients and peers", true, result),
+        );
+    }
+    greet(findings, |_| Vec::new());
+}
+
+fn reachability(target: &Remote, all: &[Remote]) -> ProbeResult {
+    let address = |port| SocketAddr::new(target.agent.address(), port);
+    let greeting =
+        if target.needs.ports.is_empty() { String::new() } else { target.agent.setup().greeting() };
+    let failed = |from: &str, port: u16, problem: String| {
+        missing(
+            format!("from {from}, {} {problem}", address(port)),
+            format!("open port {port} in the firewall, or correct `address` in hosts.toml"),
+        )
+    };
+    if let Some(port) = target.needs.client_port {
+        reach(address(port), &greeting).map_err(|problem| failed("this machine", port, problem))?;
+    }
+    for peer in all.iter().filter(|peer| peer.agent.name() != target.agent.name()) {
+        for &port in &target.needs.peer_ports {
+            let asked = peer.ask(PreflightWork::Reach { address: address(port), greeting: greeting.clone() });
+            let reached: Result<(), String> = asked.map_err(|error| missing(error.to_string(), ""))?;
+            reached.map_err(|problem| failed(peer.agent.name(), port, problem))?;
+        }
+    }
+    Ok(if target.needs.peer_ports.is_empty() {
+        "clients can connect"
+    } else {
+        "clients and peers can connect"
+    }
+    .to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reading_outside_the_time_of_the_question_is_a_skew() {
+        let detail = |read_ms| clock(10_000, read_ms, 15_000).err().map(|problem| problem.detail);
+        assert_eq!([9_500, 12_000, 15_500].map(detail), [None, None, None]);
+        assert_eq!(detail(16_000).unwrap(), "at least 1000 ms ahead of this machine's clock");
+        assert_eq!(detail(8_000).unwrap(), "at least 2000 ms behind this machine's clock");
+    }
+}

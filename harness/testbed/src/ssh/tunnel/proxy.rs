@@ -1,0 +1,128 @@
+//! Connections through `ssh -D`, which speaks SOCKS 5 (RFC 1928).
+
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+
+use crate::agent::CONNECT_TIMEOUT;
+use crate::process::{end_with_this_thread, eventually, lock};
+use crate::ssh::Login;
+use crate::ssh::command::{SSH, options};
+
+/// Time for a connection from the far end of ssh. It allows for one lost SYN.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// With our [`options`], ssh gives up on a silent server after this time.
+const NOTICE_TIME: Duration = Duration::from_secs(6);
+
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// A machine from which connections are made.
+pub(super) struct Route {
+    arguments: Vec<String>,
+    /// The socket of its ssh. It has no name, so nothing else can use it, and nothing is left of it.
+    socket: Mutex<Option<OwnedFd>>,
+    /// Set when its ssh has ended.
+    pub broken_since: Arc<OnceLock<Instant>>,
+}
+
+/// Returns the routes to a machine for which the user's ssh configuration has `ProxyJump` or `ProxyCommand`.
+///
+/// The jump host comes first, because NAT may apply only to connections from outside. The machine itself comes next, because the jump host
+/// may be allowed nothing but ssh. A direct connection is never tried: a private address may be somebody else's here.
+pub(super) fn routes(login: &Login) -> Vec<Route> {
+    // An attached cluster needs no ssh.
+    let Ok(output) =
+        Command::new(SSH).arg("-G").args(options(login)).arg(&login.target).stdin(Stdio::null()).output()
+    else {
+        return Vec::new();
+    };
+    let configuration = String::from_utf8_lossy(&output.stdout);
+    let value =
+        |key| configuration.lines().find_map(|line| line.strip_prefix(key)).filter(|value| *value != "none");
+    let route = |login: &Login, rest: &[&str]| Route {
+        arguments: options(login).into_iter().chain(rest.iter().map(|word| (*word).to_owned())).collect(),
+        socket: Mutex::default(),
+        broken_since: Arc::default(),
+    };
+    let itself = route(login, &[&login.target]);
+    match value("proxyjump ") {
+        Some(hops) => match hops.rsplit_once(',') {
+            Some((earlier, last)) => {
+                vec![route(&Login::default(), &["-J", earlier, &format!("ssh://{last}")]), itself]
+            }
+            None => vec![route(&Login::default(), &[&format!("ssh://{hops}")]), itself],
+        },
+        None if value("proxycommand ").is_some() => vec![itself],
+        None => Vec::new(),
+    }
+}
+
+impl Route {
+    pub fn connect(&self, target: SocketAddr) -> io::Result<OwnedFd> {
+        let mut proxy = self.open()?;
+        match request(&mut proxy, target).map_err(|error| error.kind()) {
+            Ok(()) => Ok(proxy.into()),
+            Err(ErrorKind::WouldBlock) => Err(Errno::TIMEDOUT.into()),
+            // ssh hangs up without saying why.
+            Err(_) => Err(Errno::CONNREFUSED.into()),
+        }
+    }
+
+    /// Connects to ssh, and starts it first if it is not running.
+    fn open(&self) -> io::Result<UnixStream> {
+        let connect = |socket: &OwnedFd| UnixStream::connect(format!("/proc/self/fd/{}", socket.as_raw_fd()));
+        let mut socket = lock(&self.socket);
+        if let Some(Ok(proxy)) = socket.as_ref().map(connect) {
+            return Ok(proxy);
+        }
+        connect(socket.insert(self.start()?))
+    }
+
+    fn start(&self) -> io::Result<OwnedFd> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("socks");
+        let mut ssh = Command::new(SSH);
+        ssh.args(["-N", "-o", "ExitOnForwardFailure=no", "-o", "LogLevel=ERROR", "-D"])
+            .arg(&path)
+            .args(&self.arguments);
+        let broken_since = Arc::clone(&self.broken_since);
+        let keeper =
+            std::thread::Builder::new().spawn(move || match end_with_this_thread(&mut ssh).output() {
+                Ok(output) => {
+                    broken_since.get_or_init(|| Instant::now() - NOTICE_TIME);
+                    tracing::warn!("a tunnel has ended: {}", String::from_utf8_lossy(&output.stderr).trim())
+                }
+                Err(error) => tracing::warn!(%error, "cannot start a tunnel"),
+            })?;
+        eventually(CONNECT_TIMEOUT, || keeper.is_finished() || UnixStream::connect(&path).is_ok());
+        Ok(rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
+            .map_err(|_| Errno::HOSTUNREACH)?)
+    }
+}
+
+fn request(proxy: &mut UnixStream, target: SocketAddr) -> io::Result<()> {
+    const WITHOUT_LOGIN: [u8; 3] = [5, 1, 0];
+    const CONNECT: [u8; 3] = [5, 1, 0];
+    proxy.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+    proxy.write_all(&WITHOUT_LOGIN)?;
+    proxy.read_exact(&mut [0; 2])?;
+    let address = match target.ip() {
+        IpAddr::V4(address) => [&[1], &address.octets()[..]].concat(),
+        IpAddr::V6(address) => [&[4], &address.octets()[..]].concat(),
+    };
+    proxy.write_all(&[&CONNECT[..], &address, &target.port().to_be_bytes()].concat())?;
+    let mut reply = [0; 10];
+    proxy.read_exact(&mut reply)?;
+    if reply[1] != 0 {
+        return Err(ErrorKind::ConnectionRefused.into());
+    }
+    proxy.set_read_timeout(None)
+}

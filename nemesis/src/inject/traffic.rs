@@ -1,0 +1,139 @@
+//! Which packets belong to a link.
+//!
+//! In a network namespace of its own, a node has one address, and every packet is the system's. A [`SharedNetwork`] has other programs,
+//! several addresses, and containers behind NAT. There, the system's packets are those from or to one of its ports.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use labrys_host::{CLIENTS, SharedNetwork};
+
+use super::firewall::{End, MAX_PORTS, Ports, Protocol, Rule};
+use super::injector::{Node, StepError};
+use super::state::RunState;
+use crate::types::Link;
+
+/// A rule for the packets of a link.
+pub(super) struct LinkRule {
+    pub link: Link,
+    pub rule: Rule,
+    /// Whether it matches only the system's packets, so that its counter can prove an effect.
+    pub is_own: bool,
+}
+
+pub(super) fn shared_network<'r>(run: &'r RunState, node: &str) -> Option<&'r SharedNetwork> {
+    run.daemons.get(node)?.network.as_deref()
+}
+
+/// Returns the host that has the rules of a link: the receiver, unless that is the controller of remote machines, which stays untouched.
+pub(super) fn filtering_host<'l>(run: &RunState, link: &'l Link) -> &'l str {
+    if link.to == CLIENTS && shared_network(run, &link.from).is_some() { &link.from } else { &link.to }
+}
+
+/// Returns the addresses that only this node has. Each machine may have a container at 172.17.0.2.
+pub(super) fn addresses_of(run: &RunState, node: &str) -> BTreeSet<IpAddr> {
+    let mut addresses = shared_network(run, node).map(|it| it.addresses.clone()).unwrap_or_default();
+    for other in run.hosts.keys().filter(|other| *other != node).filter_map(|it| shared_network(run, it)) {
+        addresses.retain(|address| !other.addresses.contains(address) && !other.clients.contains(address));
+    }
+    addresses.extend(run.hosts.get(node).map(|host| host.address()));
+    addresses
+}
+
+/// Returns the rules with which `node` acts on the system's packets of `link`. `actions` returns rules without ports and sources, for the
+/// address of the other end.
+pub(super) fn own(
+    node: &Node<'_>,
+    link: &Link,
+    actions: impl Fn(IpAddr) -> Vec<Rule>,
+) -> Result<Vec<LinkRule>, StepError> {
+    let mut rules = Vec::new();
+    match shared_network(node.run, node.name) {
+        None => {
+            let source = node.run.host(&link.from)?.address();
+            // The clients' host has other addresses, which must stay reachable.
+            let destination = (link.to == CLIENTS).then(|| node.host.address());
+            rules.extend(actions(source).into_iter().map(|rule| Rule {
+                source: Some(source),
+                destination,
+                ..rule
+            }));
+        }
+        Some(network) if link.from == CLIENTS || link.to == CLIENTS => {
+            for (client, own) in client_ends(network, node.host.address()) {
+                for rule in actions(client) {
+                    rules.extend(if link.from == CLIENTS {
+                        at_ports(
+                            node.run,
+                            &Rule { source: Some(client), destination: own, ..rule },
+                            End::Destination,
+                        )
+                    } else {
+                        at_ports(
+                            node.run,
+                            &Rule { source: own, destination: Some(client), ..rule },
+                            End::Source,
+                        )
+                    });
+                }
+            }
+        }
+        Some(_) => {
+            for source in addresses_of(node.run, &link.from) {
+                for rule in actions(source) {
+                    let rule = Rule { source: Some(source), ..rule };
+                    rules.extend(at_ports(node.run, &rule, End::Destination));
+                    rules.extend(at_ports(node.run, &rule, End::Source));
+                }
+            }
+        }
+    }
+    Ok(rules.into_iter().map(|rule| LinkRule { link: link.clone(), rule, is_own: true }).collect())
+}
+
+/// Returns each address of the clients, with that of the node where it matters: a tunnel may end on the node's machine, whose `address` alone
+/// would match packets to its peers too.
+fn client_ends(network: &SharedNetwork, address: IpAddr) -> BTreeSet<(IpAddr, Option<IpAddr>)> {
+    let mut ends = BTreeSet::from_iter(network.clients.iter().map(|client| (*client, None)));
+    if ends.remove(&(address, None)) {
+        let own = network.addresses.iter().chain([&address]).filter(|own| own.is_ipv4() == address.is_ipv4());
+        ends.extend(own.map(|own| (address, Some(*own))));
+    }
+    ends
+}
+
+/// Like [`own`], for the remaining packets from the sender's address in the inventory. The system may have ports that are not known.
+pub(super) fn others(
+    node: &Node<'_>,
+    link: &Link,
+    actions: impl Fn(IpAddr) -> Vec<Rule>,
+) -> Result<Vec<LinkRule>, StepError> {
+    if shared_network(node.run, node.name).is_none() || link.from == CLIENTS || link.to == CLIENTS {
+        return Ok(Vec::new());
+    }
+    let source = node.run.host(&link.from)?.address();
+    let rules = actions(source).into_iter().map(|rule| Rule { source: Some(source), ..rule });
+    Ok(rules.map(|rule| LinkRule { link: link.clone(), rule, is_own: false }).collect())
+}
+
+/// Limits a rule to the ports of all nodes. Any node may come to open the port that only the leader has.
+fn at_ports(run: &RunState, rule: &Rule, end: End) -> Vec<Rule> {
+    let mut rules = Vec::new();
+    for protocol in [Protocol::Tcp, Protocol::Udp] {
+        if rule.protocol().is_some_and(|only| only != protocol) {
+            continue;
+        }
+        let networks = run.hosts.keys().filter_map(|node| shared_network(run, node));
+        let ports = networks.flat_map(|network| match protocol {
+            Protocol::Tcp => &network.tcp_ports,
+            Protocol::Udp => &network.udp_ports,
+        });
+        for numbers in Vec::from_iter(BTreeSet::from_iter(ports.copied())).chunks(MAX_PORTS) {
+            rules.push(Rule {
+                ports: Some(Ports { protocol, end, numbers: numbers.to_vec() }),
+                ..rule.clone()
+            });
+        }
+    }
+    rules
+}
