@@ -120,8 +120,7 @@ fn link_faults_reach_the_system_with_each_firewall_ip_version_and_nat() {
         assert!(
             !muted.is_empty()
                 && muted.iter().all(|it| it.completion().kind() != labrys_history::EventKind::Ok),
-            "a reply has arrived: {:?} {muted:?}",
-            faults[3]
+            "a reply has arrived: {muted:?}"
         );
         machines.expect_clean("link faults");
     }

@@ -269,10 +269,16 @@ impl SshTestbed {
                 network.tcp_ports.retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
                 network.clients.extend(remote.transport.greeting().and_then(|greeting| greeting.client));
                 let address = remote.agent.address();
-                network.clients.extend(match tunnel::may_end_on(address) {
-                    Some(may_end_there) => may_end_there.then_some(address),
-                    None => source_for(SocketAddr::new(address, 9)).ok().map(|source| source.ip()),
-                });
+                network.clients.extend((tunnel::may_end_on(address) == Some(true)).then_some(address));
+                // A client may be redirected to any address of the node, and then comes from another address too.
+                let direct = network
+                    .addresses
+                    .iter()
+                    .chain([&address])
+                    .filter(|it| tunnel::may_end_on(**it).is_none());
+                let sources =
+                    direct.flat_map(|it| source_for(SocketAddr::new(*it, 9))).map(|source| source.ip());
+                network.clients.extend(sources.filter(|source| !network.addresses.contains(source)));
                 Ok(network)
             },
         );
