@@ -89,15 +89,19 @@ fn installation(directory: &Path, programs: &[Program], is_verified: bool) -> St
     let mut script = String::new();
     for program @ Program { name, sum, length_bytes, .. } in programs {
         let file = program.on(directory).display().to_string();
-        let is_intact =
-            if is_verified { "true".to_owned() } else { format!("[ \"$(sum < \"$f\")\" = {sum} ]") };
+        // Each run looks for damage, so that uses a CRC, which is many times cheaper than SHA-256.
+        let is_intact = if is_verified {
+            "true"
+        } else {
+            r#"[ -s "$f-crc" ] && [ "$(cksum < "$f")" = "$(cat "$f-crc")" ]"#
+        };
         script.push_str(&format!(
             "f='{file}'; \
              if [ -f \"$f\" ] && {is_intact}; then echo 'have {name}'; else echo 'need {name}'; \
              for t in $(find \"${{f%/*}}\" -name \"${{f##*/}}.*\"); do [ -d \"/proc/${{t##*.}}\" ] || rm -f \"$t\"; done; \
              t=\"$f.$$\"; head -c {length_bytes} > \"$t\" || {{ rm -f \"$t\"; exit 1; }}; \
              if [ \"$(sum < \"$t\")\" != {sum} ]; then rm -f \"$t\"; echo 'corrupt {name}'; exit 1; fi; \
-             chmod 755 \"$t\" && mv -f \"$t\" \"$f\" && echo 'stored {name}' || exit 1; fi; "
+             cksum < \"$t\" > \"$f-crc\"; chmod 755 \"$t\" && mv -f \"$t\" \"$f\" && echo 'stored {name}' || exit 1; fi; "
         ));
     }
     script
@@ -262,6 +266,6 @@ mod tests {
         let third = run(&programs, &content);
         assert_eq!(third, (lines(&["need labrys", "stored labrys", "ready", "agent x"]), true));
         let files = std::fs::read_dir(directory.join("bin")).expect("listed").count();
-        assert_eq!(files, 1, "no partial file remains");
+        assert_eq!(files, 2, "only the program and its CRC remain");
     }
 }
