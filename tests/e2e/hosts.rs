@@ -181,6 +181,17 @@ fn a_service_manager_neither_shortens_a_kill_nor_hides_a_crash() {
     machines.console(3, "kill -ABRT $(cat /run/store.pid)");
     run.finish(&machines).expect_code(UNKNOWN).expect_words(&["the process of n3 exited"]);
 
+    let series = format!("{ATTACH} --time-limit 6s --test-count 1 --resume");
+    let mut run = machines.spawn("resumed", &series);
+    machines.wait_for("resumed/latest/history.jsonl", "invoke", 1);
+    machines.console(1, "kill -ABRT $(cat /run/store.pid)");
+    run.kill();
+    machines
+        .spawn("resumed", &series)
+        .finish(&machines)
+        .expect_code(UNKNOWN)
+        .expect_words(&["the process of n1 exited"]);
+
     machines
         .write("running.toml", &machines.read("running.toml").replace("cat /run/store.pid", "pidof -s bash"));
     machines
@@ -313,6 +324,12 @@ fn a_gate_on_containers_behind_a_jump_host_is_killed_and_resumed() {
         machines.here("find disk[123]/runs -mindepth 1; ls night/db/*/nodes/n?/agent.log | wc -l"),
         "3\n"
     );
+    let run = machines.spawn("stalled", &format!("{ATTACH} --time-limit 6s --max-outage 1500ms"));
+    machines.wait_for("stalled/latest/history.jsonl", "invoke", 1);
+    machines.here("pkill -STOP -f '^ssh -N'");
+    machines.wait_for("stalled/latest/history.jsonl", "host-lost", 3);
+    machines.here("pkill -CONT -f '^ssh -N'");
+    run.finish(&machines).expect_code(ENVIRONMENT).expect_words(&["tunnel through the jump host"]);
     machines.expect_clean("a gate was resumed");
     eventually(30, "no tunnel is left", || nothing(machines.here("pgrep -ax ssh || true")));
 }

@@ -117,9 +117,12 @@ impl Deployment {
 pub(crate) fn blame_lost_host(testbed: &Testbed, error: anyhow::Error) -> anyhow::Error {
     let Some(machines) = &testbed.machines else { return error };
     machines.settle();
-    let message = match machines.absences()().into_iter().max_by_key(|absence| absence.is_final) {
+    let absences = machines.absences()();
+    let reasons =
+        std::collections::BTreeSet::from_iter(absences.iter().map(|absence| absence.reason.as_str()));
+    let message = match absences.iter().max_by_key(|absence| absence.is_final) {
         Some(absence) if absence.is_final => format!("a machine was lost: {}", absence.reason),
-        Some(absence) => format!("{}, and then: {error:#}", absence.reason),
+        Some(_) => format!("{error:#}. Before that: {}", Vec::from_iter(reasons).join("; ")),
         None => return error,
     };
     Unavailable { obstacle: Obstacle::Unreachable, message }.into()

@@ -149,7 +149,7 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
             && !is_finished(&entry.path())
         {
             bail!(usage(anyhow!(
-                "--resume: the interrupted command had other options, or its programs have changed. Repeat it as it was, or remove {} to start again",
+                "--resume: the interrupted command had other options, hosts or programs. Repeat it as it was. To start again, remove {}, and clean its hosts with `labrys heal RUN_DIR`",
                 entry.path().display()
             )));
         }

@@ -124,7 +124,8 @@ impl Ledger {
             (false, false) => log(
                 "labrys: note: an interrupted command had the same options. Without --resume, its runs do not count",
             ),
-            (true, false) | (false, true) => {}
+            (true, false) => log("checking and cleaning up what the interrupted command has left"),
+            (false, true) => {}
         }
         if !subject.resume || is_over {
             entries.push(Entry::Series { seed: subject.seed });
@@ -380,16 +381,11 @@ impl Ledger {
         for attempt in unsettled {
             let on_violation = |result: &RunResult| {
                 if attempt.is_own && self.violations(&attempt.campaign, attempt.seed).is_empty() {
-                    lock(&self.state).cut_short.retain(|it| it.directory != attempt.directory);
-                    self.add(&attempt.campaign, result);
+                    self.add_after_all(&attempt, result);
                 }
             };
             match attempt.settle(&self.campaigns[&attempt.campaign], on_violation) {
-                Ok(()) if attempt.is_own => {
-                    let mut state = lock(&self.state);
-                    let is_cut_short = state.cut_short.iter().any(|it| it.directory == attempt.directory);
-                    self.warn(state.retention.add(&attempt, is_cut_short));
-                }
+                Ok(()) if attempt.is_own => self.retain(&attempt),
                 Ok(()) => {}
                 Err(error) => {
                     errors.push(
@@ -400,6 +396,21 @@ impl Ledger {
             }
         }
         errors
+    }
+
+    /// Counts a run that was cut short, but has found something.
+    fn add_after_all(&self, attempt: &Attempt, result: &RunResult) {
+        lock(&self.state).cut_short.retain(|it| it.directory != attempt.directory);
+        self.add(&attempt.campaign, result);
+        (self.log)(&format!("{}: a run that was cut short is {result}", attempt.campaign));
+    }
+
+    /// Takes a last look at a run whose files are all here, before some may be deleted.
+    fn retain(&self, attempt: &Attempt) {
+        let is_cut_short = lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
+        let exit = is_cut_short.then(|| attempt.external_exit(&self.campaigns[&attempt.campaign])).flatten();
+        exit.iter().for_each(|result| self.add_after_all(attempt, result));
+        self.warn(lock(&self.state).retention.add(attempt, is_cut_short && exit.is_none()));
     }
 
     /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted, and how to go on.

@@ -11,6 +11,7 @@ use labrys_harness::heal::Leftovers;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Recorded, check_later};
 use labrys_seed::Seed;
+use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, heal_machines};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,20 @@ impl Attempt {
             && !seen
                 .iter()
                 .any(|it| matches!(it, Observation::HostLost { .. } | Observation::StoppedEarly { .. }))
+    }
+
+    /// Returns an unknown result if the process of an attached node has exited while its machine was there. Only the fetched files say so
+    /// for a run that was killed.
+    pub fn external_exit(&self, options: &TestOptions) -> Option<RunResult> {
+        let run = RunDirectory::open(&self.directory).ok()?;
+        let history = run.read_history().ok()?;
+        let was_lost = |name: &String| {
+            observations(&history).any(|(_, seen)| matches!(seen, Observation::HostLost { node, is_final: true, .. } if node == *name))
+        };
+        let mut nodes = options.hosts.iter().flat_map(|hosts| &hosts.machines).map(|machine| &machine.name);
+        let node = nodes.find(|node| run.nodes().join(node).join(VANISHED).exists() && !was_lost(node))?;
+        let reason = format!("the process of {node} exited, although no fault had killed it");
+        Some(RunResult { reason, ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))? })
     }
 
     /// Returns the result of what the run has recorded. Its own `test.toml` could name any program as the model, so `options` count.

@@ -11,7 +11,7 @@ use crate::lifecycle::{LIFECYCLE, LifecycleEvent, lines_of};
 use crate::process::append_json_line;
 
 /// The file in a node's directory that lists the processes which have exited without a fault.
-pub(crate) const VANISHED: &str = "vanished.jsonl";
+pub const VANISHED: &str = "vanished.jsonl";
 
 /// A fifth of the time after which systemd restarts a service.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

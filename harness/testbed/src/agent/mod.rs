@@ -52,7 +52,7 @@ pub use attach::{attach, take_listener};
 pub use cleanup::{heal, serve_healing};
 pub use connection::Absence;
 pub(crate) use connection::{AgentConnection, CONNECT_TIMEOUT, CallError, Channel, ConnectError, Transport};
-pub(crate) use external::VANISHED;
+pub use external::VANISHED;
 pub use protocol::CleanupReport;
 pub(crate) use remote_host::Caller;
 pub use serve::serve;

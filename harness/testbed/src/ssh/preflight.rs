@@ -216,12 +216,9 @@ fn reachability(target: &Remote, all: &[Remote]) -> ProbeResult {
             reached.map_err(|problem| failed(peer.agent.name(), port, problem))?;
         }
     }
-    Ok(if target.needs.peer_ports.is_empty() {
-        "clients can connect"
-    } else {
-        "clients and peers can connect"
-    }
-    .to_owned())
+    let peers = if target.needs.peer_ports.is_empty() { "" } else { " and peers" };
+    let tunnel = super::tunnel::may_end_on(target.agent.address()).map_or("", |_| " (through the jump host)");
+    Ok(format!("clients{tunnel}{peers} can connect"))
 }
 
 #[cfg(test)]

@@ -137,11 +137,13 @@ impl Shared {
         let heartbeat_timeout = Duration::from_millis(self.setup.silence_ms);
         let lost_at = Instant::now();
         loop {
-            let error = match self.connect(heartbeat_timeout) {
+            let is_rebooting = lock(&self.state).is_rebooting();
+            let within = if is_rebooting { self.timing.connect_timeout } else { heartbeat_timeout };
+            let error = match self.connect(within) {
                 Ok(reader) => return Ok(reader),
                 Err(error) => error,
             };
-            let gives_up = if lock(&self.state).is_rebooting() {
+            let gives_up = if is_rebooting {
                 // A machine refuses logins in many ways while it boots.
                 lost_at.elapsed() > REBOOT_TIMEOUT
             } else {
@@ -152,7 +154,7 @@ impl Shared {
                 return Err(error);
             }
             tracing::warn!(node = self.setup.node, "{error}");
-            std::thread::sleep(RETRY_DELAY.max(lost_at.elapsed() / 20));
+            std::thread::sleep((lost_at.elapsed() / 20).clamp(RETRY_DELAY, 10 * RETRY_DELAY));
         }
     }
 

@@ -59,6 +59,9 @@ pub fn serve(listener: &UnixListener, programs: Programs) -> Result<()> {
     accepted
 }
 
+/// After a reboot, a machine that is still starting its services can stall connections. Its node is down, so waiting does no harm.
+const BOOT_TIME: Duration = Duration::from_secs(60);
+
 /// State that exists after the handshake.
 struct Session {
     setup: AgentSetup,
@@ -68,6 +71,8 @@ struct Session {
     /// Faults that a killed predecessor left behind, and that this agent undid.
     undone: Vec<FaultReport>,
     boot: String,
+    /// Until then, the agent outlasts any silence.
+    busy_until: Instant,
     greeters: Mutex<Vec<Greeter>>,
     watch: Mutex<Option<Watch>>,
 }
@@ -186,7 +191,11 @@ impl Agent {
         // The order matters. `heartbeat_timeout()` blocks while a session is being created, so read the time of the last activity
         // afterwards, to include any activity during that wait.
         let heartbeat_timeout = self.heartbeat_timeout();
-        *lock(&self.received) + heartbeat_timeout
+        let deadline = *lock(&self.received) + heartbeat_timeout;
+        match &*lock(&self.lifecycle) {
+            Lifecycle::Running(session) => deadline.max(session.busy_until),
+            Lifecycle::Uninitialized | Lifecycle::Ended => deadline,
+        }
     }
 
     fn record_activity(&self) {
@@ -338,6 +347,8 @@ impl Agent {
         Ok(Session {
             undone: engine.undo_inherited(),
             boot: boot::current()?,
+            busy_until: Instant::now()
+                + if has_restarted && !is_surprise { BOOT_TIME } else { Duration::ZERO },
             greeters: Mutex::default(),
             watch: Mutex::new(host.has_external_process().then(|| Watch::start(host.clone()))),
             engine: SharedEngine::new(engine),

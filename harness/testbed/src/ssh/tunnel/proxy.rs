@@ -29,7 +29,7 @@ pub(super) struct Route {
     arguments: Vec<String>,
     /// The socket of its ssh. It has no name, so nothing else can use it, and nothing is left of it.
     socket: Mutex<Option<OwnedFd>>,
-    /// Set when its ssh has ended.
+    /// Set when its ssh has ended or stalled.
     pub broken_since: Arc<OnceLock<Instant>>,
 }
 
@@ -78,7 +78,6 @@ impl Route {
 
     /// Connects to ssh, and starts it first if it is not running.
     fn open(&self) -> io::Result<UnixStream> {
-        let connect = |socket: &OwnedFd| UnixStream::connect(format!("/proc/self/fd/{}", socket.as_raw_fd()));
         let mut socket = lock(&self.socket);
         if let Some(Ok(proxy)) = socket.as_ref().map(connect) {
             return Ok(proxy);
@@ -93,27 +92,41 @@ impl Route {
         ssh.args(["-N", "-o", "ExitOnForwardFailure=no", "-o", "LogLevel=ERROR", "-D"])
             .arg(&path)
             .args(&self.arguments);
-        let broken_since = Arc::clone(&self.broken_since);
         let keeper =
             std::thread::Builder::new().spawn(move || match end_with_this_thread(&mut ssh).output() {
                 Ok(output) => {
-                    broken_since.get_or_init(|| Instant::now() - NOTICE_TIME);
                     tracing::warn!("a tunnel has ended: {}", String::from_utf8_lossy(&output.stderr).trim())
                 }
                 Err(error) => tracing::warn!(%error, "cannot start a tunnel"),
             })?;
         eventually(CONNECT_TIMEOUT, || keeper.is_finished() || UnixStream::connect(&path).is_ok());
-        Ok(rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
-            .map_err(|_| Errno::HOSTUNREACH)?)
+        let socket = rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
+            .map_err(|_| Errno::HOSTUNREACH)?;
+        let (watched, broken_since) = (socket.try_clone()?, Arc::clone(&self.broken_since));
+        std::thread::Builder::new().spawn(move || {
+            while connect(&watched).and_then(|mut proxy| greet(&mut proxy)).is_ok() {
+                std::thread::sleep(RETRY_DELAY);
+            }
+            broken_since.get_or_init(|| Instant::now() - NOTICE_TIME);
+        })?;
+        Ok(socket)
     }
 }
 
-fn request(proxy: &mut UnixStream, target: SocketAddr) -> io::Result<()> {
+fn connect(socket: &OwnedFd) -> io::Result<UnixStream> {
+    UnixStream::connect(format!("/proc/self/fd/{}", socket.as_raw_fd()))
+}
+
+fn greet(proxy: &mut UnixStream) -> io::Result<()> {
     const WITHOUT_LOGIN: [u8; 3] = [5, 1, 0];
-    const CONNECT: [u8; 3] = [5, 1, 0];
     proxy.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     proxy.write_all(&WITHOUT_LOGIN)?;
-    proxy.read_exact(&mut [0; 2])?;
+    proxy.read_exact(&mut [0; 2])
+}
+
+fn request(proxy: &mut UnixStream, target: SocketAddr) -> io::Result<()> {
+    const CONNECT: [u8; 3] = [5, 1, 0];
+    greet(proxy)?;
     let address = match target.ip() {
         IpAddr::V4(address) => [&[1], &address.octets()[..]].concat(),
         IpAddr::V6(address) => [&[4], &address.octets()[..]].concat(),
