@@ -92,7 +92,7 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
         r#"faults = [{ at-ms = 12000, duration-ms = 1000, kind = "reboot", target = "all" }]"#,
     );
     let test = format!("{TEST} --faults faults.toml --time-limit 20s --unique-values true");
-    machines.run(&test).expect_code(0).expect_words(&["reboot: 1 took effect"]);
+    machines.run(&test).expect_code(0).expect_words(&["1 fault: 1 took effect"]);
 
     machines.here("mkdir lazy; echo 'int fsync() { return 0; } int fdatasync() { return 0; }' | cc -shared -o lazy/lazy.so -x c -");
     let description = fs::read_to_string(root().join("systems/labrys-store/system.toml")).unwrap();

@@ -169,10 +169,11 @@ impl Ledger {
                 {
                     self.add(&attempt.campaign, &result)
                 }
-                // `settle` checks it again.
+                // `conclude` checks it again.
                 Ok(_) | Err(_) => lock(&self.state).cut_short.push(attempt),
             }
         }
+        self.settle();
         let State { results, unclaimed, .. } = &mut *lock(&self.state);
         for (campaign, results) in results {
             (self.log)(&format!("{campaign}: resuming; runs so far: {}", results.len()));
@@ -416,13 +417,22 @@ impl Ledger {
     /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted, and how to go on.
     pub fn conclude(&self) -> String {
         self.settle().into_iter().for_each(|error| self.warn(Err(error)));
-        let mut state = lock(&self.state);
-        for attempt in state.cut_short.clone().iter().filter(|it| it.has_history()) {
-            // It may hold a violation, so the series cannot be valid.
-            if let Err(error) = attempt.check(&self.campaigns[&attempt.campaign]) {
-                state.count(&attempt.campaign, RunResult::failed(attempt.seed, &error));
+        let cut_short = lock(&self.state).cut_short.clone();
+        for attempt in cut_short.iter().filter(|it| it.has_history()) {
+            let options = &self.campaigns[&attempt.campaign];
+            match attempt.check(options) {
+                Ok(result) if result.is(Validity::Invalid) => self.add_after_all(attempt, &result),
+                Ok(_) => attempt
+                    .external_exit(options)
+                    .iter()
+                    .for_each(|result| self.add_after_all(attempt, result)),
+                // It may hold a violation, so the series cannot be valid.
+                Err(error) => {
+                    lock(&self.state).count(&attempt.campaign, RunResult::failed(attempt.seed, &error))
+                }
             }
         }
+        let state = lock(&self.state);
         let mut lines = state.retention.summary();
         if !state.cut_short.is_empty() {
             lines += &format!(
@@ -456,7 +466,7 @@ impl State {
     }
 
     fn is_unfinished(&self) -> bool {
-        let mut results = self.results.values().flatten();
+        let mut results = self.results.values().flatten().chain(self.prevented.values());
         let has_run = !self.cut_short.is_empty()
             || results.clone().any(|it| it.validity.is_some() || it.run_directory.is_some());
         has_run && (interrupt::received().is_some() || results.any(|it| it.obstacle.is_some()))

@@ -29,6 +29,9 @@ const GREETING_LINE_BYTES: u64 = 64 << 10;
 /// Time to wait for ssh's standard error after it exits. A child of ssh may keep the pipe open.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A busy emulated machine can take a minute for the checksum of an upload. If it dies meanwhile, ssh notices.
+const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(180);
+
 /// Upload chunk size. Each chunk resets the watchdog.
 const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 
@@ -137,9 +140,20 @@ impl SshTransport {
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
-                ["machine", system, architecture, ref ends @ ..] => self.check_machine(system, architecture, ends)?,
-["noexec"] => return Err(self.fatal_error(&format!("programs cannot be executed in {}, which is mounted with `noexec`. Set another `directory` in hosts.toml", self.directory.display()))),
-                ["need", name] => self.send(name, connection, watchdog)?,
+                ["machine", system, architecture, ref ends @ ..] => {
+                    self.check_machine(system, architecture, ends)?
+                }
+                ["noexec"] => {
+                    let directory = self.directory.display();
+                    let problem = format!(
+                        "programs cannot be executed in {directory}, which is mounted with `noexec`. Set another `directory` in hosts.toml"
+                    );
+                    return Err(self.fatal_error(&problem));
+                }
+                ["need", name] => {
+                    self.send(name, connection, watchdog)?;
+                    watchdog.set_timeout(CHECKSUM_TIMEOUT);
+                }
                 ["corrupt", name] => {
                     return Err(self.fatal_error(&format!("{name} was corrupted during the upload")));
                 }
