@@ -84,8 +84,8 @@ fn only() -> Option<String> {
 fn seeds(subject: &Subject, count: usize) -> Range<usize> {
     match only().as_deref().map(|only| only.split_once('/').unwrap_or((only, ""))) {
         Some((name, _)) if name != subject.name() => 0..0,
-        Some((_, seed)) if let Ok(seed) = seed.parse::<usize>() => seed..seed + 1,
-        Some(_) | None => 0..count * scale(),
+        Some((_, seed)) => seed.parse::<usize>().map_or(0..count * scale(), |seed| seed..seed + 1),
+        None => 0..count * scale(),
     }
 }
 

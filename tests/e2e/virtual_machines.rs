@@ -94,7 +94,10 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
     let test = format!("{TEST} --faults faults.toml --time-limit 20s --unique-values true");
     machines.run(&test).expect_code(0).expect_words(&["1 fault: 1 took effect"]);
 
-    machines.here("mkdir lazy; echo 'int fsync() { return 0; } int fdatasync() { return 0; }' | cc -shared -o lazy/lazy.so -x c -");
+    // Without its first syncs, the store would not even start again.
+    let source =
+        "int fsync(int); int calls; int fdatasync(int file) { return calls++ < 10 ? fsync(file) : 0; }";
+    machines.here(&format!("mkdir lazy; echo '{source}' | cc -shared -fPIC -o lazy/lazy.so -x c -"));
     let description = fs::read_to_string(root().join("systems/labrys-store/system.toml")).unwrap();
     let lazy = description.replace("environment = {", "environment = { LD_PRELOAD = '{system}/lazy.so',");
     assert_ne!(lazy, description);

@@ -237,14 +237,13 @@ fn search(
             cut_short: Vec::new(),
         }),
         Found::GivenUp(exhausted)
-            if let Some(level) = solved.bound
-                && !matches!(exhausted, Exhausted::Cancelled | Exhausted::Decided) =>
+            if solved.bound.is_some() && !matches!(exhausted, Exhausted::Cancelled | Exhausted::Decided) =>
         {
             // The bound proves that no order gets past this completion. The search gave up before it found an order that reaches the
             // completion, so the first violation may be earlier.
             let parts = [ExplanationPart::ShortestPrefix, ExplanationPart::LongestLinearization];
             let cut_short = parts.map(|part| CutShort { part, reason: exhausted.to_string() });
-            let blocked = problem.completes_at(level);
+            let blocked = problem.completes_at(solved.bound.expect("the guard has checked it"));
             Outcome::NonLinearizable(Impasse { blocked, order: None, cut_short: cut_short.into() })
         }
         Found::GivenUp(Exhausted::Steps) => Outcome::TurnIsOver,

@@ -97,13 +97,13 @@ impl Choice<'_> {
     fn of(&mut self, target: &Target) -> Positions {
         let count = self.view.nodes.len();
         let all = || -> Positions { (0..count).collect() };
+        if matches!(target, Target::Minority | Target::Majority)
+            && let Some(group) = self.view.random_group(1, self.rng)
+        {
+            let quantity = if *target == Target::Minority { Quantity::Minority } else { Quantity::Majority };
+            return self.some_of(quantity, group);
+        }
         match target {
-            Target::Minority | Target::Majority if let Some(group) = self.view.random_group(1, self.rng) => {
-                self.some_of(
-                    if *target == Target::Minority { Quantity::Minority } else { Quantity::Majority },
-                    group,
-                )
-            }
             Target::One => self.some_of(Quantity::One, all()),
             Target::Minority => self.some_of(Quantity::Minority, all()),
             Target::Majority if count >= 3 => self.some_of(Quantity::Majority, all()),

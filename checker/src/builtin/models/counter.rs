@@ -100,12 +100,12 @@ fn amount(operation: &Operation, sign: i64) -> Result<i64, ModelError> {
 
 fn read_meaning(operation: &Operation) -> Result<Meaning<CounterCall>, ModelError> {
     match operation.completion() {
-        Completion::Ok { value, .. } if let Some(total) = value.as_int() => {
-            Ok(Meaning::Completed(CounterCall::Total(total)))
-        }
         Completion::Ok { value: Value::Nil, .. } => Ok(Meaning::Completed(CounterCall::Total(0))),
         Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
-        Completion::Ok { value, .. } => Err(shape::wrong_result(NAME, operation, "a 64-bit integer", value)),
+        Completion::Ok { value, .. } => match value.as_int() {
+            Some(total) => Ok(Meaning::Completed(CounterCall::Total(total))),
+            None => Err(shape::wrong_result(NAME, operation, "a 64-bit integer", value)),
+        },
     }
 }
 

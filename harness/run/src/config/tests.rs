@@ -146,10 +146,10 @@ fn nemesis_all_expands_to_the_kinds_that_the_testbed_supports() {
         let is_left_out = |family: &Family| kinds.iter().all(|kind| kind.family() != Some(*family));
         Family::ALL.into_iter().filter(is_left_out).collect()
     };
-    assert_eq!(left_out("nemesis = ['all']"), [Family::Message, Family::Restart]);
+    assert_eq!(left_out("nemesis = ['all']"), [Family::Message, Family::Restart, Family::Reboot]);
     assert_eq!(
         left_out("nemesis = ['all']\ntestbed = 'sim'"),
-        [Family::Message, Family::Resource, Family::Restart]
+        [Family::Message, Family::Resource, Family::Restart, Family::Reboot]
     );
 }
 
@@ -263,7 +263,6 @@ fn the_inventory_determines_the_nodes() {
     assert_eq!((config.nodes, config.node_names()), (2, vec!["a".to_owned(), "b".to_owned()]));
     let cases = [
         ("nodes = 3", "--nodes: 3 nodes need as many machines, but --hosts has 2"),
-        ("nemesis = ['partition-client-replies']", "does not work with --testbed ssh"),
         ("nemesis = ['membership']", "does not work with --testbed ssh"),
     ];
     assert_rejected(TWO_MACHINES, &cases);
@@ -285,8 +284,7 @@ fn a_running_cluster_has_only_the_faults_that_its_file_allows() {
         ("", "all", "only if hosts.toml allows it with `faults = true`"),
         ("faults = true, ", "pause", "must say how to find the processes"),
         (with_process, "kill:leader", "must say how to find and start the processes"),
-        (with_restart, "clock", "only partition, network, pause and kill"),
-        (with_restart, "partition-client-replies", "does not work with --testbed attached"),
+        (with_restart, "clock", "only partition, network, pause, kill and reboot"),
     ] {
         assert_rejected("", &[(&attached(more, nemesis), expected)]);
     }

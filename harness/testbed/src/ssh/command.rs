@@ -78,8 +78,10 @@ pub(super) fn script(
     for programs in programs.chunk_by(|a, b| a.architecture == b.architecture) {
         let first = programs[0].on(directory).display().to_string();
         script.push_str(&format!(
-"if [ \"$(uname -m)\" = {} ]; then {}[ -x '{first}' ] || {{ echo noexec; exit 1; }}; echo ready; exec {sudo}'{first}' {quoted}; fi; ",
-programs[0].architecture, installation(directory, programs, is_verified)));
+            "if [ \"$(uname -m)\" = {} ]; then {}[ -x '{first}' ] || {{ echo noexec; exit 1; }}; echo ready; exec {sudo}'{first}' {quoted}; fi; ",
+            programs[0].architecture,
+            installation(directory, programs, is_verified)
+        ));
     }
     script
 }
@@ -192,7 +194,8 @@ mod tests {
             "-o UserKnownHostsFile=/keys/known",
             "-o ControlPath=none",
             "-i /keys/id",
-            "-p 2222 -l u 10.0.0.3 -- true",
+            "-p 2222 -l u",
+            "10.0.0.3 -- true",
         ] {
             assert!(all.contains(part), "{part} in {all}");
         }

@@ -357,7 +357,7 @@ fn an_external_process_is_left_running_after_a_kill() {
         // With `has_service_manager`, the command that looks up the PID also plays the role of a service manager: if the process is dead, it
         // restarts it, without the agent's marker.
         let supervise = format!(
-            "grep -q '^State:.[RSD]' /proc/$(cat {file})/status || env -u {} sh -c '{start}'; ",
+            "exec 9> {file}.lock; flock 9; grep -q '^State:.[RSDT]' /proc/$(cat {file})/status || env -u {} sh -c '{start}' 9>&-; ",
             crate::agent::AGENT_MARKER
         );
         let pid = format!("{}cat {file}", if has_service_manager { &*supervise } else { "" });
