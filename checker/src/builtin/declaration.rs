@@ -47,10 +47,23 @@ pub struct Function {
     pub argument: Argument,
     /// The result that the model reads.
     pub result: Returns,
+    /// What it does with the stored state.
+    pub mode: Mode,
     /// The extra fields of the invocation that a model of linearizability reads.
     pub given: &'static [&'static str],
     /// The extra fields of the completion that it reads.
     pub returned: &'static [&'static str],
+}
+
+/// What a function does with the stored state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It only reads.
+    Read,
+    /// It updates, and shows something of the state only if it returns a result.
+    Write,
+    /// Its success alone says something, as that of a compare-and-set. This is also the mode of a model that stores nothing.
+    ReadWrite,
 }
 
 /// The argument of a function.
@@ -246,7 +259,13 @@ impl Function {
     /// Creates a function. `names` is its name, followed by its aliases.
     #[must_use]
     pub const fn new(names: &'static [&'static str], argument: Argument, result: Returns) -> Function {
-        Function { names, argument, result, given: &[], returned: &[] }
+        Function { names, argument, result, mode: Mode::Write, given: &[], returned: &[] }
+    }
+
+    /// Sets the mode, which is otherwise `Read` for a [query](Function::query), and `Write` for the rest.
+    #[must_use]
+    pub const fn with_mode(self, mode: Mode) -> Function {
+        Function { mode, ..self }
     }
 
     /// Sets the extra fields of the invocation and of the completion. All must be in [`Declaration::fields`].
@@ -262,7 +281,7 @@ impl Function {
     /// Creates a function that takes no argument and returns a value.
     #[must_use]
     pub const fn query(names: &'static [&'static str]) -> Function {
-        Function::new(names, Argument::None, Returns::Value)
+        Function::new(names, Argument::None, Returns::Value).with_mode(Mode::Read)
     }
 
     /// Creates a function that takes a value and only acknowledges it.

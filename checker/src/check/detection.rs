@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Operation, Value};
+use labrys_history::{EventKind, History, Operation, Step, Value, is_read};
 
 use crate::builtin::catalog::{ModelId, declarations};
-use crate::builtin::declaration::{Declaration, Detection, Property};
+use crate::builtin::declaration::{DataModel, Declaration, Detection, Levels, Property};
+use crate::types::checker::CheckError;
 use crate::types::model::{ModelChoiceError, ModelError};
 
 /// The number of operations per function that a model must be able to interpret.
@@ -46,6 +47,34 @@ pub(super) fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaratio
             models: preferred.iter().map(|model| model.name).collect(),
         }),
     }
+}
+
+/// Fails if `model` has registers, although only single values are written and only collections are read.
+pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Result<(), CheckError> {
+    if model.levels() == Levels::None && model != DataModel::RwRegister.declaration() {
+        return Ok(());
+    }
+    let (mut written, mut read) = (None, None);
+    for event in history.events().iter().filter(|event| event.process.is_client()) {
+        let steps = Step::all_in(&event.value).map(|step| (step.f, step.value));
+        for (f, value) in steps.chain((&*event.f != "txn").then_some((&*event.f, &event.value))) {
+            let value = if let ("cas", Some([_, new])) = (f, value.as_sequence()) { new } else { value };
+            let is_collection =
+                matches!(value, Value::Vector(_) | Value::List(_) | Value::Set(_) | Value::Map(_));
+            match (is_read(f), is_collection) {
+                _ if value.is_nil() || is_read(f) && event.kind != EventKind::Ok => {}
+                (true, true) => read = read.or(Some(value)),
+                (false, false) if f != "append" => written = written.or(Some(value)),
+                _ => return Ok(()),
+            }
+        }
+    }
+    let (Some(written), Some(read)) = (written, read) else { return Ok(()) };
+    super::usage(format!(
+        "cannot detect the model: writes have single values such as {written}, but reads return collections such as {read}. \
+         If a write adds to a collection, call it `add` or `append`. If it replaces the value, add --model {}",
+        model.name
+    ))
 }
 
 /// The first operations of each function.

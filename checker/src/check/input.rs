@@ -1,6 +1,8 @@
 //! Refuses histories with parts that the chosen model would silently ignore, according to its declaration. The file readers do the
 //! same for fields that no model reads. O(n).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use labrys_history::{
     Completion, EventKind, Format, History, Operation, Outcome, Process, Value, argument, is_read,
 };
@@ -59,7 +61,11 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
             return usage(format!("event {}: {problem}", operation.invoke_index()));
         }
     }
-    Ok(())
+    if history.source().format.is_none_or(Format::is_jepsen) {
+        Ok(())
+    } else {
+        refuse_omitted_false(&operations, model)
+    }
 }
 
 /// Fails if the model would be detected from fencing tokens that could all be flags.
@@ -188,6 +194,40 @@ fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<Str
     None
 }
 
+/// Returns whether `result` only acknowledges `operation`.
+pub(super) fn says_nothing(operation: &Operation<'_>, result: &Value) -> bool {
+    result.is_nil()
+        || result == operation.value()
+        || result.as_text().is_some_and(|text| text.eq_ignore_ascii_case("ok"))
+}
+
+/// Fails if some updates return `true` and the others nothing, as when Go's `omitempty` or Protocol Buffers leave out `false`.
+fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Result<(), CheckError> {
+    let (mut has_true, mut with_false, mut silent) = (false, BTreeSet::new(), BTreeMap::new());
+    for operation in operations {
+        let f = operation.f();
+        // A delete of a range may count the keys.
+        let says_whether = model.function(f).is_some_and(|it| it.result == Returns::Boolean)
+            || f == "delete" && model.keys == Keys::InField;
+        let (true, Completion::Ok { value, .. }) = (says_whether, operation.completion()) else { continue };
+        if says_nothing(operation, value) {
+            silent.entry(f).or_insert(operation);
+        } else if matches!(value, Value::Bool(true) | Value::Int(1..)) {
+            has_true = true;
+        } else {
+            with_false.insert(f);
+        }
+    }
+    let Some(silent) = silent.values().find(|it| has_true && !with_false.contains(it.f())) else {
+        return Ok(());
+    };
+    usage(format!(
+        "event {}: this {} has no result, while other updates say that they changed something, so a false or a 0 may have been omitted. Record the result of every update, or of none",
+        silent.invoke_index(),
+        silent.f()
+    ))
+}
+
 /// A part of an operation that a model would ignore.
 enum Ignored<'h> {
     Argument(&'h Value),
@@ -202,11 +242,7 @@ impl<'h> Ignored<'h> {
             return Some(Ignored::Argument(operation.value()));
         }
         let Completion::Ok { value: result, .. } = operation.completion() else { return None };
-        let says_nothing = || {
-            result.is_nil()
-                || result == operation.value()
-                || result.as_text().is_some_and(|text| text.eq_ignore_ascii_case("ok"))
-        };
+        let says_nothing = || says_nothing(operation, result);
         let is_read = match function.result {
             Returns::Nothing => says_nothing(),
             Returns::Acknowledgement => says_nothing() || *result == Value::Bool(true),

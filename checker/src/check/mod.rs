@@ -8,6 +8,7 @@
 //! - `detection` finds the model if none is given.
 //! - `input` refuses operations with parts that the model would ignore.
 //! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a reading to a history.
+//! - `observed` finds histories in which no result depends on an update.
 //! - `own` runs the user's own checkers in place of a built-in model.
 //! - `notes` says which other consistency levels hold.
 //! - `scope` lists what a verdict assumes and what it leaves unchecked.
@@ -16,6 +17,7 @@ mod config;
 mod detection;
 mod input;
 mod notes;
+mod observed;
 mod own;
 mod question;
 mod readings;
@@ -127,6 +129,12 @@ fn judge(
     let question = readings::question(history, spec, sampled)?;
     if let Some(model) = question.model() {
         input::validate(history, spec, model)?;
+        if spec.model.is_none()
+            && !question.is_run
+            && matches!(spec.initial.as_deref(), None | Some("nil" | CheckSpec::UNKNOWN))
+        {
+            detection::refuse_other_types(history, model)?;
+        }
     }
     let spec = CheckSpec { model: Some(question.name().to_owned()), ..spec.clone() };
     if !has_operations(history) && !spec.allow_vacuous {
@@ -173,6 +181,7 @@ fn complete(
     let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
     let others = others.check(history)?.checks;
     let gap = scope::gap(history, question)
+        .or_else(|| scope::vacuity(history, spec, question))
         .map(|reason| CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
     others.iter().chain(&gap).for_each(|check| readings::include(&mut verdict.readings, check));
     verdict.checks.extend(others);

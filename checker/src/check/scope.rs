@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use labrys_history::{Completion, FOUND, History, Operation, Value, code, is_read};
 
+use super::observed::is_any_update_observed;
 use super::question::{Judge, Property, Question};
 use super::{CheckSpec, Compare, NilRead, models_with_field};
 use crate::builtin::declaration::{DataModel, InitialValue, Time};
@@ -38,6 +39,16 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
             format!("no violation was found, but the file has no real-time order. Check a level that needs none, e.g. --consistency {level}")
         })
     })
+}
+
+/// Returns why an imported history could not have failed. Runs and isolation levels have stricter conditions of their own.
+pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) -> Option<String> {
+    let is_exempt =
+        spec.allow_vacuous || question.is_run || matches!(question.property()?, Property::Isolation(..));
+    (!is_exempt && !is_any_update_observed(history, spec, question.model()?)).then(|| {
+"no result concerns an object that the history updates, so a store that drops everything would pass. Record reads of the same keys \
+         with their results, or add --allow-vacuous".to_owned()
+})
 }
 
 pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verdict) -> Vec<String> {
@@ -87,14 +98,14 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
 }
 
 fn initial_state(history: &History, question: &Question, verdict: &Verdict) -> Option<String> {
+    if let Some("nil" | CheckSpec::UNKNOWN) = verdict.spec.initial.as_deref()
+        && let Some(InitialValue::MapOrObserved(assumption)) = question.model().map(|model| model.initial)
+    {
+        return Some(format!("{assumption} (--initial)"));
+    }
     Some(match verdict.spec.initial.as_deref() {
         None => format!("the initial value is {}, as the file says", history.source().initial.as_ref()?),
-        Some("nil" | CheckSpec::UNKNOWN)
-            if let Some(InitialValue::MapOrObserved(assumption)) =
-                question.model().map(|model| model.initial) =>
-        {
-            format!("{assumption} (--initial)")
-        }
+
         Some("nil") => "the initial state is empty (change with --initial)".to_owned(),
         Some(CheckSpec::UNKNOWN) => {
             let held: Vec<String> =
@@ -126,10 +137,10 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
         (!spec.read.ignore_fields.is_empty())
             .then(|| format!("the ignored fields: {}", ignored.collect::<Vec<_>>().join(", "))),
     );
-    gaps.extend(
-        spec.allow_vacuous
-            .then(|| "whether each function succeeded at least once (--allow-vacuous)".to_owned()),
-    );
+    gaps.extend(spec.allow_vacuous.then(|| {
+        "whether each function succeeded at least once, and any update was observed (--allow-vacuous)"
+            .to_owned()
+    }));
     gaps.extend(verdict.checks.iter().flat_map(|check| &check.not_checked).cloned());
     if !question.is_run {
         gaps.extend(metadata(history, spec));
@@ -145,7 +156,7 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     if question.is_run {
         gaps.extend(hidden_node_state(history, verdict));
     } else if verdict.validity == Validity::Valid {
-        gaps.extend(unobserved(history, question));
+        gaps.extend(unobserved(history));
     }
     gaps
 }
@@ -187,16 +198,8 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
 }
 
 /// Describes a property that could not be checked in a history from another program, because no result observes it.
-fn unobserved(history: &History, question: &Question) -> Option<String> {
+fn unobserved(history: &History) -> Option<String> {
     let operations = history.operations();
-    let expects_reads = matches!(question.property(), Some(Property::Linearizable | Property::Sessions(_)));
-    if expects_reads
-        && operations
-            .iter()
-            .all(|operation| matches!(operation.f(), "write" | "w" | "put" | "append" | "add" | "increment"))
-    {
-        return Some("whether any write was kept, because nothing was read".to_owned());
-    }
     let is_refused = |operation: &Operation<'_>| {
         operation.f() == "acquire" && matches!(operation.completion(), Completion::Fail { .. })
     };

@@ -266,8 +266,13 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
     }
 
     // The second key has the ID of the first, which is its own only if its grant has returned it too.
-    for (grant, is_own) in [(OK, true), (End::Info, false), (End::Fail, false)] {
-        let operations = [op("grant", 0, 10, OK), op("grant", 20, 30, grant), op("put", 40, 50, OK)];
+    for (first, grant, is_own) in [
+        ("grant", OK, true),
+        ("grant", End::Info, false),
+        ("grant", End::Fail, false),
+        ("put", End::Info, false),
+    ] {
+        let operations = [op(first, 0, 10, OK), op("grant", 20, 30, grant), op("put", 40, 50, OK)];
         let mut events = history(&operations, &[]).events().to_vec();
         for (position, event) in events.iter_mut().enumerate() {
             event.key = Some(i64::from(position >= 2).into());

@@ -15,7 +15,7 @@ use labrys_history::{Operation, Value};
 
 use super::container::{Container, Contents, Discipline, Vocabulary};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
 use crate::builtin::inference::preexisting;
 use crate::linearizable::Linearizable;
@@ -25,7 +25,10 @@ use crate::types::class::Class;
 pub(crate) static QUEUE: Declaration = Declaration {
     name: "queue",
     description: "first in, first out: enqueue, dequeue; --initial VALUES (default: [])",
-    functions: &[Function::update(&["enqueue", "push"]), Function::query(&["dequeue", "pop"])],
+    functions: &[
+        Function::update(&["enqueue", "push"]),
+        Function::query(&["dequeue", "pop"]).with_mode(Mode::ReadWrite),
+    ],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
@@ -46,7 +49,10 @@ pub(crate) static QUEUE: Declaration = Declaration {
 pub(crate) static STACK: Declaration = Declaration {
     name: "stack",
     description: "last in, first out: push, pop; --initial VALUES (default: [])",
-    functions: &[Function::update(&["push", "enqueue"]), Function::query(&["pop", "dequeue"])],
+    functions: &[
+        Function::update(&["push", "enqueue"]),
+        Function::query(&["pop", "dequeue"]).with_mode(Mode::ReadWrite),
+    ],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
@@ -69,7 +75,10 @@ pub(crate) static STACK: Declaration = Declaration {
 pub(crate) static PRIORITY_QUEUE: Declaration = Declaration {
     name: "priority-queue",
     description: "least value out first: insert, remove-min; --initial VALUES (default: [])",
-    functions: &[Function::update(&["insert", "enqueue"]), Function::query(&["remove-min", "dequeue"])],
+    functions: &[
+        Function::update(&["insert", "enqueue"]),
+        Function::query(&["remove-min", "dequeue"]).with_mode(Mode::ReadWrite),
+    ],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
@@ -90,7 +99,10 @@ pub(crate) static PRIORITY_QUEUE: Declaration = Declaration {
 pub(crate) static BAG: Declaration = Declaration {
     name: "bag",
     description: "a multiset: add, remove; --initial VALUES (default: [])",
-    functions: &[Function::update(&["add", "enqueue"]), Function::query(&["remove", "dequeue"])],
+    functions: &[
+        Function::update(&["add", "enqueue"]),
+        Function::query(&["remove", "dequeue"]).with_mode(Mode::ReadWrite),
+    ],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,

@@ -25,8 +25,8 @@ use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
 use super::shape;
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Returns,
-    Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
+    Returns, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::initial::Candidates;
@@ -37,9 +37,9 @@ pub(crate) static FENCED_REGISTER: Declaration = Declaration {
     description: "one value that only the latest holder of a lock may write: acquire, write-if-held, release, read; \
                       --initial VALUE (default: nil)",
     functions: &[
-        Function::new(&["acquire"], Argument::None, Returns::Value),
-        Function::update(&["write-if-held"]),
-        Function::update(&["release"]),
+        Function::new(&["acquire"], Argument::None, Returns::Value).with_mode(Mode::ReadWrite),
+        Function::update(&["write-if-held"]).with_mode(Mode::ReadWrite),
+        Function::update(&["release"]).with_mode(Mode::ReadWrite),
         Function::query(&["read"]),
     ],
     fields: &[],

@@ -29,7 +29,7 @@
 //! move to just before the observation. Conversely, every order that the model allows is legal, because a lease may expire at any
 //! moment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use labrys_history::{Completion, Operation, Value};
@@ -38,7 +38,7 @@ use super::lease_ttl::LeaseTtl;
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
 use crate::builtin::inference::{self, Belief, Open};
 use crate::linearizable::Linearizable;
@@ -51,8 +51,8 @@ pub(crate) static LEASE: Declaration = Declaration {
     functions: &[
         Function::call(&["grant"]),
         Function::update(&["put"]),
-        Function::update(&["keep-alive"]),
-        Function::update(&["revoke"]),
+        Function::update(&["keep-alive"]).with_mode(Mode::ReadWrite),
+        Function::update(&["revoke"]).with_mode(Mode::ReadWrite),
         Function::query(&["read"]),
     ],
     fields: &[],
@@ -186,10 +186,16 @@ fn new_lease(operation: &Operation) -> Option<i64> {
 /// Refuses a history in which a key has the lease of another key, because keys are checked one by one.
 pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), ModelError> {
     let grants: BTreeSet<_> = operations.iter().filter_map(|it| Some((new_lease(it)?, it.key()))).collect();
-    let granted: BTreeSet<i64> = grants.iter().map(|(lease, _)| *lease).collect();
+    // A lease may date from before the history, or come from a grant that timed out.
+    let mut keys: BTreeMap<i64, BTreeSet<_>> = BTreeMap::new();
+    for operation in operations {
+        if let Some(lease) = new_lease(operation).or_else(|| lease_of(operation)) {
+            keys.entry(lease).or_default().insert(operation.key());
+        }
+    }
     let shared = operations.iter().find(|operation| {
         lease_of(operation)
-            .is_some_and(|lease| granted.contains(&lease) && !grants.contains(&(lease, operation.key())))
+            .is_some_and(|lease| keys[&lease].len() > 1 && !grants.contains(&(lease, operation.key())))
     });
     let expected = "a lease that was granted on the same key (give each key leases and IDs of its own)";
     shared.map_or(Ok(()), |operation| Err(shape::wrong_argument(LEASE.name, operation, expected)))

@@ -34,8 +34,8 @@ use rustc_hash::FxHashSet;
 
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Returns,
-    Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
+    Returns, Time,
 };
 use crate::builtin::inference::{self, Belief, Open};
 use crate::linearizable::Linearizable;
@@ -45,8 +45,10 @@ use crate::types::model::{Meaning, Model, ModelError};
 
 /// The argument of a lock without permits.
 const CLIENT: Argument = Argument::Fields(&["client"]);
-const ACQUIRE: Function = Function::new(&["acquire"], CLIENT, Returns::Acknowledgement);
-const RELEASE: Function = Function::new(&["release"], CLIENT, Returns::Acknowledgement);
+const ACQUIRE: Function =
+    Function::new(&["acquire"], CLIENT, Returns::Acknowledgement).with_mode(Mode::ReadWrite);
+const RELEASE: Function =
+    Function::new(&["release"], CLIENT, Returns::Acknowledgement).with_mode(Mode::ReadWrite);
 
 pub(crate) static MUTEX: Declaration = Declaration {
     name: "mutex",
@@ -93,7 +95,10 @@ pub(crate) static REENTRANT_MUTEX: Declaration = Declaration {
 pub(crate) static SEMAPHORE: Declaration = Declaration {
     name: "semaphore",
     description: "acquire, release of N permits; --initial PERMITS (default: 1)",
-    functions: &[Function::update(&["acquire"]), Function::update(&["release"])],
+    functions: &[
+        Function::update(&["acquire"]).with_mode(Mode::ReadWrite),
+        Function::update(&["release"]).with_mode(Mode::ReadWrite),
+    ],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
@@ -111,7 +116,7 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
 pub(crate) static FENCED_LOCK: Declaration = Declaration {
     name: "fenced-lock",
     description: "acquire, which returns an increasing fencing token, and release; --initial TOKEN (default: none)",
-    functions: &[Function::new(&["acquire"], CLIENT, Returns::Value), RELEASE],
+    functions: &[Function::new(&["acquire"], CLIENT, Returns::Value).with_mode(Mode::ReadWrite), RELEASE],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,

@@ -33,7 +33,7 @@ use rustc_hash::FxHashSet;
 
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Chain;
@@ -44,7 +44,7 @@ use crate::types::model::{Meaning, Model, ModelError};
 pub(crate) static LOG: Declaration = Declaration {
     name: NAME,
     description: "records with offsets: send, poll; --initial RECORDS or FIRST-OFFSET (default: [])",
-    functions: &[Function::call(&["send"]), Function::call(&["poll"])],
+    functions: &[Function::call(&["send"]), Function::call(&["poll"]).with_mode(Mode::Read)],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Map,

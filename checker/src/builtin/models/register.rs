@@ -19,7 +19,7 @@ use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
 use super::shape;
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::access::Access;
@@ -50,7 +50,7 @@ pub(crate) static CAS_REGISTER: Declaration = Declaration {
     functions: &[
         Function::query(&["read", "r"]),
         Function::update(&["write", "w"]),
-        Function::update(&["cas"]),
+        Function::update(&["cas"]).with_mode(Mode::ReadWrite),
     ],
     fields: &[],
     keys: Keys::Independent,

@@ -26,8 +26,8 @@ use rustc_hash::FxHashSet;
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Returns,
-    Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
+    Returns, Time,
 };
 use crate::builtin::inference::{self, Belief, Open, preexisting};
 use crate::linearizable::Linearizable;
@@ -42,7 +42,7 @@ pub(crate) static SET: Declaration = Declaration {
     functions: &[
         Function::new(&["add"], Argument::Value, Returns::Boolean),
         Function::new(&["remove"], Argument::Value, Returns::Boolean),
-        Function::call(&["contains"]),
+        Function::call(&["contains"]).with_mode(Mode::Read),
         Function::query(&["read"]),
     ],
     fields: &[],

@@ -27,7 +27,7 @@ use super::register::{CAS_REGISTER, PRECONDITION_FAILED, REGISTER};
 use super::register_initial;
 use super::shape::{self, field, field_in};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
 use crate::builtin::inference::{self, Belief, Open};
 use crate::linearizable::Linearizable;
@@ -41,9 +41,9 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
     functions: &[
         Function::query(&["get", "read"]).with_fields(&[], STAMPS),
         Function::call(&["put", "write"]).with_fields(CONDITIONS, STAMPS),
-        Function::call(&["create"]).with_fields(CONDITIONS, STAMPS),
-        Function::call(&["cas"]).with_fields(CONDITIONS, STAMPS),
-        Function::query(&["delete"]).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["create"]).with_mode(Mode::ReadWrite).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["cas"]).with_mode(Mode::ReadWrite).with_fields(CONDITIONS, STAMPS),
+        Function::query(&["delete"]).with_mode(Mode::Write).with_fields(CONDITIONS, STAMPS),
     ],
     fields: &[
         "etag",

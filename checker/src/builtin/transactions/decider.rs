@@ -99,9 +99,12 @@ pub(super) fn decide(
     }
     // Parallel snapshot isolation forbids cycles with fewer than two anti-dependencies (Cerone and Gotsman, "Analysing snapshot
     // isolation", 2016). Elle's lattice does not record this, so it is checked here.
-    if level == Level::expect_named("parallel-snapshot-isolation")
-        && let Some(anomaly) = findings.worst(Level::expect_named("consistent-view")).cloned()
-    {
+    let forbidden = if level == Level::expect_named("parallel-snapshot-isolation") {
+        findings.worst(Level::expect_named("consistent-view"))
+    } else {
+        findings.among_updates.as_ref().filter(|_| level == Level::expect_named("update-serializable"))
+    };
+    if let Some(anomaly) = forbidden.cloned() {
         let violates = vec![level.name().to_owned()];
         findings.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
         return Ok(());

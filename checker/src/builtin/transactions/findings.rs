@@ -21,6 +21,9 @@ pub(super) struct Findings {
     cases: Vec<(Phenomenon, Cases)>,
     /// Evidence from the exact check (`decider`) that the requested level is violated, although no named anomaly shows it.
     pub violation: Option<Evidence>,
+    /// A cycle of data dependencies with at most one read-only transaction. Update serializability forbids it (G-update, in Adya 1999),
+    /// although it allows other cycles of the same shape.
+    pub among_updates: Option<IsolationAnomaly>,
     /// Levels whose check did not finish.
     undecided: Levels,
     /// The reason why the first unfinished check stopped.
@@ -128,7 +131,12 @@ impl Findings {
             ("anomalies", numbers.into()),
             ("also-not", json!(violated.without(weakest).names())),
         ]);
-        let anomalies = self.cases.into_iter().flat_map(|(anomaly, cases)| {
+        let is_repeated = |anomaly: Phenomenon| {
+            matches!(&self.violation, Some(Evidence::Anomaly(it)) if it.name == anomaly.into())
+                && !anomaly.violated().contains(level)
+        };
+        let cases = Vec::from_iter(self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)));
+        let anomalies = cases.into_iter().flat_map(|(anomaly, cases)| {
             let is_allowed = !anomaly.violated().contains(level);
             cases
                 .shown
@@ -157,7 +165,10 @@ impl Findings {
             anomalies.clone().map(|anomaly| Anomaly::from(anomaly).to_string()).collect();
         let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
         let weakest = of_these.weakest().names().join(" and ");
-        let mut left = level.included().without(violated).without(self.undecided).strongest().names();
+        let refuted =
+            Levels::of(self.among_updates.iter().map(|_| Level::expect_named("update-serializable")));
+        let mut left =
+            level.included().without(violated.union(refuted)).without(self.undecided).strongest().names();
         // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's lattice does not record this; see
         // Cerone and Gotsman, cited in `decider.rs`.
         if violated.contains(Level::expect_named("consistent-view")) {

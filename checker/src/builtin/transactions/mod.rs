@@ -250,6 +250,12 @@ impl Isolation {
         let found = cycles::find(&edges.into_graph(), &orders, findings.violated(), meter);
         for cycle in &found.cycles {
             findings.add_evidence(cycle.anomaly, || explain::cycle(transactions, order, cycle));
+            let read_only = cycle.links.iter().filter(|link| {
+                transactions.steps(link.transaction).iter().all(|step| step.action == Action::Read)
+            });
+            if matches!(cycle.anomaly, Phenomenon::Cycle(_, Order::Data)) && read_only.count() <= 1 {
+                findings.among_updates.get_or_insert_with(|| explain::cycle(transactions, order, cycle));
+            }
         }
         if let Some((anomaly, exhausted)) = found.given_up {
             let anomaly = Anomaly::from(anomaly);

@@ -13,7 +13,7 @@ use labrys_history::{Completion, Operation};
 use super::WorkloadChecker;
 use super::findings::Findings;
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
@@ -22,7 +22,7 @@ use crate::types::verdict::Anomaly;
 pub(crate) static ECHO: Declaration = Declaration {
     name: "echo",
     description: "echo: each reply repeats its request",
-    functions: &[Function::call(&["echo"])],
+    functions: &[Function::call(&["echo"]).with_mode(Mode::ReadWrite)],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::None,

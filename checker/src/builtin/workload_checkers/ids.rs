@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use super::WorkloadChecker;
 use super::findings::Findings;
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
@@ -23,7 +23,7 @@ use crate::types::verdict::Anomaly;
 pub(crate) static UNIQUE_IDS: Declaration = Declaration {
     name: "unique-ids",
     description: "generate: IDs are unique",
-    functions: &[Function::query(&["generate"])],
+    functions: &[Function::query(&["generate"]).with_mode(Mode::ReadWrite)],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::None,
@@ -40,7 +40,7 @@ pub(crate) static UNIQUE_IDS: Declaration = Declaration {
 pub(crate) static MONOTONIC_IDS: Declaration = Declaration {
     name: "monotonic-ids",
     description: "generate: IDs increase in real-time order",
-    functions: &[Function::query(&["generate"])],
+    functions: &[Function::query(&["generate"]).with_mode(Mode::ReadWrite)],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::None,

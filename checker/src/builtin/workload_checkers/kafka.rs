@@ -39,7 +39,7 @@ use rustc_hash::FxHashMap;
 use super::WorkloadChecker;
 use super::findings::Findings;
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
 use crate::builtin::models::wrong_argument;
 use crate::builtin::transactions::shortest_cycles;
@@ -53,11 +53,11 @@ pub(crate) static KAFKA: Declaration = Declaration {
     functions: &[
         Function::call(&["txn"]),
         Function::call(&["send"]),
-        Function::call(&["poll"]),
+        Function::call(&["poll"]).with_mode(Mode::Read),
         Function::call(&["assign"]),
         Function::call(&["subscribe"]),
         Function::call(&["produce"]),
-        Function::call(&["fetch"]),
+        Function::call(&["fetch"]).with_mode(Mode::Read),
         Function::call(&["crash"]),
         Function::call(&["debug-topic-partitions"]),
     ],

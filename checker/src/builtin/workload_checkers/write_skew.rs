@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use super::WorkloadChecker;
 use super::findings::Findings;
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
@@ -21,7 +21,7 @@ use crate::types::verdict::Anomaly;
 pub(crate) static WRITE_SKEW: Declaration = Declaration {
     name: "write-skew",
     description: "insert if absent: at most one succeeds per key (Jepsen's adya)",
-    functions: &[Function::update(&["insert"])],
+    functions: &[Function::update(&["insert"]).with_mode(Mode::ReadWrite)],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::None,

@@ -74,10 +74,11 @@ fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
     assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &weak, &["prefix", "snapshot-isolation"], &[]);
     assert_levels(REGISTERS, "wx9, rx9 wx1, rx9 wx2", &["prefix"], &["snapshot-isolation"], &[]);
     let skew = "wx9 wy9, rx9 ry9 wx1, rx9 ry9 wy1";
-    // A level without a decider is unknown if all stronger levels are violated, but no weaker one is.
-    assert_levels(REGISTERS, skew, &["snapshot-isolation"], &["serializable"], &["update-serializable"]);
+    assert_levels(REGISTERS, skew, &["snapshot-isolation"], &["serializable", "update-serializable"], &[]);
     let weak = ["snapshot-isolation", "read-atomic", "cursor-stability"];
-    assert_levels(LISTS, "ax1 ry, ay1 rx", &weak, &["serializable"], &["update-serializable"]);
+    assert_levels(LISTS, "ax1 ry, ay1 rx", &weak, &["serializable", "update-serializable"], &[]);
+    // A level without a decider is unknown if all stronger levels are violated, but no weaker one is.
+    assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &[], &["serializable"], &["update-serializable"]);
     assert_levels(REGISTERS, "0: wx1; 0: wx2; 1: rx1", &["serializable"], &[], &[]);
     assert_levels(REGISTERS, "wx1, rx1 wx2, rx2", &["cursor-stability", "update-serializable"], &[], &[]);
 }

@@ -37,8 +37,8 @@ use labrys_history::{Operation, Value};
 use super::register::{CAS_REGISTER, REGISTER};
 use super::{RegisterCall, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Returns,
-    Time,
+    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property,
+    Returns, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
@@ -51,10 +51,10 @@ pub(crate) static KV: Declaration = Declaration {
     name: "kv",
     description: "keys with values: get, put, append, cas, delete, txn; --initial MAP, or the VALUE of every key (default: nil)",
     functions: &[
-        Function::new(&["get", "read"], Argument::Key, Returns::Value),
+        Function::new(&["get", "read"], Argument::Key, Returns::Value).with_mode(Mode::Read),
         Function::update(&["put", "write"]),
         Function::update(&["append"]),
-        Function::update(&["cas"]),
+        Function::update(&["cas"]).with_mode(Mode::ReadWrite),
         Function::new(&["delete", "remove"], Argument::Key, Returns::Nothing),
         Function::call(&["txn"]),
     ],

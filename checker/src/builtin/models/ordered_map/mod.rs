@@ -24,7 +24,7 @@ use super::map::KV;
 use super::register::{CAS_REGISTER, REGISTER};
 use super::shape::{self, field};
 use crate::builtin::declaration::{
-    self, Declaration, Detection, Function, Inference, InitialValue, Levels, Property, Time,
+    self, Declaration, Detection, Function, Inference, InitialValue, Levels, Mode, Property, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
@@ -38,7 +38,7 @@ pub(crate) static ORDERED_KV: Declaration = Declaration {
         Function::query(&["get", "read"]).with_fields(FIELDS, &[]),
         Function::query(&["list"]).with_fields(FIELDS, &[]),
         Function::update(&["put", "write"]),
-        Function::query(&["delete"]).with_fields(&["prefix", "range_end"], &[]),
+        Function::query(&["delete"]).with_mode(Mode::Write).with_fields(&["prefix", "range_end"], &[]),
         Function::call(&["batch"]),
     ],
     fields: FIELDS,
@@ -300,10 +300,13 @@ fn delete(operation: &Operation) -> Result<OrderedStep, ModelError> {
     let (least, most) = match operation.completion() {
         Completion::Ok { value: Value::Bool(true), .. } => (1, usize::MAX),
         Completion::Ok { value: Value::Bool(false), .. } => (0, 0),
-        Completion::Ok { value, .. } if let Some(count) = count(value) => (count, count),
-        Completion::Ok { value, .. } if !value.is_nil() && value != operation.value() => {
-            return Err(shape::wrong_result(ORDERED_KV.name, operation, "a count, true or false", value));
-        }
+        Completion::Ok { value, .. } => match count(value) {
+            Some(count) => (count, count),
+            None if value.is_nil() || value == operation.value() => (0, usize::MAX),
+            None => {
+                return Err(shape::wrong_result(ORDERED_KV.name, operation, "a count, true or false", value));
+            }
+        },
         _ => (0, usize::MAX),
     };
     Ok(OrderedStep::Delete(Keys::of(operation)?, least, most))
