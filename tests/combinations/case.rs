@@ -66,12 +66,15 @@ fn draw(subject: &Subject, start: Start, is_valid: bool, seed: Seed) -> Draw {
     draw
 }
 
-/// Returns whether each function succeeded at least once, as Labrys requires.
+/// Returns whether each function succeeded at least once and something looks at the state, as Labrys requires.
 fn is_complete(history: &History) -> bool {
     let operations = &history.operations;
     let has_succeeded =
         |f| operations.iter().any(|operation| operation.call.f == f && operation.outcome.is_ok());
+    let only_updates =
+        |f| matches!(f, "add" | "append" | "decrement" | "enqueue" | "increment" | "push" | "put" | "write");
     operations.iter().all(|operation| has_succeeded(operation.call.f))
+        && !operations.iter().all(|operation| only_updates(operation.call.f))
 }
 
 /// Makes each read of an absent key fail with `not-found`, which means the same.

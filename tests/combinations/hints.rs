@@ -31,7 +31,13 @@ const HINTS: &[Hint] = &[
     hint("0,write,1,,ok; 1,read,,,fail", "", UNKNOWN, "--allow-vacuous", 0),
     hint("0,add,2,2,ok; 0,add,3,5,ok; 1,read,,5,ok", "", USAGE, "--function", 0),
     hint("0,add,2,2,ok; 0,add,3,3,ok; 1,read,,5,ok", "", USAGE, "--function", INVALID),
-    hint("0,read,,{0 -5 1 105},ok", "--model bank", INVALID, "--initial", 0),
+    hint(
+        "0,transfer,{:from 0 :to 1 :amount 5},,ok; 0,read,,{0 -5 1 105},ok",
+        "--model bank",
+        INVALID,
+        "--initial",
+        0,
+    ),
     hint(
         "0,read,,{0 9 1 1},ok; 0,transfer,{:from 0 :to 1 :amount 5},,ok; 1,read,,{0 9 1 1},ok",
         "",

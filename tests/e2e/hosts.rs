@@ -329,7 +329,7 @@ fn a_gate_on_containers_behind_a_jump_host_is_killed_and_resumed() {
     machines.here("pkill -STOP -f '^ssh -N'");
     machines.wait_for("stalled/latest/history.jsonl", "host-lost", 3);
     machines.here("pkill -CONT -f '^ssh -N'");
-    run.finish(&machines).expect_code(ENVIRONMENT).expect_words(&["tunnel through the jump host"]);
+    run.finish(&machines).expect_code(UNKNOWN).expect_words(&["tunnel through the jump host"]);
     machines.expect_clean("a gate was resumed");
     eventually(30, "no tunnel is left", || nothing(machines.here("pgrep -ax ssh || true")));
 }

@@ -42,6 +42,7 @@ pub use node::TestbedNode;
 pub use running_process::RunningProcess;
 pub use ssh::{
     Healing, Inventory, LocalFiles, Login, Machine, Obstacle, RemotePrograms, SYSTEM_DIRECTORY, SshRequest,
-    SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, heal_machines, route_through_jump_hosts,
+    SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, broken_tunnels, heal_machines,
+    route_through_jump_hosts,
 };
 pub use testbed::{Testbed, remove_data};

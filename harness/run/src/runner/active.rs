@@ -105,11 +105,9 @@ impl ActiveRun {
                 Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
             )?;
         }
-        let hosts = deployment
-            .testbed
-            .machines
-            .as_ref()
-            .map(|machines| HostWatch::start(machines, recorder.clone(), stop.clone()));
+        let hosts = config
+            .has_machines()
+            .then(|| HostWatch::start(deployment.testbed.machines.as_ref(), recorder.clone(), stop.clone()));
         commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
         let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {

@@ -23,10 +23,13 @@ pub(super) struct HostWatch {
 }
 
 impl HostWatch {
-    /// Watches until it is dropped.
-    pub fn start(machines: &SshTestbed, recorder: Arc<Recorder>, stop: Stop) -> Arc<HostWatch> {
+    /// Watches until it is dropped. An attached cluster may have no agents.
+    pub fn start(machines: Option<&SshTestbed>, recorder: Arc<Recorder>, stop: Stop) -> Arc<HostWatch> {
         let watch = Arc::new(HostWatch {
-            absences: Box::new(machines.absences()),
+            absences: match machines {
+                Some(machines) => Box::new(machines.absences()),
+                None => Box::new(labrys_testbed::broken_tunnels),
+            },
             recorded: Mutex::default(),
             recorder,
             stop,

@@ -40,7 +40,7 @@ use transport::SshTransport;
 pub use inventory::{Inventory, Login, Machine};
 pub use leftovers::{Healing, LocalFiles, heal_machines};
 pub use preflight::{Obstacle, Unavailable};
-pub use tunnel::route_through_jump_hosts;
+pub use tunnel::{broken_tunnels, route_through_jump_hosts};
 pub use upload::{Upload, UploadFile};
 
 /// The subdirectory of a node's directory that receives the files of the system description.
@@ -294,15 +294,7 @@ impl SshTestbed {
     /// Returns a function that lists the absences of all machines so far.
     pub fn absences(&self) -> impl Fn() -> Vec<Absence> + Send + Sync + use<> {
         let agents = Vec::from_iter(self.remotes.iter().map(|remote| remote.agent.clone()));
-        let of_tunnel = |agent: &AgentConnection| {
-            Some(Absence {
-                since: tunnel::broken_since(agent.address())?,
-                node: agent.name().to_owned(),
-                reason: format!("{}: the clients' tunnel through the jump host broke", agent.name()),
-                is_final: false,
-            })
-        };
-        move || agents.iter().flat_map(|agent| agent.absences().into_iter().chain(of_tunnel(agent))).collect()
+        move || agents.iter().flat_map(AgentConnection::absences).chain(broken_tunnels()).collect()
     }
 
     /// Waits until each machine has answered or has been given up.

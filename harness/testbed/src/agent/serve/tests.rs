@@ -364,7 +364,8 @@ fn an_external_process_is_left_running_after_a_kill() {
         fixture.setup.process = Some(RunningProcess { pid, restart: Some(start) });
         let session = fixture.session();
         let first = session.host.start_daemon(&fixture.sleeper()).expect("started");
-        let daemons = [("n1".to_owned(), fixture.sleeper())].into();
+        let spec = labrys_host::DaemonSpec { network: Some(Default::default()), ..fixture.sleeper() };
+        let daemons = [("n1".to_owned(), spec)].into();
         faults(&session, Request::SetDaemons { daemons }).expect("the specifications are accepted");
         let resolved = Fault::Kill { target: vec!["n1".to_owned()] };
         let applied = faults(&session, Request::Apply { fault_id: 1, resolved }).expect("applied");

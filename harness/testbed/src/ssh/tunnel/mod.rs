@@ -14,7 +14,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
-use std::time::Instant;
 
 use anyhow::{Context, Result};
 use labrys_nemesis::seccomp;
@@ -25,6 +24,7 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 
 use self::proxy::{Route, routes};
 use super::Inventory;
+use crate::agent::Absence;
 use crate::process::lock;
 
 /// The tunnel to each machine. Like the interception, it lasts as long as the process.
@@ -37,11 +37,17 @@ pub(super) fn may_end_on(machine: IpAddr) -> Option<bool> {
         .map(|tunnel| tunnel.chosen.get().is_none_or(|it| it + 1 == tunnel.routes.len()))
 }
 
-/// Returns when the tunnel to a machine first broke.
-pub(super) fn broken_since(machine: IpAddr) -> Option<Instant> {
-    lock(&TUNNELS)
-        .get(&machine)
-        .and_then(|tunnel| tunnel.routes[*tunnel.chosen.get()?].broken_since.get().copied())
+/// Returns an absence for each machine whose tunnel has broken.
+pub fn broken_tunnels() -> Vec<Absence> {
+    let absence = |tunnel: &Arc<Tunnel>| {
+        Some(Absence {
+            since: *tunnel.routes[*tunnel.chosen.get()?].broken_since.get()?,
+            node: tunnel.node.clone(),
+            reason: format!("{}: the clients' tunnel through the jump host broke", tunnel.node),
+            is_final: false,
+        })
+    };
+    lock(&TUNNELS).values().filter_map(absence).collect()
 }
 
 /// Sends the TCP connections to machines behind jump hosts through ssh. That applies to this thread, and to the threads and programs that it
@@ -54,7 +60,10 @@ pub fn route_through_jump_hosts(inventory: &Inventory) -> Result<bool> {
         if !routes.is_empty()
             && let Ok(address) = machine.ip_address()
         {
-            lock(&TUNNELS).insert(address, Arc::new(Tunnel { routes, ..Tunnel::default() }));
+            lock(&TUNNELS).insert(
+                address,
+                Arc::new(Tunnel { node: machine.name.clone(), routes, ..Tunnel::default() }),
+            );
         }
     }
     if lock(&TUNNELS).is_empty() {
@@ -152,6 +161,7 @@ fn relay(from: OwnedFd, to: OwnedFd) -> io::Result<()> {
 /// The ways to one machine.
 #[derive(Default)]
 struct Tunnel {
+    node: String,
     routes: Vec<Route>,
     /// The first of them that has worked.
     chosen: OnceLock<usize>,
