@@ -34,7 +34,7 @@ pub(super) fn is_any_update_observed(history: &History, spec: &CheckSpec, model:
     let comparable = |key: &Value| match key.as_text() {
         _ if spec.compare != Some(Compare::Loose) => key.clone(),
         Some(text) => Value::keyword(text),
-        None => Value::keyword(&key.to_string()),
+        None => Value::keyword(key.to_string()),
     };
     for operation in history.operations() {
         let Some(function) = model.function(operation.f()) else { continue };
