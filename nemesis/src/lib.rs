@@ -33,6 +33,7 @@ mod packets;
 mod plan;
 mod poll;
 pub mod seccomp;
+mod tap;
 mod types;
 
 pub use cpu_limiter::limit_cpu;

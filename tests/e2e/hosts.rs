@@ -145,6 +145,45 @@ fn a_partition_that_the_system_gets_around_has_no_effect() {
     machines.run(&test).expect_code(ENVIRONMENT).expect_words(&["the rules of another run"]);
 }
 
+/// A system that keeps no connection: each node sends datagrams to all, over both IP versions, and connects for a moment.
+const GOSSIP: &str = r#"port = 8080
+start = ['python3', '-c', """
+import contextlib, socket, time
+server = socket.create_server(('', 8080), backlog=4096)
+datagrams = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+datagrams.bind(('::', 8080))
+while True:
+    for number in '123':
+        time.sleep(0.05)
+        with contextlib.suppress(OSError):
+            datagrams.sendto(b'up', ('::ffff:10.9.0.' + number, 8080))
+            datagrams.sendto(b'up', ('fd09::' + number, 8080))
+            socket.create_connection(('10.9.0.' + number, 8080), 0.05).close()
+"""]"#;
+
+#[requires("root", "sshd", "python3")]
+#[test]
+fn datagrams_and_short_connections_across_a_cut_disprove_it() {
+    let (crossed, test) =
+        ("still received data from", "--system gossip.toml --workload none --faults faults.toml");
+    for hole in [None, Some(("iptables", "udp")), Some(("ip6tables", "udp")), Some(("iptables", "tcp"))] {
+        let machines = Machines::three();
+        machines.write("faults.toml", CUT_OFF_N1);
+        machines.write("gossip.toml", GOSSIP);
+        let run = machines.spawn("cut", &format!("{TEST} {test} --time-limit 5s"));
+        run.wait_for_faults(&machines, 1);
+        let Some((tables, protocol)) = hole else {
+            run.finish(&machines);
+            let faults = read_schedule(&machines.path("cut/latest/internal/schedule.jsonl")).unwrap();
+            assert!(faults[0].took_effect, "{faults:?}");
+            continue;
+        };
+        let chain = format!("$({tables}-save | grep -om1 'LABRYS-[^ ]*')");
+        machines.console(1, &format!("{tables} -I {chain} -p {protocol} -j RETURN"));
+        run.finish(&machines).expect_code(UNKNOWN).expect_words(&["had no effect", crossed]);
+    }
+}
+
 #[requires("root", "sshd", "python3")]
 #[test]
 fn other_traffic_proves_no_partition() {
@@ -156,6 +195,25 @@ fn other_traffic_proves_no_partition() {
         .run(&format!("{TEST} --system mute.toml --workload none --faults faults.toml --time-limit 5s"))
         .expect_code(UNKNOWN)
         .expect_words(&["no dropped packet had a port of the system"]);
+}
+
+#[requires("root", "sshd", "python3")]
+#[test]
+fn a_failure_in_the_log_of_a_killed_run_is_reported() {
+    let machines = Machines::three();
+    let once = "mkdir /run/raced && echo WARNING: DATA RACE; exec python3 -m http.server 8080";
+    machines.write("racy.toml", &format!("start = ['sh', '-c', '{once}']\nport = 8080"));
+    let series = format!(
+        "{TEST} --system racy.toml --workload none --nemesis pause --time-limit 5s --test-count 1 --resume"
+    );
+    let mut run = machines.spawn("killed", &series);
+    machines.wait_for("killed/latest/history.jsonl", "nemesis", 1);
+    run.kill();
+    machines
+        .spawn("killed", &series)
+        .finish(&machines)
+        .expect_code(UNKNOWN)
+        .expect_words(&["n1 says: WARNING: DATA RACE"]);
 }
 
 #[requires("root", "sshd")]

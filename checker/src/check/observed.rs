@@ -81,7 +81,7 @@ fn parts<'h>(
         {
             let has_found_nothing = function.mode == Mode::Read
                 && (elements(value).is_some_and(<[Value]>::is_empty) || *value == Value::map([]));
-            vec![(object(None).filter(|_| has_found_nothing), function.mode)]
+            vec![(if has_found_nothing { object(None) } else { None }, function.mode)]
         }
         Keys::InField | Keys::Independent => vec![(object(None), function.mode)],
     }

@@ -1,20 +1,23 @@
 //! The injector of partitions and network faults: [firewall](super::firewall) rules, usually on the receiving node.
 //!
 //! One node thus controls each directed link. The counters of the [system's own packets](super::traffic) show that a fault took effect. On
-//! other people's machines, a packet can also get around the rules, so the node's TCP connections are a second witness of each partition.
+//! other people's machines, a packet can also get around the rules, so a partition has two more witnesses: a [`Tap`] on the system's
+//! ports, for as long as it lasts, and at its end the node's TCP connections, on any port.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::PoisonError;
 
 use labrys_host::{CLIENTS, Firewall, Host};
 use serde::{Deserialize, Serialize};
 
 use super::firewall::{Action, Counter, End, Ports, Protocol, Removed, Rule, Rules};
 use super::injector::{Injector, Node, StepError, StepResult};
-use super::traffic::{LinkRule, addresses_of, shared_network};
+use super::traffic::{LinkRule, addresses_of, incoming, shared_network};
 use super::{network, partition};
 use crate::connections::{Activity, activity_of};
 use crate::poll::machine_us;
+use crate::tap::Tap;
 use crate::types::{Cut, Effect, Fault, Link, PartitionShape};
 
 pub(super) struct Links;
@@ -43,17 +46,22 @@ impl Injector for Links {
         if shared_network(node.run, node.name).is_some() {
             node.record(Effect::RulesInstalled { at_us: machine_us() });
         }
+        open_taps(node);
         network::check_queue(node)
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
+        let mut crossed = close_taps(node);
         let is_queue_bound = network::has_queue(node)?;
         let rules = link_rules(node)?;
         let installed_at_us = untouched_since_us(node);
         let stalled = match (&node.fault.resolved, installed_at_us) {
-            (Fault::Partition(cut), Some(at_us)) => examine_connections(node, cut, at_us),
+            (Fault::Partition(cut), Some(at_us)) => examine_connections(node, cut, at_us, &mut crossed),
             _ => BTreeSet::new(),
         };
+        for from in crossed {
+            node.record(Effect::CutCrossed { from });
+        }
         let mut removed = Removed::default();
         let result = in_firewall(node, &rules).remove(&mut removed);
         if removed.were_disturbed && installed_at_us.is_some() {
@@ -104,12 +112,53 @@ fn untouched_since_us(node: &Node<'_>) -> Option<u64> {
     })
 }
 
-/// Records each sender from which the node has received data in spite of the cut. Returns those that no longer acknowledge its data.
-fn examine_connections<'c>(node: &Node<'_>, cut: &'c Cut, cut_at_us: u64) -> BTreeSet<&'c str> {
-    let port = node.daemon().ok().and_then(|daemon| daemon.port).unwrap_or(0);
+fn serving_processes(node: &Node<'_>) -> Vec<i32> {
+    node.host.serving_processes(node.daemon().ok().and_then(|daemon| daemon.port).unwrap_or(0))
+}
+
+/// Begins to watch the links over which the node should receive nothing at all.
+fn open_taps(node: &Node<'_>) {
+    let (Fault::Partition(cut), Some(network)) = (&node.fault.resolved, shared_network(node.run, node.name))
+    else {
+        return;
+    };
+    let pids = serving_processes(node);
+    let mut taps = node.run.taps.lock().unwrap_or_else(PoisonError::into_inner);
+    for link in cut.links.iter().filter(|it| it.to == node.name && !cut.payload_only) {
+        match Tap::open(&pids, &incoming(node.run, network, link)) {
+            Ok(tap) => drop(taps.insert((node.fault_id(), link.clone()), tap)),
+            Err(error) => {
+                let description = format!("was not watched for packets past its firewall: {error}");
+                node.record(Effect::Other { description, is_effect: false });
+            }
+        }
+    }
+}
+
+/// Ends [`open_taps`]. Returns the senders whose packets have arrived.
+fn close_taps(node: &Node<'_>) -> BTreeSet<String> {
+    let mut taps = node.run.taps.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut crossed = BTreeSet::new();
+    taps.retain(|(fault_id, link), tap| {
+        let is_own = *fault_id == node.fault_id() && link.to == node.name;
+        if is_own && tap.has_received() {
+            crossed.insert(link.from.clone());
+        }
+        !is_own
+    });
+    crossed
+}
+
+/// Adds to `crossed` each sender from which the node has data in spite of the cut. Returns those that no longer acknowledge its data.
+fn examine_connections<'c>(
+    node: &Node<'_>,
+    cut: &'c Cut,
+    cut_at_us: u64,
+    crossed: &mut BTreeSet<String>,
+) -> BTreeSet<&'c str> {
     // Taken first, so that a slow search makes the cut look shorter and not longer.
     let cut_for_ms = machine_us().saturating_sub(cut_at_us) / 1_000;
-    let (connections, is_complete) = activity_of(node.host.serving_processes(port));
+    let (connections, is_complete) = activity_of(serving_processes(node));
     if !is_complete {
         let description =
             "was not checked for data past its firewall, which needs Linux 5.6 and ptrace".to_owned();
@@ -128,7 +177,7 @@ fn examine_connections<'c>(node: &Node<'_>, cut: &'c Cut, cut_at_us: u64) -> BTr
             .iter()
             .filter(|it| if link.from == CLIENTS { is_of_client(it) } else { addresses.contains(&it.peer) });
         if of_link.clone().any(|it| it.silent_ms + IN_FLIGHT_MS < cut_for_ms) {
-            node.record(Effect::CutCrossed { from: link.from.clone() });
+            crossed.insert(link.from.clone());
         } else if of_link.any(|it| it.is_retransmitting) {
             stalled.insert(link.from.as_str());
         }

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::journal::{Journal, JournalState, RunTag};
 use crate::poll::Timeouts;
-use crate::types::ActiveFault;
+use crate::tap::Tap;
+use crate::types::{ActiveFault, Link};
 
 /// The hosts and the active faults of a run. The engine changes it between steps; injectors read it.
 #[derive(Clone)]
@@ -30,6 +31,8 @@ pub(crate) struct RunState {
     pub is_shut_down: bool,
     /// Start of the current step on CLOCK_MONOTONIC, the same for all nodes.
     pub step_began_us: u64,
+    /// What watches each cut link of a shared network, by the id of its fault.
+    pub taps: Arc<Mutex<BTreeMap<(u64, Link), Tap>>>,
 }
 
 /// Command lines of helper processes. The path of a command file is appended to each. A fault is refused if the command line of the
@@ -66,6 +69,7 @@ impl RunState {
             inherited: state.outstanding.keys().copied().collect(),
             active: state.outstanding,
             is_early: false,
+            taps: Arc::default(),
             is_shut_down: false,
             step_began_us: 0,
         }

@@ -11,6 +11,7 @@ use labrys_host::{CLIENTS, SharedNetwork};
 use super::firewall::{End, MAX_PORTS, Ports, Protocol, Rule};
 use super::injector::{Node, StepError};
 use super::state::RunState;
+use crate::tap::Packets;
 use crate::types::Link;
 
 /// A rule for the packets of a link.
@@ -108,27 +109,54 @@ pub(super) fn others(
     link: &Link,
     actions: impl Fn(IpAddr) -> Vec<Rule>,
 ) -> Result<Vec<LinkRule>, StepError> {
-    if shared_network(node.run, node.name).is_none() || link.from == CLIENTS || link.to == CLIENTS {
+    let Some(network) = shared_network(node.run, node.name) else { return Ok(Vec::new()) };
+    if link.from == CLIENTS || link.to == CLIENTS {
         return Ok(Vec::new());
     }
     let source = node.run.host(&link.from)?.address();
+    // The sender is the jump host too, so our own ssh is among its packets.
+    if network.clients.contains(&source) {
+        return Ok(Vec::new());
+    }
     let rules = actions(source).into_iter().map(|rule| Rule { source: Some(source), ..rule });
     Ok(rules.map(|rule| LinkRule { link: link.clone(), rule, is_own: false }).collect())
 }
 
-/// Limits a rule to the ports of all nodes. Any node may come to open the port that only the leader has.
+/// Returns the system's packets that arrive over `link`, whose receiver has `network`.
+pub(super) fn incoming(run: &RunState, network: &SharedNetwork, link: &Link) -> Vec<Packets> {
+    let is_from_clients = link.from == CLIENTS;
+    let sources = if is_from_clients { network.clients.clone() } else { addresses_of(run, &link.from) };
+    let mut packets = Vec::new();
+    for source in sources {
+        for (protocol, number) in
+            [(Protocol::Tcp, socket2::Protocol::TCP), (Protocol::Udp, socket2::Protocol::UDP)]
+        {
+            let destination_ports = ports(run, protocol);
+            let source_ports = if is_from_clients { BTreeSet::new() } else { destination_ports.clone() };
+            packets.push(Packets { source, protocol: number, source_ports, destination_ports });
+        }
+    }
+    packets
+}
+
+/// Returns the ports of all nodes. Any node may come to open the port that only the leader has.
+fn ports(run: &RunState, protocol: Protocol) -> BTreeSet<u16> {
+    let networks = run.hosts.keys().filter_map(|node| shared_network(run, node));
+    let ports = networks.flat_map(|network| match protocol {
+        Protocol::Tcp => &network.tcp_ports,
+        Protocol::Udp => &network.udp_ports,
+    });
+    ports.copied().collect()
+}
+
+/// Limits a rule to the system's ports.
 fn at_ports(run: &RunState, rule: &Rule, end: End) -> Vec<Rule> {
     let mut rules = Vec::new();
     for protocol in [Protocol::Tcp, Protocol::Udp] {
         if rule.protocol().is_some_and(|only| only != protocol) {
             continue;
         }
-        let networks = run.hosts.keys().filter_map(|node| shared_network(run, node));
-        let ports = networks.flat_map(|network| match protocol {
-            Protocol::Tcp => &network.tcp_ports,
-            Protocol::Udp => &network.udp_ports,
-        });
-        for numbers in Vec::from_iter(BTreeSet::from_iter(ports.copied())).chunks(MAX_PORTS) {
+        for numbers in Vec::from_iter(ports(run, protocol)).chunks(MAX_PORTS) {
             rules.push(Rule {
                 ports: Some(Ports { protocol, end, numbers: numbers.to_vec() }),
                 ..rule.clone()

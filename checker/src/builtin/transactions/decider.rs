@@ -101,8 +101,10 @@ pub(super) fn decide(
     // isolation", 2016). Elle's lattice does not record this, so it is checked here.
     let forbidden = if level == Level::expect_named("parallel-snapshot-isolation") {
         findings.worst(Level::expect_named("consistent-view"))
+    } else if level == Level::expect_named("update-serializable") {
+        findings.among_updates.as_ref()
     } else {
-        findings.among_updates.as_ref().filter(|_| level == Level::expect_named("update-serializable"))
+        None
     };
     if let Some(anomaly) = forbidden.cloned() {
         let violates = vec![level.name().to_owned()];

@@ -19,7 +19,7 @@ use labrys_history::{Completion, EventKind, History, Operation};
 
 use crate::support::spans::{merged, span};
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::observer::{self, applied_faults};
+use crate::types::observer::{self, Observation, applied_faults};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
 /// Minimum length of an outage that counts towards [`Available::most_percent`]. Shorter gaps are normal.
@@ -98,6 +98,9 @@ impl Metrics {
 }
 
 impl Available {
+    /// The name of its check.
+    pub const NAME: &str = "available";
+
     /// Returns whether any limit is set.
     #[must_use]
     pub fn is_limited(&self) -> bool {
@@ -144,14 +147,15 @@ impl Available {
 
 impl Checker for Available {
     fn name(&self) -> &str {
-        "available"
+        Available::NAME
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let metrics = Metrics::of(history);
         let mut violations = self.violations(&metrics);
         let mut excuse = None;
-        if let Some((lost_ns, what)) = observer::first_host_lost(history, false) {
+        let cut_short = || is_cut_short(history).then(|| (u64::MAX, "the run did not finish".to_owned()));
+        if let Some((lost_ns, what)) = observer::first_host_lost(history, false).or_else(cut_short) {
             excuse = violations.first().map(|(message, _)| format!("{message}. But {what}"));
             // A share of the whole run says nothing about the time before.
             let durations = Available { most_percent: None, least_success_percent: None, ..*self };
@@ -179,6 +183,15 @@ impl Checker for Available {
             ..CheckVerdict::new(self.name(), validity, reason, numbers)
         })
     }
+}
+
+fn is_cut_short(history: &History) -> bool {
+    let has = |is_wanted: fn(&Observation) -> bool| {
+        observer::observations(history).any(|(_, seen)| is_wanted(&seen))
+    };
+    has(|seen| matches!(seen, Observation::StoppedEarly { .. }))
+        || has(|seen| matches!(seen, Observation::RunStarted { .. }))
+            && !has(|seen| *seen == Observation::RunEnded)
 }
 
 /// Returns the index of the first event at or after `at_ns`, if any, as evidence.

@@ -9,7 +9,7 @@ use crate::support::gist::gist;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{
-    AT_REST, Observation, applied_faults, first_host_lost, groups, observations, well_formed,
+    AT_REST, AppliedFault, Observation, applied_faults, first_host_lost, groups, observations, well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
@@ -108,14 +108,14 @@ fn check_agreement(
 }
 
 /// Returns the periods in which a fault can explain an exit: while it acts, and then until the system should have recovered.
-fn aftermaths_ns(history: &History) -> Vec<(u64, u64)> {
+fn aftermaths_ns(history: &History, counts: fn(&AppliedFault) -> bool) -> Vec<(u64, u64)> {
     const FAILOVERS: u64 = 5;
     let recovery_ms = observations(history).find_map(|(_, seen)| {
         let Observation::Planned(planned) = seen else { return None };
         Some(planned.failover_ms.saturating_mul(FAILOVERS).saturating_add(planned.start_ms))
     });
     let recovery_ns = recovery_ms.unwrap_or(0).saturating_mul(1_000_000);
-    let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect == Some(true));
+    let effective = applied_faults(history).into_iter().filter(counts);
     let active = effective.filter_map(|fault| fault.active_ns(fault.undone_ns.unwrap_or(u64::MAX)).pop());
     // A peer that backs off exponentially may learn of a broken connection as late as the fault has lasted.
     let extended = active.map(|(from_ns, to_ns)| {
@@ -126,10 +126,14 @@ fn aftermaths_ns(history: &History) -> Vec<(u64, u64)> {
 
 fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let (mut events, mut crashed) = (0_u64, Vec::new());
-    let (aftermaths, mut restarts) = (aftermaths_ns(history), BTreeMap::<String, u64>::new());
+    let mut restarts = BTreeMap::<String, u64>::new();
+    let aftermaths = aftermaths_ns(history, |fault| fault.took_effect == Some(true));
+    // An effect may show only when its fault is undone, and a partition that leaks can still have dropped most packets.
+    let doubtful =
+        aftermaths_ns(history, |fault| fault.undone_ns.is_none() || fault.kind.contains("partition"));
     let [lost_ns, absent_ns] = [true, false]
         .map(|only_final| first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns));
-    let mut after_loss = None;
+    let mut doubt = None;
     for (event, observation) in well_formed(history)? {
         events += u64::from(matches!(observation, Observation::Exit { .. }));
         let Observation::Exit {
@@ -144,12 +148,19 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         else {
             continue;
         };
-        let is_explained = overlaps((event.time_ns, event.time_ns), &aftermaths)
-            && !crash::SURPRISES.contains(&status.as_str());
-        if is_restarted && is_explained {
+        let is_explained_by = |periods| {
+            is_restarted
+                && overlaps((event.time_ns, event.time_ns), periods)
+                && !crash::SURPRISES.contains(&status.as_str())
+        };
+        if is_explained_by(&aftermaths) {
             *restarts.entry(node).or_default() += 1;
+        } else if is_explained_by(&doubtful) {
+            doubt.get_or_insert(format!(
+                "{node} exited ({status}) during a fault whose effect was not confirmed"
+            ));
         } else if event.time_ns >= lost_ns || is_restarted && event.time_ns >= absent_ns {
-            after_loss.get_or_insert(format!("{node} exited ({status}) after a machine was lost"));
+            doubt.get_or_insert(format!("{node} exited ({status}) after a machine was lost"));
         } else {
             crashed.push(crash::evidence(&node, &status, &log, log_file.as_deref(), event.index));
         }
@@ -160,7 +171,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         verdict.reason = format!("exited during faults and was restarted: {}", counts.join(", "));
     }
     if verdict.validity == Validity::Valid
-        && let Some(reason) = after_loss.or_else(|| environment_exit(history))
+        && let Some(reason) = doubt.or_else(|| environment_exit(history))
     {
         (verdict.validity, verdict.reason) = (Validity::Unknown, reason);
     }

@@ -268,7 +268,9 @@ impl Ledger {
             let known = self.violations(campaign, seed).len();
             self.settle();
             // The last attempt may have been checked only now.
-            if let Some(result) = self.violations(campaign, seed).get(known).filter(|_| losses > 0) {
+            if losses > 0
+                && let Some(result) = self.violations(campaign, seed).get(known)
+            {
                 return result.clone();
             }
             let (result, attempt) = self.attempt(runner, request, campaign, seed);
@@ -295,7 +297,9 @@ impl Ledger {
                 return result;
             }
             let mut state = lock(&self.state);
-            state.cut_short.extend(attempt.clone().filter(|_| has_begun));
+            if has_begun {
+                state.cut_short.extend(attempt.clone());
+            }
             state.unsettled.extend(attempt.map(|it| Attempt { is_void: !has_begun, ..it }));
         }
     }
@@ -409,9 +413,10 @@ impl Ledger {
     /// Takes a last look at a run whose files are all here, before some may be deleted.
     fn retain(&self, attempt: &Attempt) {
         let is_cut_short = lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
-        let exit = is_cut_short.then(|| attempt.external_exit(&self.campaigns[&attempt.campaign])).flatten();
-        exit.iter().for_each(|result| self.add_after_all(attempt, result));
-        self.warn(lock(&self.state).retention.add(attempt, is_cut_short && exit.is_none()));
+        let failure =
+            is_cut_short.then(|| attempt.failure_in_files(&self.campaigns[&attempt.campaign])).flatten();
+        failure.iter().for_each(|result| self.add_after_all(attempt, result));
+        self.warn(lock(&self.state).retention.add(attempt, is_cut_short && failure.is_none()));
     }
 
     /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted, and how to go on.
@@ -423,7 +428,7 @@ impl Ledger {
             match attempt.check(options) {
                 Ok(result) if result.is(Validity::Invalid) => self.add_after_all(attempt, &result),
                 Ok(_) => attempt
-                    .external_exit(options)
+                    .failure_in_files(options)
                     .iter()
                     .for_each(|result| self.add_after_all(attempt, result)),
                 // It may hold a violation, so the series cannot be valid.

@@ -10,6 +10,7 @@ use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::heal::Leftovers;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Recorded, check_later};
+use labrys_harness::under_test::first_reported_failure;
 use labrys_seed::Seed;
 use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, heal_machines};
@@ -45,22 +46,31 @@ impl Attempt {
         };
         let seen = Vec::from_iter(observations(&history).map(|(_, seen)| seen));
         seen.contains(&Observation::RunEnded)
-            && !seen
-                .iter()
-                .any(|it| matches!(it, Observation::HostLost { .. } | Observation::StoppedEarly { .. }))
+            && !seen.iter().any(|it| {
+                matches!(it, Observation::HostLost { is_final: true, .. } | Observation::StoppedEarly { .. })
+            })
     }
 
-    /// Returns an unknown result if the process of an attached node has exited while its machine was there. Only the fetched files say so
-    /// for a run that was killed.
-    pub fn external_exit(&self, options: &TestOptions) -> Option<RunResult> {
+    /// Returns an unknown result if a node has logged a failure, or if the process of an attached node has exited while its machine was there.
+    /// Only the fetched files say so for a run that was cut short.
+    pub fn failure_in_files(&self, options: &TestOptions) -> Option<RunResult> {
         let run = RunDirectory::open(&self.directory).ok()?;
         let history = run.read_history().ok()?;
         let was_lost = |name: &String| {
             observations(&history).any(|(_, seen)| matches!(seen, Observation::HostLost { node, is_final: true, .. } if node == *name))
         };
         let mut nodes = options.hosts.iter().flat_map(|hosts| &hosts.machines).map(|machine| &machine.name);
-        let node = nodes.find(|node| run.nodes().join(node).join(VANISHED).exists() && !was_lost(node))?;
-        let reason = format!("the process of {node} exited, although no fault had killed it");
+        let (_, system) = configure(options, Seed(self.seed)).ok()?;
+        let reason = nodes.find_map(|node| {
+            let files = run.nodes().join(node);
+            if files.join(VANISHED).exists() && !was_lost(node) {
+                return Some(format!("the process of {node} exited, although no fault had killed it"));
+            }
+            // A node need not have written each file.
+            let what =
+                first_reported_failure(&system, node, |name| fs::read(files.join(name)).unwrap_or_default())?;
+            Some(format!("{node} says: {what}"))
+        })?;
         Some(RunResult { reason, ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))? })
     }
 

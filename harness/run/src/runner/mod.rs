@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use labrys_checker::Checker;
-use labrys_checker::invariants::NO_CRASHES;
+use labrys_checker::invariants::{Available, COMMANDS_PASS, NO_CRASHES, RECOVERY};
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_programs::Model;
@@ -137,11 +137,13 @@ fn excuse(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
     const RECENT: Duration = Duration::from_secs(120);
     let absences = deployment.testbed.machines.as_ref().map(|it| it.absences()()).unwrap_or_default();
     let is_explained = |verdict: &Verdict| {
-        let has_exit = verdict
+        // These may have found a bug, which another run of the seed need not show again.
+        let of_system = [NO_CRASHES.name(), RECOVERY.name(), COMMANDS_PASS.name(), Available::NAME];
+        let has_doubt = verdict
             .checks
             .iter()
-            .any(|it| it.checker == NO_CRASHES.name() && it.validity == Validity::Unknown);
-        absences.iter().any(|it| it.is_final || !has_exit && it.since.elapsed() < RECENT)
+            .any(|it| of_system.contains(&&*it.checker) && it.validity == Validity::Unknown);
+        absences.iter().any(|it| it.is_final || !has_doubt && it.since.elapsed() < RECENT)
     };
     match result {
         Ok(Ran::Checked(outcome))

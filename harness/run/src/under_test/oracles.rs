@@ -114,6 +114,25 @@ impl LogPatterns {
     }
 }
 
+/// Returns the first failure that a node has reported in its files, for a run that could not examine them. `read` returns a file by its name.
+/// It is not known what the faults did, so whatever a disk fault could explain is left out.
+pub fn first_reported_failure(
+    system: &super::System,
+    node: &str,
+    read: impl Fn(&str) -> Vec<u8>,
+) -> Option<String> {
+    let log = read(&format!("{}.log", system.short_name()));
+    let circumstances = Circumstances { crashes: Vec::new(), has_disk_faults: true, had_disk_errors: true };
+    let mut seen =
+        system.description.logs.scan(node, &log, &circumstances, |_| 0).expect("the patterns were checked");
+    seen.extend(system.protocol.iter().flat_map(|protocol| protocol.findings(node, &log)));
+    for file in ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE]) {
+        seen.extend(assertions(node, &String::from_utf8_lossy(&read(file))));
+    }
+    seen.into_iter()
+        .find_map(|seen| if let Observation::Invariant { what, .. } = seen { Some(what) } else { None })
+}
+
 /// The fields of an `antithesis_assert` record that decide its outcome.
 #[derive(Deserialize)]
 struct Assertion {

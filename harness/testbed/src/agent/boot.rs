@@ -22,8 +22,10 @@ pub(super) fn current() -> io::Result<String> {
 pub(super) fn forget_earlier(directory: &Path) -> io::Result<bool> {
     let current = current()?;
     let has_restarted = fs::read(directory.join(FILE)).is_ok_and(|earlier| earlier != current.as_bytes());
-    if has_restarted && directory.join(DAEMON).exists() {
-        fs::remove_file(directory.join(DAEMON))?;
+    for file in [DAEMON, super::external::WATCHED].map(|name| directory.join(name)) {
+        if has_restarted && file.exists() {
+            fs::remove_file(file)?;
+        }
     }
     Ok(has_restarted)
 }

@@ -191,21 +191,24 @@ pub fn serve_healing(
             Work::Host(work) if !work.is_mutating() => {
                 Response::Host(machine::on_machine(&files, work).map_err(HostFailure::from))
             }
-            Work::ShutDown { remove: true } if report.left.is_empty() => {
-                remove_directory(directory);
-                Response::CleanedUp(CleanupReport::default())
-            }
+            Work::ShutDown { remove: true } if report.left.is_empty() => Response::CleanedUp(CleanupReport {
+                left: Vec::from_iter(remove_directory(directory).err()),
+                ..CleanupReport::default()
+            }),
             other => bail!("unexpected request: {other:?}"),
         };
     }
 }
 
-pub(super) fn remove_directory(directory: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(directory) {
-        tracing::warn!(%error, "{} could not be removed", directory.display());
+pub(super) fn remove_directory(directory: &Path) -> Result<(), String> {
+    if let Err(error) = std::fs::remove_dir_all(directory)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        return Err(format!("{} could not be removed: {error}", directory.display()));
     }
     // Remove the run's directory too if this was its last node.
     let _ = directory.parent().map(std::fs::remove_dir);
+    Ok(())
 }
 
 /// Asks the agent of `directory` to exit, and kills it if it does not respond.

@@ -13,6 +13,9 @@ use crate::process::append_json_line;
 /// The file in a node's directory that lists the processes which have exited without a fault.
 pub const VANISHED: &str = "vanished.jsonl";
 
+/// The file that lists the processes which were watched, for an agent that takes over.
+pub(super) const WATCHED: &str = "watched.jsonl";
+
 /// A fifth of the time after which systemd restarts a service.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -26,7 +29,7 @@ impl Watch {
     pub fn start(host: LocalHost) -> Watch {
         let (stop, stopped) = channel();
         // The preflight reports a command that finds no process.
-        let mut watched = host.daemon().ok().flatten();
+        let mut watched = resume(&host).ok().flatten();
         let thread = std::thread::spawn(move || {
             while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if let Err(error) = poll(&host, &mut watched) {
@@ -44,9 +47,24 @@ impl Watch {
     }
 }
 
+/// Returns the process that an earlier agent has watched last, which may be gone by now, or else the current one.
+fn resume(host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
+    match lines_of(host, &host.directory().join(WATCHED))?.pop() {
+        Some(process) => Ok(Some(process)),
+        None => find(host),
+    }
+}
+
+fn find(host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
+    let Some(process) = host.daemon()? else { return Ok(None) };
+    let file = host.directory().join(WATCHED);
+    append_json_line(&file, &process).map_err(|source| host.file_error(&file, source))?;
+    Ok(Some(process))
+}
+
 fn poll(host: &LocalHost, watched: &mut Option<ProcessIdentity>) -> Result<(), HostError> {
     if watched.is_none() {
-        *watched = host.daemon()?;
+        *watched = find(host)?;
     }
     let Some(process) = watched else { return Ok(()) };
     match host.process_state(*process)? {

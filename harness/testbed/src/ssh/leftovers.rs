@@ -162,8 +162,12 @@ fn heal(transport: &dyn Transport, node: &TestbedNode, how: Healing<'_>) -> Resu
             .download(&healer, &node.directory, how.with_data)
             .with_context(|| format!("downloading the files of {}", node.name))?;
         report.ended.extend(warning);
-        healer.request(Work::ShutDown { remove: true })?;
-        files.mark_fetched(&node.name);
+        if let Response::CleanedUp(removal) = healer.request(Work::ShutDown { remove: true })? {
+            report.left = removal.left;
+        }
+        if report.left.is_empty() {
+            files.mark_fetched(&node.name);
+        }
     }
     Ok(report)
 }

@@ -294,7 +294,12 @@ impl SshTestbed {
     /// Returns a function that lists the absences of all machines so far.
     pub fn absences(&self) -> impl Fn() -> Vec<Absence> + Send + Sync + use<> {
         let agents = Vec::from_iter(self.remotes.iter().map(|remote| remote.agent.clone()));
-        move || agents.iter().flat_map(AgentConnection::absences).chain(broken_tunnels()).collect()
+        move || {
+            let mut absences = broken_tunnels();
+            absences.retain(|absence| !agents.iter().any(|agent| agent.was_rebooted_at(absence)));
+            absences.extend(agents.iter().flat_map(AgentConnection::absences));
+            absences
+        }
     }
 
     /// Waits until each machine has answered or has been given up.

@@ -146,7 +146,8 @@ impl Cluster {
     /// Like `closing_observations`, but returns what some nodes have even if others cannot be asked.
     pub(crate) async fn remaining_observations(&self) -> Result<(Vec<Observation>, Result<()>)> {
         let protocol = self.system.protocol.clone();
-        let (patterns, has_disk_faults) = (self.system.description.logs.clone(), self.settings.disk_faults);
+        let patterns = self.system.description.logs.clone();
+        let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
         let (followed, state_patterns) = (self.with_watcher(Watcher::followed), self.state_patterns());
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {

@@ -100,6 +100,8 @@ struct State {
     /// The boot of the machine, according to its agent.
     boot: Option<String>,
     absences: Vec<Absence>,
+    /// When reboots were requested.
+    reboots: Vec<Instant>,
 }
 
 impl State {
@@ -186,6 +188,14 @@ impl AgentConnection {
         &self.shared.setup
     }
 
+    /// Returns whether a broken tunnel is due to a reboot that was requested of this machine.
+    pub(crate) fn was_rebooted_at(&self, absence: &Absence) -> bool {
+        /// ssh notices a break within six seconds, so its time is no more exact.
+        const TOLERANCE: Duration = Duration::from_secs(7);
+        let is_near = |&at: &Instant| at.max(absence.since) - at.min(absence.since) < TOLERANCE;
+        absence.node == self.shared.setup.node && lock(&self.shared.state).reboots.iter().any(is_near)
+    }
+
     /// Returns the absences so far, in order.
     pub fn absences(&self) -> Vec<Absence> {
         lock(&self.shared.state).absences.clone()
@@ -220,6 +230,7 @@ impl AgentConnection {
         let is_idempotent = is_idempotent(&work);
         let is_reboot = matches!(work, Work::Reboot { .. });
         let line = line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
+        state.reboots.extend(is_reboot.then(Instant::now));
         let sent_to = state.incarnation;
         state.pending.insert(
             id,

@@ -450,7 +450,7 @@ impl Agent {
             report.left.push(format!("{unfinished} requests that did not finish"));
         }
         if remove && report.left.is_empty() {
-            cleanup::remove_directory(&session.setup.directory);
+            report.left.extend(cleanup::remove_directory(&session.setup.directory).err());
         }
         report
     }

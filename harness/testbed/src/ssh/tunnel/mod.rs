@@ -37,17 +37,19 @@ pub(super) fn may_end_on(machine: IpAddr) -> Option<bool> {
         .map(|tunnel| tunnel.chosen.get().is_none_or(|it| it + 1 == tunnel.routes.len()))
 }
 
-/// Returns an absence for each machine whose tunnel has broken.
+/// Returns an absence for each time that the tunnel to a machine has broken.
 pub fn broken_tunnels() -> Vec<Absence> {
-    let absence = |tunnel: &Arc<Tunnel>| {
-        Some(Absence {
-            since: *tunnel.routes[*tunnel.chosen.get()?].broken_since.get()?,
+    let mut absences = Vec::new();
+    for tunnel in lock(&TUNNELS).values() {
+        let Some(&chosen) = tunnel.chosen.get() else { continue };
+        absences.extend(lock(&tunnel.routes[chosen].breaks).iter().map(|&since| Absence {
+            since,
             node: tunnel.node.clone(),
             reason: format!("{}: the clients' tunnel through the jump host broke", tunnel.node),
             is_final: false,
-        })
-    };
-    lock(&TUNNELS).values().filter_map(absence).collect()
+        }));
+    }
+    absences
 }
 
 /// Sends the TCP connections to machines behind jump hosts through ssh. That applies to this thread, and to the threads and programs that it

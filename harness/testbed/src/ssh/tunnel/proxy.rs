@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Mode, OFlags};
@@ -29,8 +29,8 @@ pub(super) struct Route {
     arguments: Vec<String>,
     /// The socket of its ssh. It has no name, so nothing else can use it, and nothing is left of it.
     socket: Mutex<Option<OwnedFd>>,
-    /// Set when its ssh has ended or stalled.
-    pub broken_since: Arc<OnceLock<Instant>>,
+    /// When its ssh may have ended or stalled, at the earliest.
+    pub breaks: Arc<Mutex<Vec<Instant>>>,
 }
 
 /// Returns the routes to a machine for which the user's ssh configuration has `ProxyJump` or `ProxyCommand`.
@@ -50,7 +50,7 @@ pub(super) fn routes(login: &Login) -> Vec<Route> {
     let route = |login: &Login, rest: &[&str]| Route {
         arguments: options(login).into_iter().chain(rest.iter().map(|word| (*word).to_owned())).collect(),
         socket: Mutex::default(),
-        broken_since: Arc::default(),
+        breaks: Arc::default(),
     };
     let itself = route(login, &[&login.target]);
     match value("proxyjump ") {
@@ -102,12 +102,12 @@ impl Route {
         eventually(CONNECT_TIMEOUT, || keeper.is_finished() || UnixStream::connect(&path).is_ok());
         let socket = rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
             .map_err(|_| Errno::HOSTUNREACH)?;
-        let (watched, broken_since) = (socket.try_clone()?, Arc::clone(&self.broken_since));
+        let (watched, breaks) = (socket.try_clone()?, Arc::clone(&self.breaks));
         std::thread::Builder::new().spawn(move || {
             while connect(&watched).and_then(|mut proxy| greet(&mut proxy)).is_ok() {
                 std::thread::sleep(RETRY_DELAY);
             }
-            broken_since.get_or_init(|| Instant::now() - NOTICE_TIME);
+            lock(&breaks).push(Instant::now() - NOTICE_TIME);
         })?;
         Ok(socket)
     }
