@@ -48,15 +48,16 @@ pub(crate) struct Wrapper<'t> {
 }
 
 /// Returns the wrapper, if `text` is a single object with one array of objects, and is not a record itself.
-pub(crate) fn wrapper(text: &[u8]) -> Option<Wrapper<'_>> {
+pub(crate) fn wrapper<'t>(text: &'t [u8], options: &crate::ReadOptions) -> Option<Wrapper<'t>> {
     if !text.trim_ascii_start().starts_with(b"{") {
         return None;
     }
     let object = Some(Object::first_in(text)).filter(|object| object.format() != Format::JsonLines)?;
     let is_array_of_objects =
         |json: &str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('{'));
-    let (arrays, fields): (Vec<_>, Vec<_>) =
-        object.fields.into_iter().partition(|(name, json)| is_array_of_objects(json) && !is_field_name(name));
+    let (arrays, fields): (Vec<_>, Vec<_>) = object.fields.into_iter().partition(|(name, json)| {
+        is_array_of_objects(json) && !is_field_name(name) && !options.ignore_fields.contains(name)
+    });
     let [(_, records)] = arrays[..] else { return None };
     let start = records.as_ptr().addr() - text.as_ptr().addr();
     object.is_whole_text.then_some(Wrapper { records: start..start + records.len(), fields })

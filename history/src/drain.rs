@@ -23,11 +23,11 @@ pub(crate) fn expand_drains(raw: &mut RawEvents) -> Result<bool, Diagnostic> {
         return Err(raw.error_at(position, "expected the drained values as the result of `drain`"));
     }
     let mut drains = Drains::of(&raw.events);
-    let RawEvents { events, offsets } = std::mem::take(raw);
-    for (position, (event, offset)) in events.into_iter().zip(offsets).enumerate() {
+    let RawEvents { events, origins } = std::mem::take(raw);
+    for (position, (event, origin)) in events.into_iter().zip(origins).enumerate() {
         match drains.parts.remove(&position) {
-            Some(parts) => parts.into_iter().for_each(|part| raw.push(part, offset)),
-            None => raw.push(event, offset),
+            Some(parts) => parts.into_iter().for_each(|part| raw.push(part, origin)),
+            None => raw.push(event, origin),
         }
     }
     raw.renumber();
@@ -63,7 +63,7 @@ impl Drains {
         // Values that were enqueued and never seen again are all attributed to the first crashed drain. Its dequeues may take effect at any
         // later time, so they can stand in for those of later crashed drains.
         let mut missing_values = count_missing_values(events);
-        let all = operations(events, is_drain);
+        let all = drains_in(events);
         let has_crashed = |(_, completed): &(usize, Option<usize>)| {
             completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
         };
@@ -108,11 +108,11 @@ impl Drains {
     }
 }
 
-/// Returns the positions of the invocation and the completion of each selected operation.
-pub(crate) fn operations(events: &[Event], is_selected: fn(&Event) -> bool) -> Vec<(usize, Option<usize>)> {
+/// Returns the positions of the invocation and the completion of each drain.
+fn drains_in(events: &[Event]) -> Vec<(usize, Option<usize>)> {
     let mut operations: Vec<(usize, Option<usize>)> = Vec::new();
     let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
-    for (position, event) in events.iter().enumerate().filter(|(_, event)| is_selected(event)) {
+    for (position, event) in events.iter().enumerate().filter(|(_, event)| is_drain(event)) {
         if event.kind == EventKind::Invoke {
             open.insert(&event.process, operations.len());
             operations.push((position, None));

@@ -192,6 +192,14 @@ impl Event {
         self.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
     }
 
+    /// Removes the extra field `name`, and returns it.
+    pub(crate) fn take_field(&mut self, name: &str) -> Option<Value> {
+        let value = self.field(name)?.clone();
+        let rest = self.extra().iter().filter(|(other, _)| other != name).cloned().collect();
+        self.details = Details::new(self.error().cloned(), rest);
+        Some(value)
+    }
+
     pub(crate) fn add_extra(&mut self, name: &str, value: Value) {
         let extra = self.extra().iter().cloned().chain([(name.into(), value)]).collect();
         self.details = Details::new(self.error().cloned(), extra);

@@ -2,9 +2,27 @@
 
 use crate::event::MISSING;
 use crate::keys::split_key;
-use crate::results::Places;
 use crate::times::Time;
 use crate::{Details, Event, EventKind, Process, Text, Value};
+
+/// What a record has, even if it is null. Its [`Event`] no longer shows that.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Recorded {
+    pub argument: bool,
+    pub result: bool,
+    /// Whether the result is in `result`, and not in `value`.
+    pub result_field: bool,
+    /// Whether a field says that the operation has succeeded, in a format in which none needs to.
+    pub success: bool,
+    pub expected: bool,
+}
+
+impl Recorded {
+    /// Describes one of Jepsen's events, whose `value` is both its argument and its result.
+    pub(crate) fn value(has_value: bool) -> Recorded {
+        Recorded { argument: has_value, result: has_value, ..Recorded::default() }
+    }
+}
 
 /// An event as it appears in another program's file.
 #[derive(Debug, Default)]
@@ -23,7 +41,7 @@ pub(crate) struct ForeignEvent {
     /// Whether `value` might be one level deeper than the depth limit. The reader must then check it, because only a `[key value]` pair is
     /// allowed that extra level.
     pub(crate) may_be_too_deep: bool,
-    pub(crate) places: Places,
+    pub(crate) recorded: Recorded,
 }
 
 impl ForeignEvent {

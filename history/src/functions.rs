@@ -38,7 +38,7 @@ pub(crate) fn standard(name: &str) -> Option<&'static str> {
 /// Returns the name under which models see the file's function `name`.
 pub(crate) fn mapped<'n>(name: &'n str, options: &'n ReadOptions) -> &'n str {
     let standard = if options.literal { name } else { standard(name).unwrap_or(name) };
-    options.functions.get(name).map_or(standard, String::as_str)
+    options.functions.get(name).or(options.functions.get(standard)).map_or(standard, String::as_str)
 }
 
 /// Returns whether `f` reads a value without changing it.
@@ -56,11 +56,6 @@ pub fn only_returns(f: &str) -> bool {
 /// Returns whether `f` stores its argument.
 pub(crate) fn stores_argument(f: &str) -> bool {
     matches!(f, "write" | "w" | "put" | "append" | "cas" | "enqueue" | "push" | "insert" | "transfer")
-}
-
-/// Returns whether `f` means nothing without an argument.
-pub(crate) fn needs_argument(f: &str) -> bool {
-    stores_argument(f) || matches!(f, "add" | "broadcast" | "contains" | "echo" | "send")
 }
 
 /// Returns whether the built-in models expect no result from `f`, other than an acknowledgement.

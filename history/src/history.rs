@@ -1,5 +1,7 @@
 //! [`History`]: a list of events, and its view as operations.
 
+use std::sync::OnceLock;
+
 use rustc_hash::FxHashMap;
 
 use crate::validate::Validator;
@@ -11,6 +13,8 @@ pub struct History {
     events: Vec<Event>,
     order_by: OrderBy,
     source: Source,
+    /// The position of each invocation, and that of its completion or `u32::MAX`.
+    pairs: OnceLock<Vec<[u32; 2]>>,
 }
 
 /// Histories are equal regardless of their source.
@@ -224,7 +228,7 @@ impl History {
     /// Returns a history with the same order and source, but with `events`, which must keep the invariants.
     #[must_use]
     pub fn with_events(&self, events: Vec<Event>) -> History {
-        History { events, order_by: self.order_by, source: self.source.clone() }
+        History { events, order_by: self.order_by, source: self.source.clone(), pairs: OnceLock::new() }
     }
 
     pub(crate) fn with_source(self, source: Source) -> History {
@@ -295,18 +299,31 @@ impl History {
     /// Returns the client operations in invocation order. O(n) time, and 24 bytes per operation.
     #[must_use]
     pub fn operations(&self) -> Vec<Operation<'_>> {
-        let invocations = self.events.iter().filter(|event| is_invocation(event)).count();
-        let mut operations: Vec<Operation<'_>> = Vec::with_capacity(invocations);
+        self.each_operation().collect()
+    }
+
+    /// Like [`History::operations`], without allocating. The events are paired only once.
+    pub fn each_operation(&self) -> impl ExactSizeIterator<Item = Operation<'_>> + Clone {
+        self.pairs.get_or_init(|| self.pair()).iter().map(|&[invoked, completed]| Operation {
+            invocation: &self.events[invoked as usize],
+            completion: self.events.get(completed as usize),
+            order_by: self.order_by,
+        })
+    }
+
+    fn pair(&self) -> Vec<[u32; 2]> {
+        assert!(self.events.len() < u32::MAX as usize, "so many events take 350 GiB");
+        let mut pairs = Vec::with_capacity(self.events.len() / 2);
         let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
-        for event in self.events.iter().filter(|event| event.process.is_client()) {
-            if event.kind == EventKind::Invoke {
-                open.insert(&event.process, operations.len());
-                operations.push(Operation { invocation: event, completion: None, order_by: self.order_by });
-            } else if let Some(position) = open.remove(&event.process) {
-                operations[position].completion = Some(event);
+        for (position, event) in (0..).zip(&self.events) {
+            if is_invocation(event) {
+                open.insert(&event.process, pairs.len());
+                pairs.push([position, u32::MAX]);
+            } else if let Some(pair) = open.remove(&event.process) {
+                pairs[pair][1] = position;
             }
         }
-        operations
+        pairs
     }
 
     /// Groups the client operations by independent key. Keys and operations are in invocation order, and operations
@@ -315,7 +332,7 @@ impl History {
     pub fn by_key(&self) -> Vec<(Option<&Value>, Vec<Operation<'_>>)> {
         let mut groups: Vec<(Option<&Value>, Vec<Operation<'_>>)> = Vec::new();
         let mut positions: FxHashMap<Option<&Value>, usize> = FxHashMap::default();
-        for operation in self.operations() {
+        for operation in self.each_operation() {
             let position = *positions.entry(operation.key()).or_insert(groups.len());
             if position == groups.len() {
                 groups.push((operation.key(), Vec::new()));

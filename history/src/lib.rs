@@ -15,6 +15,7 @@
 
 mod answers;
 mod clock;
+mod completions;
 mod decimal;
 mod detect;
 mod diagnostic;
@@ -34,11 +35,10 @@ mod notation;
 mod options;
 mod order;
 mod parts;
-mod proposal;
 mod read;
 mod record;
 mod recorder;
-mod results;
+mod shapes;
 mod source;
 mod times;
 mod unpack;
@@ -50,26 +50,25 @@ pub use answers::{UNREADABLE_REPLY, is_answer, is_lost_result, operation_kind, s
 /// An immutable, reference-counted string, the size of a pointer.
 pub use arcstr::ArcStr as Text;
 pub use clock::{Clock, ManualClock, MonotonicClock};
+pub use completions::FOUND;
 pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
-pub use formats::csv::read_cell;
+pub use formats::csv::{NULL_WORDS, separator};
 pub use functions::{FUNCTIONS, Step, is_read, only_returns};
 pub use history::{Completion, History, Operation};
 pub use items::Items;
 pub use json::with_exact_numbers;
-pub use normalize::FOUND;
 pub use notation::{Notation, NotationGuard};
 pub use options::{Outcome, ReadOptions, TRANSACTION_ORDER, argument, code};
 pub use order::OrderBy;
-pub use proposal::{Advice, Need, Proposal};
 pub use read::{
-    File, Location, ReadError, ReadReport, Warning, read_bytes, read_history, read_joined, read_start,
+    File, Input, Location, ReadError, ReadReport, Warning, read_bytes, read_history, read_joined, read_start,
     read_value,
 };
 pub use record::{field_names, is_field_name};
 pub use recorder::{RecordError, Recorder, Sink};
-pub use source::Source;
+pub use source::{Part, Source};
 pub use validate::Problem;
 pub use value::{MAX_DEPTH, Value};
 pub use write::{WriteError, write_edn, write_history, write_json_lines};

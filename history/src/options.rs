@@ -27,8 +27,7 @@ pub struct ReadOptions {
     /// Maps the file's field names to standard ones. A dot selects a field of a nested object: `request.key`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fields: BTreeMap<String, String>,
-    /// Fields that do not affect the verdict. `*` stands for all non-standard fields, `F:result` for the result of the function `F`, and
-    /// `F:value` for its argument.
+    /// Fields that do not affect the verdict. `*` stands for all non-standard fields.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub ignore_fields: BTreeSet<String>,
     /// Maps the file's function names to the model's.
@@ -89,7 +88,8 @@ impl ReadOptions {
     }
 
     /// Returns the outcome that a type, status or error stands for: the user's mapping, or else a standard code.
-    pub(crate) fn outcome(&self, value: &Value) -> Option<Outcome> {
+    #[must_use]
+    pub fn outcome(&self, value: &Value) -> Option<Outcome> {
         let mapped = (!self.outcomes.is_empty()).then(|| self.outcomes.get(&code(value)).copied());
         mapped.flatten().or_else(|| match value.as_name() {
             Some(text) => Outcome::of_code(text),
@@ -182,6 +182,12 @@ impl Outcome {
     }
 
     pub(crate) fn of_code(code: &str) -> Option<Outcome> {
+        // Nearly all records have one of these.
+        match code {
+            "invoke" => return Some(Outcome::Invoke),
+            "ok" => return Some(Outcome::Ok),
+            _ => {}
+        }
         let row =
             Outcome::CODES.iter().find(|(_, codes)| codes.iter().any(|known| is_same_name(known, code)));
         row.map(|(outcome, _)| *outcome)

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Diagnostic;
 use crate::event::{MISSING, unsigned};
+use crate::foreign::Recorded;
 use crate::times::{Scale, Time};
 use crate::{Event, EventKind, Format, History, Process, Source, Value};
 
@@ -50,11 +51,19 @@ impl OrderBy {
     }
 }
 
-/// Events in file order, before validation, with the byte offset of each.
+/// Events in file order, before validation, with the origin of each.
 #[derive(Debug, Default)]
 pub(crate) struct RawEvents {
     pub(crate) events: Vec<Event>,
-    pub(crate) offsets: Vec<usize>,
+    pub(crate) origins: Vec<Origin>,
+}
+
+/// The record of an event.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Origin {
+    /// In bytes from the start of the text.
+    pub offset: usize,
+    pub recorded: Recorded,
 }
 
 /// Extra field with the recorded time of an event whose time was changed for display.
@@ -68,7 +77,10 @@ impl History {
         if !self.source().is_order_ambiguous {
             return None;
         }
-        let mut raw = RawEvents { events: self.events().to_vec(), offsets: vec![0; self.events().len()] };
+        let mut raw = RawEvents {
+            events: self.events().to_vec(),
+            origins: vec![Origin::default(); self.events().len()],
+        };
         for event in &mut raw.events {
             event.time_ns = event.field(ORIGINAL_TIME).and_then(unsigned).unwrap_or(event.time_ns);
         }
@@ -113,19 +125,32 @@ pub(crate) fn separate_clients(
 }
 
 impl RawEvents {
-    pub(crate) fn push(&mut self, event: Event, offset: usize) {
+    pub(crate) fn push(&mut self, event: Event, origin: Origin) {
         self.events.push(event);
-        self.offsets.push(offset);
+        self.origins.push(origin);
+    }
+
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Event) -> bool) {
+        let mut events = self.events.iter();
+        self.origins.retain(|_| events.next().is_some_and(&is_kept));
+        if self.origins.len() < self.events.len() {
+            self.events.retain(is_kept);
+        }
     }
 
     pub(crate) fn error_at(&self, position: usize, message: impl Into<String>) -> Diagnostic {
-        Diagnostic::new(self.offsets.get(position).copied().unwrap_or_default(), message)
+        Diagnostic::new(self.origins.get(position).map_or(0, |origin| origin.offset), message)
     }
 
-    /// Converts all times to nanoseconds. `fractions` are the times that are not integers, by position.
-    pub(crate) fn scale_times(&mut self, fractions: &[(usize, Time)]) {
+    /// Returns the times in the file's unit. `fractions` are those that are not integers, by position.
+    pub(crate) fn times(&self, fractions: &[(usize, Time)]) -> impl Iterator<Item = Time> + Clone {
         let whole = self.events.iter().map(|event| event.time_ns).filter(|time| *time != MISSING);
-        let scale = Scale::of(whole.map(Time::Whole).chain(fractions.iter().map(|(_, time)| *time)));
+        whole.map(Time::Whole).chain(fractions.iter().map(|(_, time)| *time))
+    }
+
+    /// Converts the [times](RawEvents::times) to nanoseconds.
+    pub(crate) fn scale_times(&mut self, fractions: &[(usize, Time)]) {
+        let scale = Scale::of(self.times(fractions));
         for event in self.events.iter_mut().filter(|event| event.time_ns != MISSING) {
             event.time_ns = scale.ns(Time::Whole(event.time_ns));
         }
@@ -202,8 +227,8 @@ impl RawEvents {
             return;
         }
         let mut records = Vec::new();
-        for (event, offset) in self.events.iter_mut().zip(&self.offsets) {
-            records.push((*offset, &mut event.process, event.time_ns..event.time_ns));
+        for (event, origin) in self.events.iter_mut().zip(&self.origins) {
+            records.push((origin.offset, &mut event.process, event.time_ns..event.time_ns));
         }
         separate_clients(records, files, source);
     }
@@ -226,7 +251,7 @@ impl RawEvents {
         let mut order: Vec<(u64, usize)> = self.events.iter().map(|event| event.index).zip(0..).collect();
         order.sort_unstable();
         if is_complete && order.is_sorted_by(|a, b| a.0 < b.0) {
-            self.permute(&order);
+            self.permute(order.into_iter().map(|(_, position)| position).collect());
             return true;
         }
         // Each client may count its own events. Any other repeated index is left for the validator to refuse.
@@ -257,11 +282,18 @@ impl RawEvents {
             && blocks().filter(|block| block.len() >= LONG_BLOCK).count() > 1
     }
 
-    /// Reorders the events by the positions in `order`.
-    fn permute(&mut self, order: &[(u64, usize)]) {
-        let mut events: Vec<Option<Event>> = std::mem::take(&mut self.events).into_iter().map(Some).collect();
-        self.events = order.iter().filter_map(|(_, position)| events[*position].take()).collect();
-        self.offsets = order.iter().map(|(_, position)| self.offsets[*position]).collect();
+    /// Moves the event at `order[n]` to `n`, in place.
+    pub(crate) fn permute(&mut self, mut order: Vec<usize>) {
+        for first in 0..order.len() {
+            let mut to = first;
+            while order[to] != first {
+                let from = std::mem::replace(&mut order[to], to);
+                self.events.swap(to, from);
+                self.origins.swap(to, from);
+                to = from;
+            }
+            order[to] = to;
+        }
     }
 
     /// Fills in missing times, and makes the times non-decreasing by either raising or lowering them, whichever changes fewer events. A
@@ -327,7 +359,7 @@ impl RawEvents {
                 order_by = OrderBy::Time;
             }
         }
-        self.permute(&order);
+        self.permute(order.into_iter().map(|(_, position)| position).collect());
         self.renumber();
         Ok(order_by)
     }

@@ -14,7 +14,7 @@ use crate::diagnostic::Diagnostic;
 pub(crate) const PART_BYTES: usize = 1 << 19;
 
 /// The maximum number of parsed parts in memory.
-const PARTS_AT_A_TIME: usize = 32;
+pub(crate) const PARTS_AT_A_TIME: usize = 32;
 
 /// The result of parsing one part.
 pub(crate) struct Part<T> {

@@ -12,25 +12,24 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use memchr::{memchr_iter, memrchr};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use thiserror::Error;
 
 use crate::detect::{detect, start_of_content, wrapper};
 use crate::diagnostic::{Diagnostic, visible};
 use crate::edn::Parser;
 use crate::event::MISSING;
-use crate::foreign::ForeignEvent;
-use crate::json::{parse_value, too_deep, with_exact_numbers};
+use crate::foreign::{ForeignEvent, Recorded};
+use crate::json::{parse_value, too_deep};
 use crate::options::is_same_name;
-use crate::order::RawEvents;
-use crate::proposal::{Advice, Need, Proposal};
-use crate::record::{Content, Extras, Interpreted, Interpreter, Interval, Note, Others, Survey, to_events};
-use crate::times::Time;
+use crate::order::{Origin, RawEvents};
+use crate::record::{Content, Interpreter, Used, intervals};
+use crate::times::{Time, check_comparable};
 use crate::unpack::{UnpackError, decompress, unpack};
 use crate::validate::Validator;
 use crate::{
     Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Problem, Process, ReadOptions, Source, Text,
-    Value, drain, functions, keys, normalize, results,
+    Value, completions, drain, functions, keys, normalize,
 };
 
 /// Peak memory per byte of text: the text itself, its events and their values.
@@ -74,6 +73,8 @@ pub struct Location {
     pub line: u64,
     /// The column in characters, from 1.
     pub column: u64,
+    /// The byte in [`Input::text`].
+    pub offset: usize,
 }
 
 impl fmt::Display for Location {
@@ -113,9 +114,12 @@ pub enum ReadError {
     /// The content violates its format.
     #[error("{location}: {message}")]
     Malformed { location: Location, message: String },
-    /// The file has fields, outcomes or results whose meaning is unknown.
-    #[error("{location}: {advice}")]
-    Unmapped { location: Location, advice: Box<Advice> },
+    /// The syntax is right, but a record lacks something, or contradicts itself or another.
+    #[error("{location}: {message}")]
+    Record { location: Location, message: String },
+    /// The file has fields whose meaning is unknown.
+    #[error("{location}: found fields that are not standard: {}", Vec::from_iter(fields.iter().take(20).map(visible)).join(", "))]
+    UnknownFields { location: Location, fields: BTreeSet<Text> },
     /// An event cannot follow the events before it.
     #[error("{location}: {problem}")]
     Inconsistent { location: Location, problem: Problem },
@@ -134,23 +138,7 @@ pub fn read_history(path: impl AsRef<Path>, options: &ReadOptions) -> Result<Rea
 /// # Errors
 /// See [`ReadError`].
 pub fn read_joined(files: &[File], options: &ReadOptions) -> Result<ReadReport, ReadError> {
-    let mut input = Input::default();
-    for File { name, path } in files {
-        let is_stdin = path == Path::new("-");
-        let file = if is_stdin { Path::new("standard input") } else { name };
-        let load = || {
-            let source: Box<dyn Read> =
-                if is_stdin { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
-            let mut bytes = Vec::new();
-            source
-                .take((input.remaining_bytes(options) as u64).saturating_add(1))
-                .read_to_end(&mut bytes)
-                .map(|_| bytes)
-        };
-        let bytes = load().map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
-        input.append(bytes.into(), file, options)?;
-    }
-    input.read(options)
+    Input::load(files, options)?.read(options)
 }
 
 /// Reads a history from memory, which may be compressed. Messages call it `file`.
@@ -180,7 +168,7 @@ pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError>
         .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
     read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
     decompress(bytes.into(), limit_bytes).map(Cow::into_owned).map_err(|message| ReadError::Malformed {
-        location: Location { file: file.name.clone(), line: 1, column: 1 },
+        location: Location { file: file.name.clone(), line: 1, column: 1, offset: 0 },
         message,
     })
 }
@@ -200,12 +188,53 @@ pub fn read_value(text: &str) -> Result<Value, String> {
 
 /// The decompressed files, concatenated, so that an offset identifies a position in any of them.
 #[derive(Default)]
-struct Input<'a> {
+pub struct Input<'a> {
     text: Cow<'a, [u8]>,
+    is_piped: bool,
     files: Vec<(PathBuf, Range<usize>)>,
 }
 
 impl<'a> Input<'a> {
+    /// Loads files, without parsing them.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or decompressed, or is too large.
+    pub fn load(files: &[File], options: &ReadOptions) -> Result<Input<'a>, ReadError> {
+        let mut input = Input::default();
+        for File { name, path } in files {
+            let is_stdin = path == Path::new("-");
+            input.is_piped |= is_stdin || !path.is_file();
+            let file = if is_stdin { Path::new("standard input") } else { name };
+            let (mut bytes, limit_bytes) =
+                (Vec::new(), (input.remaining_bytes(options) as u64).saturating_add(1));
+            let loaded = if is_stdin {
+                std::io::stdin().take(limit_bytes).read_to_end(&mut bytes)
+            } else {
+                std::fs::File::open(path).and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
+            };
+            loaded.map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
+            input.append(bytes.into(), file, options)?;
+        }
+        Ok(input)
+    }
+
+    /// Returns the text of all files.
+    #[must_use]
+    pub fn text(&self) -> &[u8] {
+        &self.text
+    }
+
+    /// Returns the text of the file that has `offset`, without its leading comments.
+    #[must_use]
+    pub fn file_at(&self, offset: usize) -> &[u8] {
+        let text = self
+            .files
+            .iter()
+            .rfind(|(_, range)| range.start <= offset)
+            .map_or(&[][..], |(_, range)| &self.text[range.clone()]);
+        &text[start_of_content(text)..]
+    }
+
     /// Returns how much more text fits in the memory limit.
     fn remaining_bytes(&self, options: &ReadOptions) -> usize {
         options
@@ -222,21 +251,13 @@ impl<'a> Input<'a> {
         if bytes.len() > self.remaining_bytes(options) {
             return Err(too_large());
         }
-        let mut text = unpack(bytes, &file, self.remaining_bytes(options)).map_err(|error| match error {
+        let text = unpack(bytes, &file, self.remaining_bytes(options)).map_err(|error| match error {
             UnpackError::TooLarge => too_large(),
             UnpackError::Malformed(message) => ReadError::Malformed {
-                location: Location { file: file.clone(), line: 1, column: 1 },
+                location: Location { file: file.clone(), line: 1, column: 1, offset: 0 },
                 message,
             },
         })?;
-        let visible = text[start_of_content(&text)..]
-            .iter()
-            .filter(|byte| !byte.is_ascii_whitespace() && **byte != b'[');
-        if visible.take(2).eq(b"{\"")
-            && let Cow::Owned(exact) = with_exact_numbers(&text)
-        {
-            text = exact.into();
-        }
         let start = self.text.len();
         if start == 0 {
             self.text = text;
@@ -247,8 +268,13 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    fn read(&self, options: &ReadOptions) -> Result<ReadReport, ReadError> {
-        let mut reader = Reader::new(&self.text, options);
+    /// Parses the files as one history.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read(&self, options: &ReadOptions) -> Result<ReadReport, ReadError> {
+        let used = Used::default();
+        let mut reader = Reader::new(self, options, &used);
         let mut format = options.format;
         for (file, range) in &self.files {
             reader.open(range.clone());
@@ -257,26 +283,24 @@ impl<'a> Input<'a> {
                 detected.map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
             format = Some(detected);
             if let Err(error) = detected.read(&mut reader)
-                && !reader.needs_options()
+                && reader.unknown.is_none()
             {
-                return Err(self.syntax_error(error));
+                return Err(if reader.has_refused { self.refused(error) } else { self.syntax_error(error) });
             }
         }
         let format = format.unwrap_or(Format::JsonLines);
         let order_by = reader.finish(format);
-        if let Some(offset) = reader.survey.offset.or(reader.needs.first().map(|(_, offset)| *offset)) {
-            return Err(ReadError::Unmapped {
-                location: self.location(offset),
-                advice: Box::new(reader.into_advice()),
-            });
+        if let Some((offset, fields)) = reader.unknown {
+            return Err(ReadError::UnknownFields { location: self.location(offset), fields });
         }
-        let order_by = order_by.map_err(|error| self.malformed(error))?;
+        let order_by = order_by.map_err(|error| self.refused(error))?;
         let Reader { raw, source, warnings, .. } = reader;
         let mut validator = Validator::default();
-        for (event, offset) in raw.events.iter().zip(&raw.offsets) {
-            validator
-                .accept(event)
-                .map_err(|problem| ReadError::Inconsistent { location: self.location(*offset), problem })?;
+        for (event, origin) in raw.events.iter().zip(&raw.origins) {
+            validator.accept(event).map_err(|problem| ReadError::Inconsistent {
+                location: self.location(origin.offset),
+                problem,
+            })?;
         }
         let warning = |Diagnostic { offset, message }| Warning { location: self.location(offset), message };
         Ok(ReadReport {
@@ -292,12 +316,12 @@ impl<'a> Input<'a> {
         let mut lines = (0..).zip(starts);
         raw.events
             .iter()
-            .zip(&raw.offsets)
-            .all(|(event, offset)| lines.next() == Some((event.index, *offset)))
+            .zip(&raw.origins)
+            .all(|(event, origin)| lines.next() == Some((event.index, origin.offset)))
     }
 
-    fn malformed(&self, Diagnostic { offset, message }: Diagnostic) -> ReadError {
-        ReadError::Malformed { location: self.location(offset), message }
+    fn refused(&self, Diagnostic { offset, message }: Diagnostic) -> ReadError {
+        ReadError::Record { location: self.location(offset), message }
     }
 
     /// Converts a parser's error. If it is in the last of several lines, and that line has no line break, adds a hint that the file may be
@@ -307,17 +331,23 @@ impl<'a> Input<'a> {
         if (1..self.text.len()).contains(&last_line) && error.offset >= last_line {
             error.message += ". The file does not end with a line break: it may be truncated";
         }
-        self.malformed(error)
+        ReadError::Malformed { location: self.location(error.offset), message: error.message }
     }
 
-    fn location(&self, offset: usize) -> Location {
+    /// Returns the position of a byte of the text.
+    #[must_use]
+    pub fn location(&self, offset: usize) -> Location {
         let (file, range) =
             self.files.iter().rev().find(|(_, range)| range.start <= offset).cloned().unwrap_or_default();
         let before = &self.text[range.start..offset.min(range.end)];
         let line = &before[memrchr(b'\n', before).map_or(0, |newline| newline + 1)..];
         let characters = line.iter().filter(|byte| **byte & 0xc0 != 0x80).count();
-        let characters = characters.saturating_sub(crate::json::added_bytes(line));
-        Location { file, line: memchr_iter(b'\n', before).count() as u64 + 1, column: characters as u64 + 1 }
+        Location {
+            file,
+            line: memchr_iter(b'\n', before).count() as u64 + 1,
+            column: characters as u64 + 1,
+            offset,
+        }
     }
 }
 
@@ -330,39 +360,44 @@ pub(crate) struct Reader<'a> {
     pub(crate) source: Source,
     /// Whether Labrys wrote the events, so that their functions and results need no interpretation.
     pub(crate) is_verbatim: bool,
-    pub(crate) places: results::Places,
+    pub(crate) is_piped: bool,
+    pub(crate) used: &'a Used,
     /// The offset of each file that was opened.
     files: Vec<usize>,
-    operations: Vec<(usize, Interval)>,
+    /// The number of records that were whole operations. Each is two events in `raw`.
+    operations: usize,
     /// Times that are not integers, by position in `raw`.
     fractions: Vec<(usize, Time)>,
-    /// What the file needs options for, other than non-standard fields, each with its offset.
-    needs: Vec<(Need, usize)>,
-    survey: Survey,
-    /// `F:result`, if a result of the function `F` is among the needs.
-    unread_result: Option<String>,
-    /// Names of fields and functions that were found in the file. A user's mapping for a name that is not here is an error.
-    used: BTreeSet<Text>,
+    /// The fields that need an option, and the offset of the first.
+    unknown: Option<(usize, BTreeSet<Text>)>,
+    /// What the events have, so that most steps need not look at them.
+    functions: FxHashSet<Text>,
+    has_extras: bool,
+    has_reserved_clients: bool,
+    /// Whether a record could be parsed, but not understood.
+    has_refused: bool,
     warnings: Vec<Diagnostic>,
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a [u8], options: &'a ReadOptions) -> Reader<'a> {
+    fn new(input: &'a Input<'_>, options: &'a ReadOptions, used: &'a Used) -> Reader<'a> {
         Reader {
-            text,
+            text: &input.text,
             range: 0..0,
             options,
             raw: RawEvents::default(),
             source: Source::default(),
             is_verbatim: false,
-            places: results::Places::default(),
+            is_piped: input.is_piped,
+            used,
             files: Vec::new(),
-            operations: Vec::new(),
+            operations: 0,
             fractions: Vec::new(),
-            needs: Vec::new(),
-            survey: Survey::default(),
-            unread_result: None,
-            used: BTreeSet::new(),
+            unknown: None,
+            functions: FxHashSet::default(),
+            has_extras: false,
+            has_refused: false,
+            has_reserved_clients: false,
             warnings: Vec::new(),
         }
     }
@@ -372,14 +407,13 @@ impl<'a> Reader<'a> {
         let start = file.start + start_of_content(&self.text[file.clone()]);
         self.range = start..file.end;
         self.files.push(file.start);
-        let Some(wrapper) = wrapper(&self.text[self.range.clone()]) else { return };
+        let Some(wrapper) = wrapper(&self.text[self.range.clone()], self.options) else { return };
         self.range = start + wrapper.records.start..start + wrapper.records.end;
         for (name, json) in wrapper.fields {
             if is_same_name(&name, "initial_value") && !self.options.ignore_fields.contains(&name) {
                 self.source.initial = parse_value(json);
             } else if !self.options.accepts(&name) {
-                let problem = format!("the field `{}` around the records is not standard", visible(&name));
-                self.needs.push((Need::new(problem, [Proposal::Ignore(name)]), start));
+                self.add_unknown([name.into()], start);
             }
         }
     }
@@ -391,79 +425,77 @@ impl<'a> Reader<'a> {
             .map_err(|error| Diagnostic::new(error.valid_up_to(), "expected UTF-8"))
     }
 
+    pub(crate) fn push(&mut self, event: Event, offset: usize, recorded: Recorded) {
+        if !self.functions.contains(&event.f) {
+            self.functions.insert(event.f.clone());
+        }
+        self.has_extras |= !event.extra().is_empty();
+        self.has_reserved_clients |= !event.process.is_client() && event.kind != EventKind::Info;
+        self.is_verbatim |= event.marks_run();
+        self.raw.push(event, Origin { offset, recorded });
+    }
+
     pub(crate) fn push_event(&mut self, mut foreign: ForeignEvent, offset: usize) -> Result<(), Diagnostic> {
         if let Some(time @ Time::Fraction(..)) = foreign.time {
             self.fractions.push((self.raw.events.len(), time));
         }
-        self.places.extend(foreign.places);
         self.source.lacks_clients |= foreign.process.is_none() && foreign.kind != Some(EventKind::Info);
         foreign.process.get_or_insert(Process::Client(self.files.len() as u64 - 1));
-        let may_be_too_deep = foreign.may_be_too_deep;
+        let (may_be_too_deep, recorded) = (foreign.may_be_too_deep, foreign.recorded);
         let event = foreign.event().map_err(|message| Diagnostic { offset, message })?;
         if may_be_too_deep && event.value.depth() > MAX_DEPTH {
             return Err(Diagnostic::new(offset, too_deep()));
         }
-        self.raw.push(event, offset);
+        self.push(event, offset, recorded);
         Ok(())
     }
 
-    pub(crate) fn push_record(&mut self, record: Interpreted, offset: usize) -> Result<(), Diagnostic> {
-        self.note(record.notes, offset);
-        match record.content {
-            Some(Content::Event(event)) => self.push_event(event, offset)?,
-            Some(Content::Operation(operation)) => {
-                self.places.extend(operation.completion.places);
-                self.operations.push((offset, operation));
+    pub(crate) fn push_record(
+        &mut self,
+        record: Result<Content, String>,
+        offset: usize,
+    ) -> Result<(), Diagnostic> {
+        match record.map_err(|message| self.refuse(offset, message))? {
+            Content::Event(event) => self.push_event(event, offset)?,
+            Content::Operation { mut completion, start, argument, given } => {
+                completion.process.get_or_insert(intervals::ANONYMOUS);
+                let ForeignEvent { process, f, key, recorded, .. } = &completion;
+                let invocation = ForeignEvent {
+                    time: Some(start),
+                    process: process.clone(),
+                    kind: Some(EventKind::Invoke),
+                    f: f.clone(),
+                    key: key.clone(),
+                    value: argument,
+                    extra: given,
+                    recorded: *recorded,
+                    ..ForeignEvent::default()
+                };
+                self.push_event(invocation, offset)?;
+                self.push_event(completion, offset)?;
+                self.operations += 1;
             }
-            None => {}
+            Content::Unknown(fields) => self.add_unknown(fields, offset),
+            Content::Skipped => {}
+        }
+        if self.operations > 0 && self.raw.events.len() != 2 * self.operations {
+            return Err(self.refuse(
+                offset,
+                "expected all records to be events, or all to be operations with a start and an end",
+            ));
         }
         Ok(())
     }
 
-    /// Keeps the notes about a record.
-    fn note(&mut self, notes: Vec<Note>, offset: usize) {
-        for note in notes {
-            match note {
-                Note::Need(need) => self.needs.push((need, offset)),
-                Note::Unknown(sighting) => self.survey.add(*sighting, offset),
-                Note::Used(name) => drop(self.used.insert(name)),
-            }
+    pub(crate) fn refuse(&mut self, offset: usize, message: impl Into<String>) -> Diagnostic {
+        self.has_refused = true;
+        Diagnostic::new(offset, message)
+    }
+
+    fn add_unknown(&mut self, fields: impl IntoIterator<Item = Text>, offset: usize) {
+        for field in fields {
+            self.unknown.get_or_insert((offset, BTreeSet::new())).1.insert(field);
         }
-    }
-
-    /// Returns what the file needs. Non-standard fields come first, because their meanings decide what else is unclear.
-    fn into_advice(mut self) -> Advice {
-        self.respell_functions();
-        let has_operations = !self.raw.events.is_empty()
-            || self.survey.has_functions()
-            || self.used.iter().any(|name| functions::standard(name).is_some());
-        let (needs, fields) = if self.survey.offset.is_some() {
-            (vec![self.survey.need(self.options)], self.survey.fields())
-        } else {
-            let mut seen = BTreeSet::new();
-            let needs = self.needs.into_iter().map(|(need, _)| need);
-            (
-                needs.filter(|need| seen.insert(need.meanings.clone())).collect(),
-                Vec::from_iter(self.unread_result),
-            )
-        };
-        Advice { needs, fields, functions: self.survey.functions, has_operations }
-    }
-
-    /// Makes each proposed `--function` name the function as the file spells it, e.g. `INCR` for `increment`.
-    fn respell_functions(&mut self) {
-        for meaning in self.needs.iter_mut().flat_map(|(need, _)| &mut need.meanings) {
-            if let Proposal::Function(name, _) = meaning
-                && let Some(own) =
-                    self.used.iter().find(|own| functions::mapped(own, self.options) == name.as_str())
-            {
-                *name = own.to_string();
-            }
-        }
-    }
-
-    fn needs_options(&self) -> bool {
-        !self.needs.is_empty() || self.survey.offset.is_some()
     }
 
     pub(crate) fn warn(&mut self, offset: usize, message: impl Into<String>) {
@@ -474,26 +506,26 @@ impl<'a> Reader<'a> {
     fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
         let options = self.options;
         self.source.format = Some(format);
-        let embedded = self.source.extract(&mut self.raw.events);
-        self.is_verbatim |= self.raw.events.iter().any(Event::marks_run);
+        let embedded = self.source.extract(if self.has_extras { &mut self.raw.events } else { &mut [] });
         let keeps_extras =
             self.is_verbatim || (embedded.has_metadata || options.keep_fields) && options.fields.is_empty();
-        if matches!(format, Format::JsonLines | Format::Edn) && !keeps_extras {
-            self.apply_extras(if format == Format::Edn || embedded.has_metadata {
-                Others::Metadata
-            } else {
-                Others::Refused
-            })?;
+        if matches!(format, Format::JsonLines | Format::Edn) && self.has_extras && !keeps_extras {
+            self.apply_extras(if embedded.has_metadata { Format::Edn } else { format })?;
         }
-        if self.needs_options() {
+        if self.unknown.is_some() {
             return Ok(OrderBy::Record);
         }
-        if !self.fractions.is_empty() || matches!(format, Format::Json | Format::Csv) {
-            self.raw.scale_times(&self.fractions);
+        self.check_pipe(format)?;
+        let are_intervals = self.operations > 0;
+        if are_intervals {
+            self.arrange_operations()?;
+        } else {
+            if !self.fractions.is_empty() || matches!(format, Format::Json | Format::Csv) {
+                self.raw.scale_times(&self.fractions);
+            }
+            self.raw.separate_clients(&self.files, &mut self.source);
         }
-        self.raw.separate_clients(&self.files, &mut self.source);
-        let are_intervals = self.expand_operations()?;
-        if !self.is_verbatim {
+        if self.has_reserved_clients && !self.is_verbatim {
             normalize::rename_reserved_clients(&mut self.raw.events, options);
         }
         if !matches!(format, Format::Json | Format::Csv | Format::Porcupine) || self.is_verbatim {
@@ -516,24 +548,25 @@ impl<'a> Reader<'a> {
         if matches!(format, Format::Edn | Format::JepsenLog) && !self.is_verbatim {
             self.source.assumptions.extend(normalize::remove_remarks(&mut self.raw));
         }
-        self.interpret_results(format)?;
+        self.interpret_results()?;
         Ok(if embedded.is_ordered_by_time { options.order_by.unwrap_or(OrderBy::Time) } else { order_by })
     }
 
     /// Applies the extra fields of the clients' events.
-    fn apply_extras(&mut self, others: Others) -> Result<(), Diagnostic> {
+    fn apply_extras(&mut self, format: Format) -> Result<(), Diagnostic> {
         let mut processes =
             self.raw.events.iter().map(|event| &event.process).filter(|process| process.is_client());
         let first = processes.next();
         let has_processes =
             first != Some(&Process::Client(0)) || processes.any(|process| Some(process) != first);
-        let mut interpreter = Interpreter::default();
+        let mut interpreter = Interpreter::new(format, self.options, self.used);
         for position in 0..self.raw.events.len() {
-            let (event, offset) = (&mut self.raw.events[position], self.raw.offsets[position]);
-            if event.process.is_client() {
-                self.places.extend(interpreter.places_in_extras(event, self.options));
-                let notes = interpreter.apply_extras(event, Extras { others, has_processes }, self.options);
-                self.note(notes.map_err(|message| Diagnostic { offset, message })?, offset);
+            let (event, &mut Origin { offset, ref mut recorded }) =
+                (&mut self.raw.events[position], &mut self.raw.origins[position]);
+            if event.process.is_client() && !event.extra().is_empty() {
+                let unknown = interpreter.apply_extras(event, recorded, has_processes);
+                self.functions.insert(event.f.clone());
+                self.add_unknown(unknown.map_err(|message| Diagnostic { offset, message })?, offset);
             }
         }
         // An extra field may have named the clients.
@@ -542,37 +575,40 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Converts records of whole operations to events. Returns whether there were any.
-    fn expand_operations(&mut self) -> Result<bool, Diagnostic> {
-        let Some(&(offset, _)) = self.operations.first() else { return Ok(false) };
-        if !self.raw.events.is_empty() {
-            return Err(Diagnostic::new(
-                offset,
-                "expected all records to be events, or all to be operations with a start and an end",
-            ));
+    /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the end of a pipeline.
+    fn check_pipe(&self, format: Format) -> Result<(), Diagnostic> {
+        let has_brackets =
+            matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
+        if self.is_piped && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n")) {
+            let message = "the input has no operations, or ends within a line. Check whether the program that writes it has failed";
+            return Err(Diagnostic::new(self.text.len(), message));
         }
+        Ok(())
+    }
+
+    fn arrange_operations(&mut self) -> Result<(), Diagnostic> {
         if self.options.order_by == Some(OrderBy::Record) {
-            return Err(Diagnostic::new(
-                offset,
+            return Err(self.raw.error_at(
+                0,
                 "operations with a start and an end are ordered by time. Remove --order-by record",
             ));
         }
-        self.raw = to_events(std::mem::take(&mut self.operations), &self.files, &mut self.source)?;
-        Ok(true)
+        check_comparable(self.raw.times(&self.fractions)).map_err(|message| self.raw.error_at(0, message))?;
+        self.raw.scale_times(&self.fractions);
+        intervals::arrange(&mut self.raw, &self.files, &mut self.source)
     }
 
     fn rename_functions(&mut self) {
-        if self.is_verbatim && self.options.functions.is_empty() {
+        let renamed = |name: &Text| (name.clone(), functions::mapped(name, self.options).into());
+        let names: FxHashMap<Text, Text> = self.functions.iter().map(renamed).collect();
+        if self.is_verbatim && self.options.functions.is_empty() || names.iter().all(|(old, new)| old == new)
+        {
             return;
         }
-        let mut names: FxHashMap<Text, Text> = FxHashMap::default();
         for event in self.raw.events.iter_mut().filter(|event| event.process.is_client()) {
-            let name = names.entry(event.f.clone()).or_insert_with_key(|name| {
-                self.used.insert(name.clone());
-                functions::mapped(name, self.options).into()
-            });
-            event.f = name.clone();
+            event.f = names[&event.f].clone();
         }
+        self.functions.extend(names.into_values());
     }
 
     /// Fails if the user mapped a field or a function that the file does not have, or to a field that nothing reads.
@@ -583,8 +619,14 @@ impl<'a> Reader<'a> {
             let (from, to) = (visible(from), visible(to));
             return Err(Diagnostic::new(0, format!("--field {from}={to} needs a --model that reads `{to}`")));
         }
+        let used = self.used.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         for (option, names) in [("field", &self.options.fields), ("function", &self.options.functions)] {
-            if let Some(name) = names.keys().find(|name| !self.used.contains(name.as_str())) {
+            if let Some(name) = names.keys().find(|name| {
+                !used
+                    .iter()
+                    .chain(&self.functions)
+                    .any(|it| it == *name || functions::standard(it) == Some(name))
+            }) {
                 let message = format!(
                     "--{option} {0}=… does nothing: the file has no {option} `{0}` that can be mapped",
                     visible(name)
@@ -603,8 +645,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         self.source.assumptions.push(keys::ASSUMPTION.to_owned());
-        keys::split(&mut self.raw.events)
-            .map_err(|(position, message)| Diagnostic::new(self.raw.offsets[position], message))
+        keys::split(&mut self.raw.events).map_err(|(position, message)| self.raw.error_at(position, message))
     }
 
     fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
@@ -620,55 +661,25 @@ impl<'a> Reader<'a> {
         Ok(order_by)
     }
 
-    /// Refuses a file that lacks the arguments or the results altogether.
-    fn require_values(&mut self) -> Result<(), Diagnostic> {
-        if !self.places.argument {
-            results::require_arguments(&self.raw)?;
-        }
-        if self.places.new
-            && !self.places.expected
-            && let Some(position) = self.raw.events.iter().position(|event| &*event.f == "cas")
-        {
-            let message =
-                "no cas says which value it expects. Record that in `expected`, as null if there is none";
-            return Err(self.raw.error_at(position, message.to_owned()));
-        }
-        if !self.places.result
-            && let Some((need, position)) = results::settle_unrecorded(&mut self.raw.events, self.options)
-        {
-            self.needs.push((need, self.raw.offsets[position]));
-        }
-        Ok(())
-    }
-
-    fn interpret_results(&mut self, format: Format) -> Result<(), Diagnostic> {
-        if !(self.is_verbatim || self.options.literal) || !self.options.outcomes.is_empty() {
-            normalize::apply_outcomes(&mut self.raw.events, self.options);
-        }
+    fn interpret_results(&mut self) -> Result<(), Diagnostic> {
+        let options = self.options;
         if self.is_verbatim {
+            if !options.outcomes.is_empty() {
+                self.raw
+                    .events
+                    .iter_mut()
+                    .filter(|it| it.process.is_client())
+                    .for_each(|event| completions::apply_outcome(event, options));
+            }
             return Ok(());
         }
-        if matches!(format, Format::Json | Format::Csv | Format::Porcupine)
-            && !self.options.keep_fields
-            && let Some((need, position)) = results::find_false_echo(&self.raw.events, self.options)
-        {
-            self.needs.push((need, self.raw.offsets[position]));
-        }
-        if !self.options.literal {
-            results::separate(&mut self.raw)?;
-        }
-        normalize::complete_functions(&mut self.raw, self.options)?;
-        if !self.options.keep_fields {
+        if !options.keep_fields && (self.functions.contains("get") || self.functions.contains("put")) {
             normalize::rename_accessors(&mut self.raw.events);
-            if !matches!(format, Format::JepsenLog | Format::Awdit | Format::Plume) {
-                self.require_values()?;
-            }
         }
-        if let Some((need, position)) = normalize::match_completions(&mut self.raw, self.options)? {
-            self.needs.push((need, self.raw.offsets[position]));
-            self.unread_result = Some(format!("{}:result", self.raw.events[position].f));
-        }
-        if !self.options.literal && drain::expand_drains(&mut self.raw)? {
+        let shapes = completions::match_all(&mut self.raw, options)?;
+        shapes.check()?;
+        self.source.missing = shapes.missing();
+        if !options.literal && self.functions.contains("drain") && drain::expand_drains(&mut self.raw)? {
             self.source.has_drain = true;
             self.source.assumptions.push("a drain dequeued its values in any order".to_owned());
         }

@@ -1,7 +1,6 @@
 //! [`Source`]: the facts about a history's file that affect its verdict.
 
-use crate::results::remove_fields;
-use crate::{Event, Format, History, Notation, OrderBy, Value};
+use crate::{Event, Format, History, Notation, OrderBy, Text, Value};
 
 /// What a reader learned about a history besides its events. The default describes a history that was recorded in this process.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +23,18 @@ pub struct Source {
     pub omissions: Vec<String>,
     /// What the reader assumed, one sentence each.
     pub assumptions: Vec<String>,
+    /// The parts that operations lack, for the checker to refuse if the model needs them: the offset of the first such record in the
+    /// text, its function, and the part. Its event has nil or the argument in that place.
+    pub missing: Vec<(usize, Text, Part)>,
+}
+
+/// A part of an operation that a record may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// The argument of an operation that may have taken effect.
+    Argument,
+    /// The result of one that has succeeded.
+    Result,
 }
 
 /// Name of the extra field that holds a [`Source`] in a file. When a history is converted to another format, this field is added to its
@@ -89,8 +100,7 @@ impl Source {
     pub(crate) fn extract(&mut self, events: &mut [Event]) -> Embedded {
         let mut embedded = Embedded::default();
         for event in events {
-            let Some(stored) = event.field(FIELD).cloned() else { continue };
-            remove_fields(event, |name| name == FIELD);
+            let Some(stored) = event.take_field(FIELD) else { continue };
             self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
             self.lacks_real_time |= stored.get("lacks-real-time").is_some();
             self.lacks_clients |= stored.get("lacks-clients").is_some();

@@ -96,6 +96,9 @@ fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
     };
     arguments.reading.apply(&mut options);
     let report = read_history(&arguments.source, &options)?;
+    // The other formats would have nil in its place.
+    labrys_checker::require_parts(&report.history)
+        .map_err(|error| anyhow!("{}: {error}", arguments.source.display()))?;
     ensure!(
         !report.history.source().is_order_ambiguous,
         "{}: the order of the lines contradicts the times. Add --order-by record or --order-by time",

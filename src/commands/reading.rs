@@ -1,7 +1,7 @@
 //! The options of `check` and `convert` that say how to read a file.
 
 use labrys_checker::models_with_field;
-use labrys_history::{OrderBy, Outcome, ReadOptions, TRANSACTION_ORDER, is_field_name};
+use labrys_history::{FUNCTIONS, OrderBy, Outcome, ReadOptions, TRANSACTION_ORDER, is_field_name};
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Reading the file")]
@@ -18,15 +18,14 @@ pub struct Reading {
     /// Read the file's field NAME as a standard field or a model's, e.g. request.k=key or t0=start_ms; repeatable
     #[arg(long, value_name = "NAME=FIELD", value_parser = field, hide_short_help = true)]
     field: Vec<(String, String)>,
-    /// Declare that a field does not affect the verdict: a name, '*' for all that are not standard, F:value for the argument of the
-    /// function F, or F:result for its result; repeatable
-    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    /// Declare that a field does not affect the verdict: a name, or '*' for all that are not standard; repeatable
+    #[arg(long, value_name = "NAME", value_parser = for_whole_file, hide_short_help = true)]
     ignore_field: Vec<String>,
     /// Read the file's function NAME as a function of the model, e.g. fetch=read; repeatable
     #[arg(long, value_name = "NAME=FUNCTION", value_parser = pair, hide_short_help = true)]
     function: Vec<(String, String)>,
     /// Read a type, status or error with exactly this TEXT as invoke, return, ok, fail (no effect), info (unknown effect), not-found or
-    /// precondition-failed. '*' stands for all other statuses and errors, and F:TEXT for a result of the function F; repeatable
+    /// precondition-failed. '*' stands for all other statuses and errors; repeatable
     #[arg(long, value_name = "TEXT=OUTCOME", value_parser = outcome, hide_short_help = true, allow_hyphen_values = true)]
     outcome: Vec<(String, Outcome)>,
 }
@@ -47,13 +46,24 @@ fn order(name: &str) -> Result<OrderBy, String> {
     OrderBy::ALL.into_iter().find(|order| order.name() == name).ok_or_else(|| "use record or time".to_owned())
 }
 
+/// Refuses a name such as `get:result`, which would match nothing.
+fn for_whole_file(name: &str) -> Result<String, String> {
+    let is_of_function = name
+        .split_once(':')
+        .is_some_and(|(f, rest)| !rest.starts_with(' ') && FUNCTIONS.concat().contains(&f));
+    if name.is_empty() || is_of_function {
+        return Err("options rename for the whole file. One function or a missing field needs a filter: see docs/formats.md".to_owned());
+    }
+    Ok(name.to_owned())
+}
+
 fn pair(text: &str) -> Result<(String, String), String> {
     let (from, to) = text
         .rsplit_once('=')
         .filter(|(_, to)| !to.is_empty())
         .ok_or("write the file's name, `=`, and its meaning")?;
     // The readers drop the colon of a name.
-    Ok((from.strip_prefix(':').unwrap_or(from).to_owned(), to.to_owned()))
+    Ok((from.strip_prefix(':').map_or_else(|| for_whole_file(from), for_whole_file)?, to.to_owned()))
 }
 
 fn field(text: &str) -> Result<(String, String), String> {

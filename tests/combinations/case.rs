@@ -338,7 +338,8 @@ impl<'s> Case<'s> {
         let is_pair = |operation: &Operation| {
             // A client may choose the key of a read after invoking it.
             let is_read = ["read", "get"].contains(&operation.call.f);
-            let result = operation.outcome.result().filter(|_| is_read || style == Style::EdnCompletions);
+            let result =
+                if is_read || style == Style::EdnCompletions { operation.outcome.result() } else { None };
             is_read && result.is_none()
                 || matches!(result.unwrap_or(&operation.call.argument).items(), [key, _] if !key.is_nil())
         };

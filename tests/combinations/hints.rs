@@ -31,22 +31,10 @@ const HINTS: &[Hint] = &[
     hint("0,write,1,,ok; 1,read,,,fail", "", UNKNOWN, "--allow-vacuous", 0),
     hint("0,add,2,2,ok; 0,add,3,5,ok; 1,read,,5,ok", "", USAGE, "--function", 0),
     hint("0,add,2,2,ok; 0,add,3,3,ok; 1,read,,5,ok", "", USAGE, "--function", INVALID),
+    hint("0,transfer,TRANSFER,,ok; 0,read,,\"[-5,105]\",ok", "--model bank", INVALID, "--initial", 0),
+    hint("0,read,,\"[9,1]\",ok; 0,transfer,TRANSFER,,ok; 1,read,,\"[9,1]\",ok", "", INVALID, "--model", 0),
     hint(
-        "0,transfer,{:from 0 :to 1 :amount 5},,ok; 0,read,,{0 -5 1 105},ok",
-        "--model bank",
-        INVALID,
-        "--initial",
-        0,
-    ),
-    hint(
-        "0,read,,{0 9 1 1},ok; 0,transfer,{:from 0 :to 1 :amount 5},,ok; 1,read,,{0 9 1 1},ok",
-        "",
-        INVALID,
-        "--model",
-        0,
-    ),
-    hint(
-        "0,read,,{0 9 1 1},ok; 0,transfer,{:from 0 :to 1 :amount 5},,ok; 1,read,,{0 9 1 1},ok",
+        "0,read,,\"[9,1]\",ok; 0,transfer,TRANSFER,,ok; 1,read,,\"[9,1]\",ok",
         "--model bank",
         0,
         "--model",
@@ -62,7 +50,12 @@ fn file(history: &str) -> String {
     }
     let row = |(position, operation)| format!("{operation},{},{}\n", 2 * position, 2 * position + 1);
     "client,op,value,result,status,start,end\n".to_owned()
-        + &history.split("; ").enumerate().map(row).collect::<String>()
+        + &history
+            .split("; ")
+            .enumerate()
+            .map(row)
+            .collect::<String>()
+            .replace("TRANSFER", r#""{""from"":0,""to"":1,""amount"":5}""#)
 }
 
 #[test]
@@ -83,23 +76,4 @@ fn each_hint_does_what_it_announces() {
     let failure = |hint: &Hint| Some(format!("FAILED {}: {}", hint.history, follow(hint).err()?));
     let failures: Vec<String> = HINTS.iter().filter_map(failure).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-fn a_whole_command_is_printed_only_if_all_meanings_give_one_verdict() {
-    for (history, code) in [
-        ("0,write,1,,ok; 0,write,2,,ok; 1,read,,1,ok; 1,read,,,gone", Some(INVALID)),
-        ("1,read,,,gone; 0,write,1,,ok; 1,read,,1,ok", Some(0)),
-        ("0,write,1,,ok; 1,read,,1,ok; 1,read,,,gone", None),
-        ("0,write,1,,ok; 0,write,2,7,ok; 1,read,,2,ok", None),
-        ("client,op,key,value,txn,start,end\n0,write,x,1,7,0,1\n0,read,x,1,7,2,3\n", None),
-    ] {
-        let user = User::with(&Files::from([("history".to_owned(), file(history).into())]));
-        let answer = user.check(vec!["history".to_owned()]);
-        answer.expect_code(USAGE).unwrap();
-        let commands = answer.proposals().into_iter().filter(|proposal| proposal.is_complete);
-        let codes: Vec<i32> =
-            commands.map(|command| user.check(command.arguments).finished.code.unwrap()).collect();
-        assert_eq!(codes, Vec::from_iter(code), "{}", answer.complaint(history));
-    }
 }

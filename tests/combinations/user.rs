@@ -15,6 +15,8 @@ pub type Words = Vec<String>;
 /// What went wrong, with the command and its output.
 pub type Complaint = String;
 
+const RENAMINGS: [&str; 4] = ["--field", "--function", "--ignore-field", "--outcome"];
+
 /// The options that take no value.
 const FLAGS: [&str; 4] = ["--all", "--allow-vacuous", "--help", "--independent"];
 
@@ -110,28 +112,26 @@ impl Answer {
         readings.into_iter().flatten().map(reading).collect()
     }
 
-    /// Returns whether a refusal lists `option` among the meanings of something in the file.
+    /// Returns whether a refusal names `option`, and in its first line what the option renames.
     fn offers(&self, option: &[String]) -> bool {
         let ([flag, value], message) = (option, &self.finished.stderr) else { return false };
-        let (name, meaning) = value.split_once('=').unwrap_or((value, ""));
-        let mut rows = message.lines().filter_map(|line| line.strip_prefix("    ")?.split_once("  "));
-        rows.any(|(offered, description)| {
-            let mut offered = offered.to_owned();
-            if message.contains(&format!("`{name}` is ")) {
-                offered = offered.replace("NAME", name);
-            }
-            if let Some((placeholder, choices)) = description.trim().split_once(" is one of: ")
-                && choices.split(", ").any(|choice| choice == meaning)
-            {
-                offered = offered.replace(placeholder, meaning);
-            }
-            offered == format!("{flag} {value}")
-        })
+        let name = value.split('=').next().unwrap();
+        let mut words =
+            message.lines().next().unwrap_or_default().split(|c: char| !c.is_alphanumeric() && c != '_');
+        RENAMINGS.contains(&&**flag) && message.contains(flag) && words.any(|word| word == name)
     }
 
     /// Returns the commands that the output lists. If there are none, returns this command with each option that the output mentions.
     pub fn proposals(&self) -> Vec<Proposal> {
-        let lines = || self.finished.stderr.lines().filter(|line| !line.starts_with("repeat"));
+        let lines = || {
+            self.finished
+                .stderr
+                .split("\nLabrys needs")
+                .next()
+                .unwrap()
+                .lines()
+                .filter(|line| !line.starts_with("repeat"))
+        };
         let commands =
             lines().filter_map(|line| line.strip_prefix("  ").or_else(|| Some(line.split_once("run: ")?.1)));
         let commands = commands.filter(|command| command.starts_with("labrys check "));
@@ -153,8 +153,7 @@ impl Answer {
     /// Returns the arguments with `options` in place of earlier ones of the same name, unless those are repeatable.
     fn arguments_with(&self, options: &[Words]) -> Words {
         let is_replaced = |old: &Words| {
-            let is_repeatable =
-                ["--field", "--function", "--ignore-field", "--outcome"].contains(&name_of(old));
+            let is_repeatable = RENAMINGS.contains(&name_of(old));
             !is_repeatable && options.iter().any(|new| name_of(new) == name_of(old))
         };
         let paths = self.arguments.iter().take_while(|word| !word.starts_with("--")).cloned();
@@ -206,8 +205,11 @@ impl User {
         loop {
             let options = match answer.finished.code {
                 Some(UNKNOWN) => self.choose_reading(&answer, &excuses.readings, code)?,
-                Some(USAGE) if answer.finished.stderr.contains("what your program meant") => {
-                    self.choose_meanings(&answer, &excuses.refusals, code)?
+                Some(USAGE) if excuses.refusals.iter().any(|it| answer.offers(it)) => {
+                    let chosen =
+                        Vec::from_iter(excuses.refusals.iter().filter(|it| answer.offers(it)).cloned());
+                    self.followed.extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
+                    chosen
                 }
                 Some(USAGE) => self.take_proposal(&answer, &excuses.refusals)?,
                 _ => {
@@ -248,24 +250,6 @@ impl User {
         }
         self.followed.extend(answers.iter().map(|option| format!("reading {}", name_of(option))));
         Ok(answers)
-    }
-
-    /// Returns the true ones of the meanings that a refusal lists. If it also has a whole command, that must give the right verdict.
-    fn choose_meanings(
-        &mut self,
-        answer: &Answer,
-        excuses: &[Words],
-        code: i32,
-    ) -> Result<Vec<Words>, Complaint> {
-        for proposal in answer.proposals().into_iter().filter(|proposal| proposal.is_complete) {
-            self.check(proposal.arguments).expect_code(code)?;
-        }
-        let chosen: Vec<Words> = excuses.iter().filter(|excuse| answer.offers(excuse)).cloned().collect();
-        if chosen.is_empty() {
-            return Err(answer.complaint(&format!("expected one of the meanings {excuses:?}")));
-        }
-        self.followed.extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
-        Ok(chosen)
     }
 
     /// Tries every proposal of a refusal. Returns the options of the one that is true of the history.

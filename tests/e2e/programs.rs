@@ -135,7 +135,7 @@ fn a_built_in_model_reads_its_own_fields_and_no_others() {
         check(writes(etag, result), model).expect_code(code);
     }
     check(json!([{"f": "put", "key": "x", "value": 1, "ttl": 5}]), model)
-        .expect_one_clear_error(USAGE, &["--ignore-field ttl"]);
+        .expect_one_clear_error(USAGE, &["not standard: ttl"]);
     for (deleted, code) in [(1, 0), (2, INVALID)] {
         let records = json!([{"f": "put", "key": "a/1", "value": 1}, {"f": "delete", "key": "a/", "prefix": true, "result": deleted}]);
         check(records, " --model ordered-kv").expect_code(code);

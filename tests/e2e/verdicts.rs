@@ -3,17 +3,113 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use labrys_prerequisites::requires;
 use serde_json::json;
 
-use crate::common::{INVALID, UNKNOWN, root, run};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, binary, finish, root, run};
 
 fn write(path: &Path, content: &str) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, content).unwrap();
 }
 
+/// Runs a filter on `file`, and checks what it prints.
+fn filtered(directory: &Path, filter: &str, file: &str, options: &str) -> Finished {
+    write(&directory.join("filter.py"), filter);
+    let pipeline = format!("python3 filter.py < {file} | \"$0\" check - {options}");
+    finish(Command::new("sh").args(["-c", &pipeline]).arg(binary("labrys")).current_dir(directory))
+}
+
+const CORPUS_FILTER: &str = "import ast, csv, json, sys
+lines = list(sys.stdin)
+typed = lambda row: {name: int(cell) if cell.isdigit() else cell == 'true' or cell or None for name, cell in row.items()}
+history = list(map(json.loads, lines) if lines[0][0] == '{' else map(typed, csv.DictReader(lines)))
+for r in history:
+    STATEMENT
+print(json.dumps(history))";
+
+/// In each example, the last 2 is the result of a read that comes after writes of 1 and 2.
+#[requires("python3")]
+#[test]
+fn each_documented_filter_tells_a_stale_read_from_a_correct_one() {
+    let page = fs::read_to_string(root().join("docs/formats.md")).unwrap();
+    let blocks =
+        |language: &str| Vec::from_iter(page.split("```").filter_map(|block| block.strip_prefix(language)));
+    let (inputs, filters) = (blocks("jsonl\n"), blocks("python\n"));
+    assert_eq!((inputs.len(), filters.len()), (4, 4));
+    let directory = tempfile::tempdir().unwrap();
+    for (input, filter) in inputs.into_iter().zip(filters) {
+        let (before, after) = input.rsplit_once('2').unwrap();
+        for (text, code) in
+            [(input, 0), (&format!("{before}1{after}"), INVALID), (before, USAGE), ("", USAGE)]
+        {
+            write(&directory.path().join("h"), text);
+            filtered(directory.path(), filter, "h", "").expect_code(code);
+        }
+    }
+}
+
+/// The read is stale only by a nanosecond, which a float would lose.
+#[requires("python3")]
+#[test]
+fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
+    let rows = [
+        ["put", "1", "1767000000.1"],
+        ["put", "2", "1767000001.000000001"],
+        ["get", "1", "1767000001.000000002"],
+    ];
+    let objects = rows.map(|[f, v, t]| format!(r#"{{"verb": "{f}", "v": {v}, "t": {t}}}"#));
+    let (lines, array) = (objects.join("\n"), objects.join(","));
+    let table = format!("verb\tv\tt\n{}\n", rows.map(|row| row.join("\t")).join("\n"));
+    let directory = tempfile::tempdir().unwrap();
+    for text in [
+        lines.replace(", ", ",\n"),
+        lines,
+        format!("[{array}]"),
+        format!(r#"{{"faults": [{{}}], "run": {{"calls": [{array}]}}}}"#),
+        table,
+    ] {
+        write(&directory.path().join("h"), &text);
+        let refusal = run(directory.path(), "check h")
+            .expect_code(USAGE)
+            .expect_words(&["Labrys needs", r#"r["verb"]: "put", "get""#]);
+        let mut filter = refusal.stderr[refusal.stderr.find("import ").unwrap()..].to_owned();
+        for answer in [
+            "None",
+            "r['verb']",
+            "'x'",
+            "r['v'] if r['verb'] == 'put' else None",
+            "r['v'] if r['verb'] == 'get' else None",
+            "'ok'",
+            "r['t']",
+            "r['t']",
+        ] {
+            filtered(directory.path(), &filter, "h", "").expect_code(USAGE).expect_words(&["SyntaxError"]);
+            filter = filter.replacen('?', answer, 1);
+        }
+        filtered(directory.path(), &filter, "h", "").expect_code(INVALID);
+    }
+}
+
+#[requires("python3")]
+#[test]
+fn a_pipe_that_ends_within_a_line_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let event = r#"{"process":0,"kind":"invoke","f":"write","value":1}"#;
+    for text in [
+        "start,end,op,value\n0,1,write,1\n2,3,read,1",
+        "0 :invoke :write 1",
+        &format!("{event}\n{}", &event[..9]),
+    ] {
+        write(&directory.path().join("h"), text);
+        assert_ne!(run(directory.path(), "check h").code, Some(USAGE));
+        filtered(directory.path(), "print(open(0).read(), end='')", "h", "").expect_code(USAGE);
+    }
+}
+
+#[requires("python3")]
 #[test]
 fn every_history_of_the_corpus_has_its_verdict() {
     let corpus = fs::read_to_string(root().join("tests/corpus/verdicts.txt")).unwrap();
@@ -27,7 +123,13 @@ fn every_history_of_the_corpus_has_its_verdict() {
         }
         let Some((arguments, expected)) = header.split_once(" => ") else { continue };
         let (code, text) = expected.split_once(", ").unwrap_or((expected, ""));
-        let finished = run(directory.path(), &format!("check {arguments}"));
+        let finished = match arguments.split_once(" | ") {
+            None => run(directory.path(), &format!("check {arguments}")),
+            Some((arguments, statement)) => {
+                let (file, options) = arguments.split_once(' ').unwrap_or((arguments, ""));
+                filtered(directory.path(), &CORPUS_FILTER.replace("STATEMENT", statement), file, options)
+            }
+        };
         if finished.code != code.parse().ok() || !finished.printed().contains(text) {
             wrong.push(format!("{header}, but got {:?}:\n{}", finished.code, finished.printed()));
         }
@@ -94,7 +196,7 @@ fn options_override_the_specification_of_a_run() {
     run(directory.path(), "check labrys-runs/latest --consistency serializable").expect_code(INVALID);
     fs::remove_file(directory.path().join("labrys-runs/latest/internal/check.json")).unwrap();
     run(directory.path(), "check labrys-runs/latest")
-        .expect_one_clear_error(crate::common::USAGE, &["check.json is missing"]);
+        .expect_one_clear_error(USAGE, &["check.json is missing"]);
 }
 
 #[test]
@@ -118,14 +220,7 @@ fn every_output_shows_the_assumptions_and_what_was_not_checked() {
 fn the_limits_cover_reading() {
     let directory = tempfile::tempdir().unwrap();
     let make = "head -c 100000000 /dev/zero | tr '\\0' ' ' | gzip -1 > bomb.gz && mkfifo endless";
-    assert!(
-        std::process::Command::new("sh")
-            .args(["-c", make])
-            .current_dir(directory.path())
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("sh").args(["-c", make]).current_dir(directory.path()).status().unwrap().success());
     run(directory.path(), "check bomb.gz --memory-limit 16")
         .expect_one_clear_error(UNKNOWN, &["Raise --memory-limit"]);
     run(directory.path(), "check endless --check-time-limit 1s")

@@ -210,11 +210,11 @@ fn cases() -> Vec<Case> {
         (
             "wrapped.json",
             format!(r#"{{"seed": 7, "operations": {records}}}"#),
-            "--ignore-field seed",
+            "not standard: seed",
             1,
             READ_7,
         ),
-        ("no-function.json", records.replace("\"op\"", "\"note\""), "", 254, "--field note=f"),
+        ("no-function.json", records.replace("\"op\"", "\"note\""), "", 254, "not standard: note"),
         ("not-pram.edn", stale("0", "0"), "--consistency pram", 1, "must have seen T2"),
         ("weaker.edn", stale("0", "1"), "", 1, "weaker guarantees: causal-convergence"),
         ("cas-failed.edn", edn("0 write 3; 0 cas! [3 2]; 0 read nil → 3"), "", 0, "valid"),

@@ -84,6 +84,7 @@ fn nextest(is_all: bool) -> Result<Command> {
     // Unlike `--tests`, a pattern also selects the targets with `test = false`.
     nextest.args(["nextest", "run", "--lib", "--test=*"]);
     if is_all {
+        nextest.env("ADYA", tools::adya()?);
         let profile = if Path::new(EXTERNAL_CORPUS).exists() { "all" } else { "all-without-corpus" };
         nextest.args(["--workspace", "--bins", "--cargo-profile=long"]);
         nextest.args(["--profile", profile, "--run-ignored", "all"]).envs(FULL_SIZE);

@@ -24,6 +24,16 @@ pub fn nextest() -> Result<Command> {
     })
 }
 
+/// Installs the second oracle for transactions, which only crates.io has, and returns its path.
+pub fn adya() -> Result<PathBuf> {
+    let prefix = std::path::absolute(built("tools/adya"))?;
+    succeed(
+        cargo(&["install", "--quiet", "--locked", "--no-default-features", "adya@0.1.0", "--root"])
+            .arg(&prefix),
+    )?;
+    Ok(prefix.join("bin/adya"))
+}
+
 pub fn actionlint() -> Result<Command> {
     tool("actionlint", "actionlint", |prefix| {
         let mut install = Command::new("go");

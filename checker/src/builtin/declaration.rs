@@ -4,7 +4,7 @@
 //! [`crate::catalog`]. No field has a default, so a new model must answer every question, and a new question must be answered by
 //! every model.
 
-use labrys_history::{Operation, Value};
+use labrys_history::{Operation, Part, Value};
 
 use crate::linearizable::Linearizable;
 use crate::types::checker::Checker;
@@ -47,6 +47,8 @@ pub struct Function {
     pub argument: Argument,
     /// The result that the model reads.
     pub result: Returns,
+    /// What a file must record, if only as null.
+    pub requires: &'static [Part],
     /// What it does with the stored state.
     pub mode: Mode,
     /// The extra fields of the invocation that a model of linearizability reads.
@@ -259,7 +261,19 @@ impl Function {
     /// Creates a function. `names` is its name, followed by its aliases.
     #[must_use]
     pub const fn new(names: &'static [&'static str], argument: Argument, result: Returns) -> Function {
-        Function { names, argument, result, mode: Mode::Write, given: &[], returned: &[] }
+        let requires: &[Part] = match (argument, result) {
+            (Argument::Value, Returns::Value) => &[Part::Argument, Part::Result],
+            (Argument::Value, _) => &[Part::Argument],
+            (_, Returns::Value) => &[Part::Result],
+            _ => &[],
+        };
+        Function { names, argument, result, requires, mode: Mode::Write, given: &[], returned: &[] }
+    }
+
+    /// Sets what a file must record, which is otherwise each part that can be any value.
+    #[must_use]
+    pub const fn requiring(self, requires: &'static [Part]) -> Function {
+        Function { requires, ..self }
     }
 
     /// Sets the mode, which is otherwise `Read` for a [query](Function::query), and `Write` for the rest.

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{
-    Completion, EventKind, Format, History, Operation, Outcome, Process, Value, argument, is_read,
+    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Value, argument, is_read,
 };
 
 use super::detection::Sample;
-use super::{CheckSpec, is_run, usage};
+use super::{CheckSpec, is_run, unfit, usage};
 use crate::builtin::catalog::declarations;
 use crate::builtin::declaration::{
     Argument, Declaration, Detection, Function, Keys, Property, Returns, Time, is_field,
@@ -42,6 +42,9 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
             "--max-recovery does nothing: the history has no faults. Remove it, or use --max-outage",
         );
     }
+    if let Some(error) = missing_part(history, model, |_| true) {
+        return Err(error);
+    }
     let operations = history.operations();
     let keyed = operations.iter().find(|operation| operation.key().is_some());
     let reads_other_fields = |other: &&Declaration| {
@@ -58,7 +61,7 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
                 Some(Ignored::in_operation(operation, model)?.message(operation, model, &operations))
             });
         if let Some(problem) = problem {
-            return usage(format!("event {}: {problem}", operation.invoke_index()));
+            return unfit(format!("event {}: {problem}", operation.invoke_index()));
         }
     }
     if history.source().format.is_none_or(Format::is_jepsen) {
@@ -66,6 +69,40 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     } else {
         refuse_omitted_false(&operations, model)
     }
+}
+
+/// Fails if the file lacks an argument or a result, and no built-in model with that function can do without.
+///
+/// # Errors
+/// Names the first such record.
+pub fn require_parts(history: &History) -> Result<(), CheckError> {
+    for (_, f, _) in &history.source().missing {
+        let models = declarations().filter(|model| model.function(f).is_some());
+        let errors: Option<Vec<CheckError>> =
+            models.map(|model| missing_part(history, model, |other| other == f.as_str())).collect();
+        if let Some(error) = errors.and_then(|mut errors| errors.pop()) {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+fn missing_part(
+    history: &History,
+    model: &Declaration,
+    is_examined: impl Fn(&str) -> bool,
+) -> Option<CheckError> {
+    let mut missing = history.source().missing.iter();
+    let (offset, f, part) = missing.find(|(_, f, part)| {
+        is_examined(f) && model.function(f).is_some_and(|it| it.requires.contains(part))
+    })?;
+    let message = match part {
+        Part::Argument => format!("this {f} has no `value`"),
+        Part::Result => {
+            format!("this {f} has succeeded, but has no `result`. Record it, as null if there is none")
+        }
+    };
+    Some(CheckError::Record { message, offset: Some(*offset) })
 }
 
 /// Fails if the model would be detected from fencing tokens that could all be flags.
@@ -81,9 +118,8 @@ pub(super) fn refuse_flags_as_tokens(history: &History, spec: &CheckSpec) -> Res
         && !history.events().iter().any(|event| &*event.f == "write-if-held")
         && !is_run(history, spec)
     {
-        return usage(
-            "acquire returns only 0 or 1. If these are fencing tokens, add --model fenced-lock. If they say whether it got the lock, add \
-             --outcome acquire:0=fail --ignore-field acquire:result, with 1 in place of 0 if that means failure",
+        return unfit(
+            "acquire returns only 0 or 1. If these are fencing tokens, add --model fenced-lock. Otherwise record true or false",
         );
     }
     Ok(())
@@ -184,9 +220,8 @@ fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<Str
             if !(read.contains(name) || is_unset || is_repeated) {
                 return Some(format!(
                     "the {side} of this {f} has the field `{written}`, which the model {} does not read there. If it means another of the \
-                     model's fields, map it with --field. If it has no effect, add {}. Otherwise write a model of your own (docs/models.md)",
-                    model.name,
-                    argument("ignore-field", &format!("{f}:{written}"))
+                     model's fields, map it with --field. Otherwise leave it out, or write a model of your own (docs/models.md)",
+                    model.name
                 ));
             }
         }
@@ -221,7 +256,7 @@ fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Re
     let Some(silent) = silent.values().find(|it| has_true && !with_false.contains(it.f())) else {
         return Ok(());
     };
-    usage(format!(
+    unfit(format!(
         "event {}: this {} has no result, while other updates say that they changed something, so a false or a 0 may have been omitted. Record the result of every update, or of none",
         silent.invoke_index(),
         silent.f()
@@ -267,8 +302,18 @@ impl<'h> Ignored<'h> {
                 "this {f} has the argument {value}, which the model {name} would ignore.{other} If it names the object, record it as the \
                  operation's `key`. Otherwise write a model of your own (docs/models.md)"
             ),
+            Ignored::Result(value) if model.function(&format!("{f}-and-get")).is_some() => {
+                format!(
+                    "{f} returned {value}. If that is the counter's new value, add --function {f}={f}-and-get"
+                )
+            }
+            Ignored::Result(value) if f == "delete" => {
+                format!(
+                    "delete returned {value}, which the model {name} would ignore. To check it, add --model versioned-register"
+                )
+            }
             Ignored::Result(value) => format!(
-                "{f} returned {value}, which the model {name} would ignore.{other} To check such a result, record it in a form that a \
+                "{f} returned {value}, which the model {name} would ignore.{other} If it is an outcome, map it with --outcome. Otherwise record it in a form that a \
                  built-in model reads, or write a model of your own (docs/models.md)"
             ),
         }

@@ -38,6 +38,7 @@ use crate::types::observer::observations;
 use crate::types::spec::{Availability, CheckSpec, Compare, NilRead};
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
 pub use config::{CheckConfig, inside_of};
+pub use input::require_parts;
 pub use notes::{is_only_vacuous, notes};
 pub use own::check_with;
 use question::{Judge, Question};
@@ -70,6 +71,7 @@ pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Resu
     if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
         return check_without_clients(history, spec, context);
     }
+    input::require_parts(history)?;
     input::refuse_flags_as_tokens(history, spec)?;
     match check_sampled(history, spec, context, SAMPLED_TRANSACTIONS) {
         Err(_) if history.events().len() > SAMPLED_TRANSACTIONS => {
@@ -148,7 +150,7 @@ fn judge(
     }
     match readings::check(history, &spec, &question, context) {
         Err(CheckError::Model(error @ ModelError::UnknownFunction { .. })) if !question.is_run => {
-            usage(format!("{error}. If the file has another name for one of these, map it with --function"))
+            unfit(format!("{error}. If the file has another name for one of these, map it with --function"))
         }
         verdict => Ok((question, verdict?)),
     }
@@ -267,4 +269,8 @@ impl From<Availability> for Available {
 
 fn usage<T>(message: impl Into<String>) -> Result<T, CheckError> {
     Err(CheckError::Usage(message.into()))
+}
+
+fn unfit<T>(message: impl Into<String>) -> Result<T, CheckError> {
+    Err(CheckError::Record { message: message.into(), offset: None })
 }

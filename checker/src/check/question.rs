@@ -6,7 +6,7 @@ use std::sync::Arc;
 use labrys_history::{History, Operation, Step, Value, argument, read_value};
 use rustc_hash::FxHashMap;
 
-use super::{CheckConfig, CheckSpec, detection, is_run, usage};
+use super::{CheckConfig, CheckSpec, detection, is_run, unfit, usage};
 use crate::builtin::catalog::{ModelId, declarations};
 use crate::builtin::declaration::{
     self, DataModel, Declaration, Inference, InitialValue, Keys, Levels, Time,
@@ -389,14 +389,16 @@ fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError
 /// Returns the model that the operations imply.
 fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckError> {
     detection::detect(operations).or_else(|error| {
-        usage(if let ModelChoiceError::SeveralMatch { models, .. } = &error {
-            format!("{error}. Add --model {}", models.join(" or --model "))
+        if let ModelChoiceError::SeveralMatch { models, .. } = &error {
+            usage(format!("{error}. Add --model {}", models.join(" or --model ")))
         } else if let ModelChoiceError::NoneMatches { nearly: Some(_), .. } = &error {
-            format!("cannot detect the model: {error}. Fix the history, or choose a model with --model")
+            unfit(format!(
+                "cannot detect the model: {error}. Fix the history, or choose a model with --model"
+            ))
         } else {
-            format!(
-                "cannot detect the model: {error}. Map the functions to those of a model with --function; --help lists the models"
-            )
-        })
+            unfit(format!(
+                "cannot detect the model: {error}. Rename a function with --function NAME=FUNCTION"
+            ))
+        }
     })
 }

@@ -7,7 +7,6 @@
 //! | keys | values are `[key value]`, or just pairs | every argument is a pair, and the model can interpret both readings |
 //! | comparison | exact, loose | a key or a value is spelled in two ways, in a format other than Jepsen's |
 //! | the initial state | empty, unknown | a result shows something that no operation had written by then |
-//! | a placeholder that nothing wrote | a value, absence | the file is JSON or a table, no initial state is given, and absence explains every result |
 //! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
 //!
 //! A different event order, splitting off keys, or treating two spellings of a key as one key, can create a violation, so those readings
@@ -16,7 +15,7 @@
 
 use std::borrow::Cow;
 
-use labrys_history::{Format, History, Notation, OrderBy, Outcome, Value};
+use labrys_history::{Format, History, Notation, OrderBy, Value};
 
 use super::CheckConfig;
 use super::question::Question;
@@ -109,11 +108,15 @@ impl Readings<'_> {
             }
         }
         if self.is_invalid() && is_initial_open {
-            let as_absent = self.with_placeholder_as_absence(&spec, &initial);
+            let doubt = self.doubt_placeholder(&spec, &initial);
             if self.relax_initial(&spec)? {
                 (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
             }
-            self.verdicts.extend(as_absent);
+            if let Some(doubt) = doubt
+                && self.is_invalid()
+            {
+                self.verdicts = vec![Verdict { spec: spec.clone(), ..undecided(&doubt) }];
+            }
         }
         // Knossos has no lists, and for Elle nil is the empty list.
         let may_lack_results = source.format.is_some_and(Format::is_jepsen)
@@ -138,19 +141,20 @@ impl Readings<'_> {
         true
     }
 
-    /// Returns the verdict under the reading that a text such as `(nil)` stands for an absent value, if that verdict is valid.
-    fn with_placeholder_as_absence(&self, spec: &CheckSpec, initial: &Initial) -> Option<Verdict> {
-        if !matches!(self.history.source().format, Some(Format::Json | Format::Csv)) || spec.read.keep_fields
+    /// Returns why a violation is doubtful, if it rests on a result such as `(nil)` or `timeout`, which a program wrote in place of a value.
+    fn doubt_placeholder(&self, spec: &CheckSpec, initial: &Initial) -> Option<String> {
+        if !matches!(
+            self.history.source().format,
+            Some(Format::Json | Format::Csv | Format::Porcupine | Format::JsonLines)
+        ) || spec.read.keep_fields
         {
             return None;
         }
-        let (result, history) = rewrite::with_placeholder_as_nil(self.history)?;
-        let mut spec = spec.clone();
-        if spec.read.outcomes.insert(result, Outcome::NotFound).is_some() {
-            return None;
-        }
-        let readings = Readings { history: &history, verdicts: Vec::new(), ..*self };
-        readings.check(&spec, initial).ok().filter(|verdict| verdict.validity == Validity::Valid)
+        let (result, history) = rewrite::without_placeholders(self.history, &spec.read)?;
+        let verdict =
+            Readings { history: &history, verdicts: Vec::new(), ..*self }.check(spec, initial).ok()?;
+        (verdict.validity != Validity::Invalid).then(|| format!("{result} was returned, but never written. If it stands for no value or for an error, record null or a `status`. If it is a \
+                 value, add --initial nil"))
     }
 
     fn is_invalid(&self) -> bool {
@@ -296,10 +300,6 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
             "whether two spellings, such as \"1\" and 1, are one value (--compare)",
         ),
         (differ(|a, b| a.initial == b.initial), "the initial value (--initial)"),
-        (
-            differ(|a, b| a.read.outcomes == b.read.outcomes),
-            "whether a result means that nothing was found (--outcome)",
-        ),
         (differ(|a, b| a.nil_read == b.nil_read), "what a read without a value means (--nil-read)"),
     ];
     let open: Vec<&str> = open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();

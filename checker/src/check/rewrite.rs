@@ -1,6 +1,8 @@
 //! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
 
-use labrys_history::{Event, EventKind, FOUND, History, Step, Value, code, is_read, only_returns, read_cell};
+use labrys_history::{
+    Event, EventKind, FOUND, History, NULL_WORDS, Outcome, ReadOptions, Step, Value, is_read, only_returns,
+};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::question::{Question, keys_in_argument};
@@ -73,8 +75,9 @@ fn canonical(value: &Value) -> Option<Value> {
     match value {
         _ if text.is_empty() => Some(Value::Nil),
         Value::String(_) => number,
-        // A cell that its table spells in several ways.
-        Value::Symbol(_) => Some(read_cell(text)),
+        // Cells of a table.
+        Value::Symbol(_) if NULL_WORDS.contains(&text) => Some(Value::Nil),
+        Value::Symbol(_) if text.ends_with(".0") => Value::integer(&text[..text.len() - 2]),
         _ => number.or_else(|| Some(Value::from(text))),
     }
 }
@@ -111,8 +114,8 @@ fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
 }
 
 /// Finds the first result that no operation wrote, and that may be a placeholder: a text such as `(nil)` or, if keys are deleted, a number
-/// below 1. Returns it as `F:RESULT`, and the history in which it stands for nil.
-pub(super) fn with_placeholder_as_nil(history: &History) -> Option<(String, History)> {
+/// below 1. Returns it, and the history in which it stands for nil, and in which such results that are codes stand for their outcomes.
+pub(super) fn without_placeholders(history: &History, options: &ReadOptions) -> Option<(Value, History)> {
     let mut written = FxHashSet::default();
     for event in client_events(history).filter(|event| event.kind == EventKind::Invoke) {
         collect(&event.value, &mut written);
@@ -120,15 +123,24 @@ pub(super) fn with_placeholder_as_nil(history: &History) -> Option<(String, Hist
     let has_deletes = client_events(history).any(|event| &*event.f == "delete");
     let is_placeholder =
         |value: &Value| value.as_text().is_some() || has_deletes && matches!(value, Value::Int(..=0));
-    let is_result = |event: &Event| event.kind == EventKind::Ok && only_returns(&event.f);
-    let first = client_events(history)
-        .find(|event| is_result(event) && is_placeholder(&event.value) && !written.contains(&event.value))?;
-    let rewritten = rewritten(history, |event| {
-        if is_result(event) && event.f == first.f && event.value == first.value {
-            event.value = Value::Nil;
-        }
-    });
-    Some((format!("{}:{}", first.f, code(&first.value)), rewritten))
+    let is_doubtful = |event: &Event| {
+        event.kind == EventKind::Ok
+            && only_returns(&event.f)
+            && is_placeholder(&event.value)
+            && !written.contains(&event.value)
+    };
+    let first = &client_events(history).find(|event| is_doubtful(event))?.value;
+    let rewritten =
+        rewritten(history, |event| match is_doubtful(event).then(|| options.outcome(&event.value)) {
+            Some(Some(Outcome::Fail | Outcome::Info)) => {
+                (event.kind, event.value) = (EventKind::Info, Value::Nil)
+            }
+            Some(outcome) if outcome == Some(Outcome::NotFound) || event.value == *first => {
+                event.value = Value::Nil
+            }
+            Some(_) | None => {}
+        });
+    Some((first.clone(), rewritten))
 }
 
 /// Returns whether the history spells one value in two ways.
@@ -177,7 +189,7 @@ pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
 pub(super) fn has_numbers(history: &History) -> bool {
     fn has_number(value: &Value) -> bool {
         matches!(value, Value::Int(_) | Value::BigInt(_))
-            || matches!(value, Value::Symbol(cell) if read_cell(cell).as_int().is_some())
+            || matches!(value, Value::Symbol(cell) if cell.ends_with(".0"))
             || elements(value).is_some_and(|elements| elements.iter().any(has_number))
     }
     client_events(history).any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))

@@ -51,7 +51,15 @@ pub enum CheckError {
     /// A model or checker that is an external program failed. The message may have several lines.
     #[error("{0}")]
     Program(String),
-    /// An option, or a part of an operation, would be ignored or cannot be used. The message says how to fix it.
+    /// The operations are not recorded as the model needs them, or no model fits them.
+    #[error("{message}")]
+    Record {
+        /// What is wrong, and how to fix it.
+        message: String,
+        /// The position of the record in [`labrys_history::Input::text`], if that is known.
+        offset: Option<usize>,
+    },
+    /// An option would be ignored or cannot be used. The message says how to fix it.
     #[error("{0}")]
     Usage(String),
     /// An event of the observer is malformed.

@@ -4,18 +4,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation};
 use labrys_harness::error::{ErrorKind, usage};
-use labrys_history::{ReadError, ReadReport};
+use labrys_history::ReadReport;
 use labrys_reports::counterexample;
 use labrys_sanitize::text;
 
-use crate::advice;
 use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::files::{Extent, Found, FromRun, Origin};
 use crate::read::{budget, read};
+use crate::refusal;
 
 /// The limits for the further checks behind the notes on other consistency levels.
 const NOTES_TIME_LIMIT: Duration = Duration::from_secs(1);
@@ -46,21 +46,15 @@ pub struct Checked {
 }
 
 impl Check<'_> {
-    /// Reads and checks a history. `warn` gets the warnings of its reader.
+    /// Reads and checks a history. `on_read` is called between the two.
     ///
     /// # Errors
     /// A usage error if the history is refused, and an [undecided](ErrorKind::Undecided) one if it exceeds a limit.
-    pub fn history(&self, found: &Found, warn: impl Fn(&str)) -> Result<Checked> {
+    pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Checked> {
         let spec = (self.spec)(found.stored_spec().map_err(usage)?);
         let started = Instant::now();
-        let read = read(found, &spec).map_err(|error| match error.downcast_ref() {
-            Some(ReadError::Unmapped { location, advice }) => {
-                usage(anyhow!("{location}: {}", advice::message(advice, found, &spec)))
-            }
-            Some(_) => usage(error),
-            None => error,
-        })?;
-        read.warnings.iter().for_each(|warning| warn(&text::line(warning)));
+        let read = read(found, &spec)?;
+        on_read(&read);
         self.judge(found, read, spec, started)
     }
 
@@ -95,9 +89,7 @@ impl Check<'_> {
             ..Context::default()
         };
         let mut verdict = labrys_checker::check_with(&read.history, &spec, self.own_checkers, &context)
-            .map_err(|error| anyhow!("{error}{}", advice::unknown_functions(&read.history, &spec)))
-            .with_context(|| name_of(paths))
-            .map_err(usage)?;
+            .map_err(|error| usage(anyhow!(refusal::of_checker(&error, found, &spec))))?;
         if let (Some(levels), Validity::Invalid) = (from_run.unclear_levels, verdict.validity) {
             let error = anyhow!(
                 "{}: the transactions are not strictly serializable, but the test asked for {}, which is no single level of Labrys. Choose one with --consistency",

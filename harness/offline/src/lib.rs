@@ -2,11 +2,12 @@
 //!
 //! [`find`] returns the histories in files, directories and archives, and [`Check`] gives each its verdict. This crate prints nothing.
 
-mod advice;
 mod arguments;
 mod check;
 mod files;
+mod outline;
 mod read;
+mod refusal;
 
 pub use arguments::{command, files_argument, has_levels, name_of};
 pub use check::{Check, Checked, possible_parts};

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use labrys_checker::{Budget, CheckSpec};
-use labrys_harness::error::ErrorKind;
+use labrys_harness::error::{ErrorKind, usage};
 use labrys_harness::memory::memory_budget_bytes;
-use labrys_history::{ReadError, ReadOptions, ReadReport, read_joined};
+use labrys_history::{Input, ReadError, ReadOptions, ReadReport};
 
 use crate::arguments::name_of;
 use crate::files::Found;
+use crate::refusal;
 
 /// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the reading of the file.
 const MIN_READING_TIME: Duration = Duration::from_secs(2);
@@ -33,20 +34,25 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
 }
 
 /// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown verdict, as it does when the checker
-/// exceeds one. Any other problem of the file is a [`ReadError`].
+/// exceeds one. Any other problem of the file is a usage error.
 pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
     let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
     let (paths, files) = (&found.names, found.files.clone());
     // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
-        let _ = sender.send(read_joined(&files, &options));
+        let _ = sender.send(
+            Input::load(&files, &options)
+                .map(|input| input.read(&options).map_err(|error| (Box::new(error), input))),
+        );
     })?;
     let unknown = |error: anyhow::Error| ErrorKind::Undecided.wrap(error);
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
-        Ok(Ok(read)) => Ok(read),
+        Ok(Ok(read)) => {
+            read.map_err(|(error, input)| usage(anyhow!(refusal::of_reader(&error, &input, found, spec))))
+        }
         Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
-        Ok(Err(error)) => Err(error.into()),
+        Ok(Err(error)) => Err(usage(error)),
         Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(
             "{}: the time limit ran out while reading it. Raise --check-time-limit",
             name_of(paths)

@@ -6,10 +6,9 @@ use super::field;
 use super::parser::Parser;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::event::{process, unsigned};
-use crate::foreign::ForeignEvent;
+use crate::foreign::{ForeignEvent, Recorded};
 use crate::names::Names;
 use crate::parts::{Part, probable_starts, read_items};
-use crate::results::Places;
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
@@ -139,7 +138,9 @@ impl<'a> Operations<'a> {
             "process" => event.process = self.process()?,
             "index" => event.index = self.integer("an index: an integer")?,
             "time" => event.time = self.time()?,
-            "value" => (event.value, event.places) = (self.parser.value(VALUE_DEPTH)?, Places::BOTH),
+            "value" => {
+                (event.value, event.recorded) = (self.parser.value(VALUE_DEPTH)?, Recorded::value(true))
+            }
             "error" => event.error = Some(self.parser.value(MAX_DEPTH)?),
             "key" => event.key = Some(self.parser.value(MAX_DEPTH)?),
             field::INDEPENDENT => event.independent = self.parser.value(MAX_DEPTH)? == Value::Bool(true),

@@ -12,7 +12,7 @@ use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::edn::Parser;
 use crate::event::process;
-use crate::foreign::ForeignEvent;
+use crate::foreign::{ForeignEvent, Recorded};
 use crate::names::Names;
 use crate::read::Reader;
 use crate::{EventKind, MAX_DEPTH, Value, read_value};
@@ -104,7 +104,15 @@ fn operation(line: &str, start: usize, names: &Names) -> Result<ForeignEvent, Di
         && error.is_none()
         && matches!(value, Value::Keyword(_));
     let (value, error) = if value_is_error { (Value::Nil, Some(value)) } else { (value, error) };
-    Ok(ForeignEvent { process: Some(process), kind, f, value, error, ..ForeignEvent::default() })
+    Ok(ForeignEvent {
+        process: Some(process),
+        kind,
+        f,
+        value,
+        error,
+        recorded: Recorded::value(true),
+        ..ForeignEvent::default()
+    })
 }
 
 /// Parses the rest of the line as one EDN value, or else as a string.

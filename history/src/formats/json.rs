@@ -1,8 +1,9 @@
 //! JSON objects from any program, each read as a [`crate::record`].
 
-use super::FormatSpec;
+use serde::Deserializer as _;
+
+use super::{Format, FormatSpec};
 use crate::diagnostic::Diagnostic;
-use crate::json::FieldsSeed;
 use crate::json::objects::{self, Objects};
 use crate::read::Reader;
 use crate::record::Interpreter;
@@ -16,13 +17,14 @@ pub(super) static SPEC: FormatSpec = FormatSpec {
 };
 
 fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
-    let options = reader.options;
-    let record = |objects: &mut Objects<'a>, interpreter: &mut Interpreter| {
-        let offset = objects.offset;
-        let fields = objects.parse(FieldsSeed(&interpreter.names, 0))?;
-        interpreter.interpret(fields, options).map_err(|message| Diagnostic { offset, message })
+    let (options, used) = (reader.options, reader.used);
+    let interpreter = || Interpreter::new(Format::Json, options, used);
+    let record = |objects: &mut Objects<'a>, interpreter: &mut Interpreter<'a>| {
+        objects.parse(|json| json.deserialize_map(&mut *interpreter))
     };
-    for record in objects::read_all(reader.utf8()?, reader.range.start, "a record: a JSON object", record) {
+    for record in
+        objects::read_all(reader.utf8()?, reader.range.start, "a record: a JSON object", interpreter, record)
+    {
         let (offset, record) = record?;
         reader.push_record(record, offset)?;
     }

@@ -133,9 +133,10 @@ fn push_all(reader: &mut Reader<'_>, transactions: &[Transaction]) {
     let txn = crate::Text::from("txn");
     for Transaction { offset, session, kind, accesses } in transactions {
         let steps = Value::Vector(accesses.iter().map(step).collect());
-        reader.raw.push(
+        reader.push(
             Event::new(MISSING, MISSING, Process::Client(*session), *kind, txn.clone(), steps),
             *offset,
+            crate::foreign::Recorded::value(true),
         );
     }
     reader.source.initial = Some(Value::Nil);

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Visitor};
+use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::value::ValueSeed;
 use super::{LOST, Name};
 use crate::event::{MISSING, process};
+use crate::foreign::Recorded;
 use crate::names::Names;
 use crate::{Details, Event, Process, Text, Value};
 
@@ -54,7 +55,7 @@ impl Serialize for Event {
 
 impl<'de> Deserialize<'de> for Event {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let event = EventSeed { names: &Names::default() }.deserialize(deserializer)?;
+        let (event, _) = deserializer.deserialize_map(EventSeed { names: &Names::default() })?;
         match (event.index, event.time_ns) {
             (MISSING, _) => Err(de::Error::missing_field("index")),
             (_, MISSING) => Err(de::Error::missing_field("time_ns")),
@@ -68,14 +69,6 @@ pub(crate) struct EventSeed<'n> {
     pub(crate) names: &'n Names,
 }
 
-impl<'de> DeserializeSeed<'de> for EventSeed<'_> {
-    type Value = Event;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Event, D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
-
 /// Sets `slot`, or fails if the field is a duplicate.
 fn fill<T, E: de::Error>(slot: &mut Option<T>, name: &'static str, value: T) -> Result<(), E> {
     if slot.replace(value).is_some() {
@@ -85,13 +78,13 @@ fn fill<T, E: de::Error>(slot: &mut Option<T>, name: &'static str, value: T) -> 
 }
 
 impl<'de> Visitor<'de> for EventSeed<'_> {
-    type Value = Event;
+    type Value = (Event, Recorded);
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an event: an object with index, time_ns, process, kind, f and value")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Event, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let shared = ValueSeed::shared(self.names);
         let wrong = |expected: &str, found: &Value| -> A::Error {
             de::Error::custom(format!("expected {expected}, found {found}"))
@@ -124,10 +117,11 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
                         "expected an event, but the history is incomplete: {why}"
                     )));
                 }
-                name => extra.push((name.into(), map.next_value_seed(ValueSeed::TOP)?)),
+                name => extra.push((self.names.intern(name), map.next_value_seed(ValueSeed::TOP)?)),
             }
         }
-        Ok(Event {
+        let recorded = Recorded::value(value.is_some());
+        let event = Event {
             index: index.unwrap_or(MISSING),
             time_ns: time_ns.unwrap_or(MISSING),
             process: event_process.ok_or_else(|| de::Error::missing_field("process"))?,
@@ -136,6 +130,7 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
             key,
             value: value.unwrap_or_default(),
             details: Details::new(error, extra),
-        })
+        };
+        Ok((event, recorded))
     }
 }

@@ -1,22 +1,25 @@
 //! Reads JSON Lines, and recognizes the torn last line of a killed writer.
 
 use memchr::memchr;
+use serde::Deserializer as _;
 
 use super::{EventSeed, message, read_all};
 use crate::Event;
 use crate::diagnostic::Diagnostic;
+use crate::foreign::Recorded;
 use crate::names::Names;
-use crate::parts::{PART_BYTES, read_parts};
+use crate::parts::{PART_BYTES, PARTS_AT_A_TIME, read_parts};
 
 /// A line that is not an event.
 pub(crate) struct BadLine {
     pub(crate) diagnostic: Diagnostic,
     /// Whether it may be a torn write: it is not valid JSON, and only whitespace follows.
     pub(crate) is_torn: bool,
+    pub(crate) is_syntax: bool,
 }
 
 /// An event and the offset of its line.
-type Line = Result<(usize, Event), BadLine>;
+type Line = Result<(usize, (Event, Recorded)), BadLine>;
 
 /// Parses the non-blank lines from `offset`, in parallel. Events after a bad line may be missing.
 pub(crate) fn events(text: &[u8], offset: usize) -> impl Iterator<Item = Line> {
@@ -28,7 +31,11 @@ pub(crate) fn events(text: &[u8], offset: usize) -> impl Iterator<Item = Line> {
         parts.push((start, end));
         start = end;
     }
-    read_parts(parts, |(start, end)| events_between(text, start, end)).into_iter().flatten()
+    let batches = Vec::from_iter(parts.chunks(PARTS_AT_A_TIME).map(<[_]>::to_vec));
+    batches
+        .into_iter()
+        .flat_map(|parts| read_parts(parts, |(start, end)| events_between(text, start, end)))
+        .flatten()
 }
 
 /// Parses the lines from `start` to `end`, up to the first bad one.
@@ -43,7 +50,7 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
                 Err((diagnostic, is_syntax)) => {
                     let is_torn = is_syntax && text.get(line_end + 1..).is_none_or(is_blank);
                     let diagnostic = Diagnostic { offset: offset + diagnostic.offset, ..diagnostic };
-                    events.push(Err(BadLine { diagnostic, is_torn }));
+                    events.push(Err(BadLine { diagnostic, is_torn, is_syntax }));
                     break;
                 }
             }
@@ -54,11 +61,11 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
 }
 
 /// Parses one line. The error includes whether it is a syntax error.
-fn event(line: &[u8], names: &Names) -> Result<Event, (Diagnostic, bool)> {
+fn event(line: &[u8], names: &Names) -> Result<(Event, Recorded), (Diagnostic, bool)> {
     let line = std::str::from_utf8(line).map_err(|error| {
         (Diagnostic { offset: error.valid_up_to(), message: "expected UTF-8".to_owned() }, true)
     })?;
-    read_all(line, EventSeed { names })
+    read_all(line, |json| json.deserialize_map(EventSeed { names }))
         .map_err(|error| (message::diagnostic(&error, line, "line"), !error.is_data()))
 }
 

@@ -7,9 +7,6 @@ use crate::Value;
 /// A number of at most this many characters, without an exponent, always fits in an `i64` or a float.
 const EXACT_LENGTH: usize = 15;
 
-/// The beginning of a rewritten number. Its odd white space tells it from the same object in the file.
-const OPENING: &[u8] = b"{\t \t\"$";
-
 /// Rewrites each number that serde_json would round as `{"$integer":"…"}` or `{"$decimal":"…"}`, from which [`Value`] is deserialized
 /// exactly. Line numbers do not change. O(n).
 #[must_use]
@@ -26,7 +23,7 @@ pub fn with_exact_numbers(json: &[u8]) -> Cow<'_, [u8]> {
                 .take_while(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
                 .count();
             if let Some(form) = exact_form(&json[start..at]) {
-                let object = [OPENING, form.as_bytes(), b"\":\"", &json[start..at], b"\"}"].concat();
+                let object = [b"{\"$", form.as_bytes(), b"\":\"", &json[start..at], b"\"}"].concat();
                 rewritten.extend(json[copied..start].iter().chain(&object));
                 copied = at;
             }
@@ -37,17 +34,6 @@ pub fn with_exact_numbers(json: &[u8]) -> Cow<'_, [u8]> {
     }
     rewritten.extend(&json[copied..]);
     rewritten.into()
-}
-
-/// Returns the number of bytes that [`with_exact_numbers`] has added to `text`, which is a part of its result.
-pub(crate) fn added_bytes(text: &[u8]) -> usize {
-    let added = |at: usize| {
-        let rest = &text[at + OPENING.len()..];
-        let name = rest.len().min("integer\":\"".len());
-        let closing = memchr::memchr(b'"', &rest[name..]).map_or(0, |end| (rest.len() - name - end).min(2));
-        OPENING.len() + name + closing
-    };
-    memchr::memmem::find_iter(text, OPENING).map(added).sum()
 }
 
 fn end_of_string(json: &[u8], mut at: usize) -> usize {

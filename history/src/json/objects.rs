@@ -3,18 +3,17 @@
 //! Each object gets its own deserializer, so errors have file positions and no tree of the file is built. O(length of
 //! the text). Long texts are read in parallel ([`crate::parts`]).
 
-use serde::de::{DeserializeSeed, IgnoredAny};
-
-use super::message;
+use super::{Json, message, read_first};
 use crate::diagnostic::{Diagnostic, unexpected};
 use crate::parts::{PART_BYTES, Part, probable_starts, read_items};
 
 /// Parses the objects from `offset` with `read`, and returns them with their offsets, up to the first error. `object`
-/// describes the expected object in error messages. `S` is state for `read`; each part that is parsed in parallel gets its own.
-pub(crate) fn read_all<'a, S: Default, T: Send>(
+/// describes the expected object in error messages. Each part that is parsed in parallel gets its own `state`.
+pub(crate) fn read_all<'a, S, T: Send>(
     text: &'a str,
     offset: usize,
     object: &'static str,
+    state: impl Fn() -> S + Sync,
     read: impl Fn(&mut Objects<'a>, &mut S) -> Result<T, Diagnostic> + Sync,
 ) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
     let frame = if text[offset..].trim_start().starts_with('[') { Frame::Opened } else { Frame::Stream };
@@ -26,7 +25,7 @@ pub(crate) fn read_all<'a, S: Default, T: Send>(
         let frame = if start == offset { Frame::Unknown } else { frame };
         let objects = Objects { text, offset: start, object, frame };
         Part::read(
-            (objects, S::default()),
+            (objects, state()),
             end,
             |(objects, _)| Ok(objects.is_at_object()?.then_some(objects.offset)),
             |(objects, state)| read(objects, state),
@@ -99,18 +98,17 @@ impl<'a> Objects<'a> {
         Ok(true)
     }
 
-    /// Deserializes the next object with `seed`.
-    pub(crate) fn parse<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Diagnostic> {
+    /// Deserializes the next object.
+    pub(crate) fn parse<T>(
+        &mut self,
+        parse: impl FnMut(&mut Json<'_>) -> serde_json::Result<T>,
+    ) -> Result<T, Diagnostic> {
         let rest = &self.text[self.offset..];
-        let mut deserializer = serde_json::Deserializer::from_str(rest);
-        // The seeds limit the depth themselves.
-        deserializer.disable_recursion_limit();
-        let value = seed.deserialize(&mut deserializer).map_err(|error| {
+        let (value, length) = read_first(rest, parse).map_err(|error| {
             let diagnostic = message::diagnostic(&error, rest, "file");
             Diagnostic { offset: self.offset + diagnostic.offset, ..diagnostic }
         })?;
-        // Only a stream deserializer exposes its offset.
-        self.offset += deserializer.into_iter::<IgnoredAny>().byte_offset();
+        self.offset += length;
         Ok(value)
     }
 

@@ -2,27 +2,21 @@
 
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Deserializer, MapAccess, Visitor};
+use serde::de::{DeserializeSeed as _, MapAccess, Visitor};
 
 use super::value::ValueSeed;
-use super::{Name, read_all, with_exact_numbers};
+use super::{Name, read_all};
 use crate::names::Names;
 use crate::value::without_colon;
 use crate::{Text, Value};
 
-/// Reads the fields of an object, in order. The `usize` is the number of nesting levels that the fields' values may have beyond
-/// [`crate::MAX_DEPTH`].
-pub(crate) struct FieldsSeed<'n>(pub(crate) &'n Names, pub(crate) usize);
+/// The levels of nesting that `Input` and `Output` may put around a value. They are allowed in addition to the depth limit.
+const WRAPPERS: usize = 4;
 
-impl<'de> DeserializeSeed<'de> for FieldsSeed<'_> {
-    type Value = Vec<(Text, Value)>;
+/// Reads the fields of one of Porcupine's objects, in order.
+pub(crate) struct Fields<'n>(pub(crate) &'n Names);
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
-
-impl<'de> Visitor<'de> for FieldsSeed<'_> {
+impl<'de> Visitor<'de> for Fields<'_> {
     type Value = Vec<(Text, Value)>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,7 +28,7 @@ impl<'de> Visitor<'de> for FieldsSeed<'_> {
         while let Some(Name(name)) = map.next_key()? {
             fields.push((
                 self.0.intern(without_colon(&name)),
-                map.next_value_seed(ValueSeed::TOP.around(self.1))?,
+                map.next_value_seed(ValueSeed::TOP.around(WRAPPERS))?,
             ));
         }
         Ok(fields)
@@ -43,6 +37,5 @@ impl<'de> Visitor<'de> for FieldsSeed<'_> {
 
 /// Parses a JSON text.
 pub(crate) fn parse_value(text: &str) -> Option<Value> {
-    let text = with_exact_numbers(text.as_bytes());
-    read_all(std::str::from_utf8(&text).ok()?, ValueSeed::TOP).ok()
+    read_all(text, |json| ValueSeed::TOP.deserialize(json)).ok()
 }

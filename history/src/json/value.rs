@@ -156,6 +156,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 
     fn visit_f64<E>(self, number: f64) -> Result<Value, E> {
+        super::HAS_SEEN_FLOAT.set(true);
         Ok(Value::Float(number))
     }
 

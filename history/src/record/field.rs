@@ -56,8 +56,7 @@ pub(super) const NAMES: [(Role, &[&str]); 22] = [
 ];
 
 /// Unit suffixes of time fields, each with the number of nanoseconds in that unit.
-pub(super) const UNITS: [(&str, u64); 4] =
-    [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
+const UNITS: [(&str, u32); 4] = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
 
 impl Role {
     pub(super) fn name(self) -> &'static str {
@@ -71,8 +70,8 @@ impl Role {
             .map(|(role, _)| *role)
     }
 
-    pub(super) fn is_data(self) -> bool {
-        matches!(self, Role::Value | Role::Result | Role::Expected | Role::New)
+    pub(crate) fn is_data(self) -> bool {
+        matches!(self, Role::Value | Role::Result | Role::Expected | Role::New | Role::From)
     }
 
     /// Returns whether the role belongs to a particular function, such as `cas` or `transfer`.
@@ -89,27 +88,28 @@ impl Role {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Field {
     pub(super) role: Role,
-    pub(super) unit_ns: Option<u64>,
+    /// 0 if the name has no unit.
+    pub(super) unit_ns: u32,
 }
 
 impl Field {
     pub(super) fn named(name: &str) -> Option<Field> {
         if let Some(role) = Role::named(name) {
-            return Some(Field { role, unit_ns: None });
+            return Some(Field { role, unit_ns: 0 });
         }
-        let (stem, _, unit_ns) = split_unit(name)?;
+        let (stem, unit_ns) = split_unit(name)?;
         let role = Role::named(stem).filter(|role| role.is_time())?;
-        Some(Field { role, unit_ns: Some(unit_ns) })
+        Some(Field { role, unit_ns })
     }
 }
 
-/// Splits a name into its stem, the unit that it ends with, and that unit in nanoseconds.
-pub(super) fn split_unit(name: &str) -> Option<(&str, &'static str, u64)> {
+/// Splits a name into its stem and the unit that it ends with, in nanoseconds.
+fn split_unit(name: &str) -> Option<(&str, u32)> {
     UNITS.into_iter().find_map(|(unit, unit_ns)| {
         let (stem, suffix) = name.split_at_checked(name.len().checked_sub(unit.len())?)?;
         // In `starts` and `times`, the `s` is a plural, not a unit.
         let is_unit = suffix.eq_ignore_ascii_case(unit) && (unit != "s" || stem.ends_with(['_', '-']));
-        is_unit.then_some((stem, unit, unit_ns))
+        is_unit.then_some((stem, unit_ns))
     })
 }
 

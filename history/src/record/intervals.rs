@@ -1,102 +1,83 @@
-//! Turns whole operations into events.
+//! Gives whole operations their processes.
 
 use rustc_hash::FxHashMap;
 
 use crate::diagnostic::Diagnostic;
 use crate::event::MISSING;
-use crate::foreign::ForeignEvent;
 use crate::order::{RawEvents, separate_clients};
-use crate::times::{Scale, Time, check_comparable};
-use crate::{Details, Event, EventKind, Format, Process, Source, Text, Value};
+use crate::{EventKind, Format, Process, Source};
 
-/// An operation with its start and end.
-pub(crate) struct Interval {
-    pub(crate) argument: Value,
-    /// The extra fields of the invocation.
-    pub(crate) given: Vec<(Text, Value)>,
-    /// The operation's other fields, as the event that completes it.
-    pub(crate) completion: ForeignEvent,
-    pub(crate) start: Time,
-    /// `None` if the operation never ended.
-    pub(crate) end: Option<Time>,
-}
+/// The process of an operation whose record names none.
+pub(crate) const ANONYMOUS: Process = Process::Client(u64::MAX);
 
-/// Returns the events of `operations`, sorted by the start of their operation. Each completion directly follows its invocation, so the
-/// caller must still sort the events by time. `files` has the offset of each file. O(n log n).
-pub(crate) fn to_events(
-    operations: Vec<(usize, Interval)>,
-    files: &[usize],
-    source: &mut Source,
-) -> Result<RawEvents, Diagnostic> {
-    if let Some((offset, _)) = operations.first()
-        && operations.iter().all(|(_, interval)| interval.end.is_none())
-    {
-        return Err(Diagnostic::new(
-            *offset,
-            "expected the time at which the operation ended, in `end` or `duration`",
-        ));
+/// Sorts pairs of an invocation and a completion by their starts, gives them processes that have one operation in flight, and removes the
+/// completions without a time. `files` has the offset of each file. O(n log n).
+pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source) -> Result<(), Diagnostic> {
+    let pairs = raw.events.as_chunks_mut::<2>().0;
+    if pairs.iter().all(|[_, completion]| completion.time_ns == MISSING) {
+        return Err(raw.error_at(0, "expected the time at which the operation ended, in `end` or `duration`"));
     }
-    let times = operations.iter().flat_map(|(_, interval)| [Some(interval.start), interval.end]).flatten();
-    check_comparable(times.clone())
-        .map_err(|message| Diagnostic::new(operations.first().map_or(0, |(offset, _)| *offset), message))?;
-    let scale = Scale::of(times);
-    let mut timed: Vec<_> = operations
-        .into_iter()
-        .map(|(offset, interval)| {
-            (scale.ns(interval.start), interval.end.map(|end| scale.ns(end)), offset, interval)
-        })
-        .collect();
     if files.len() > 1 {
-        let records =
-            timed.iter_mut().filter_map(|(start_ns, end_ns, offset, Interval { completion, .. })| {
-                let end_ns = if completion.kind == Some(EventKind::Info) { None } else { *end_ns };
-                Some((*offset, completion.process.as_mut()?, *start_ns..end_ns.unwrap_or(*start_ns)))
-            });
+        let named = pairs
+            .iter_mut()
+            .zip(raw.origins.iter().step_by(2))
+            .filter(|([it, _], _)| it.process != ANONYMOUS);
+        let records = named.map(|([invocation, end], origin)| {
+            let end_ns = if end.kind == EventKind::Info || end.time_ns == MISSING {
+                invocation.time_ns
+            } else {
+                end.time_ns
+            };
+            (origin.offset, &mut invocation.process, invocation.time_ns..end_ns)
+        });
         separate_clients(records.collect(), files, source);
     }
-    timed.sort_by_key(|(start_ns, end_ns, offset, _)| (*start_ns, end_ns.unwrap_or(u64::MAX), *offset));
-    let numbers = timed.iter().filter_map(|(.., interval)| interval.completion.process.as_ref()?.number());
-    let mut clients =
-        Clients { next: numbers.max().map_or(1, |max| max.saturating_add(1)), current: FxHashMap::default() };
-    let mut raw = RawEvents::default();
-    for (start_ns, end_ns, offset, Interval { argument, given, completion, .. }) in timed {
-        if end_ns.is_some_and(|end_ns| end_ns < start_ns) {
-            return Err(Diagnostic::new(offset, "expected an operation that ends at or after its start"));
+    let mut order = Vec::from_iter(0..pairs.len());
+    order.sort_by_key(|&position| pairs[position].each_ref().map(|event| event.time_ns));
+    raw.permute(order.into_iter().flat_map(|position| [2 * position, 2 * position + 1]).collect());
+    assign_processes(raw, source)?;
+    raw.retain(|event| event.time_ns != MISSING);
+    Ok(())
+}
+
+fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diagnostic> {
+    let numbers = raw.events.iter().filter(|it| it.process != ANONYMOUS).filter_map(|it| it.process.number());
+    let mut clients = Clients { next: numbers.max().map_or(0, |max| max + 1), current: FxHashMap::default() };
+    clients.current.insert(ANONYMOUS, (ANONYMOUS, None, false));
+    for ([invocation, completion], origin) in
+        raw.events.as_chunks_mut().0.iter_mut().zip(raw.origins.iter().step_by(2))
+    {
+        if completion.time_ns < invocation.time_ns {
+            return Err(Diagnostic::new(
+                origin.offset,
+                "expected an operation that ends at or after its start",
+            ));
         }
-        let is_anonymous = completion.process.is_none();
-        // Porcupine uses `ClientId` only for display, and many programs leave it 0.
-        let may_overlap = source.format == Some(Format::Porcupine) || is_anonymous;
-        let mut completion = completion.event().map_err(|message| Diagnostic { offset, message })?;
         // A definite failure has ended, even if the file does not say when.
-        let end_ns = end_ns.or((completion.kind == EventKind::Fail).then_some(start_ns));
-        // After an unknown outcome, the recorded end is often artificial: the end of the test.
-        let is_end_reliable = completion.kind != EventKind::Info;
-        // Operations that touch in time are ordered only if they are known to be those of one client.
-        let free_ns = end_ns.map(|end_ns| end_ns.saturating_add(is_anonymous.into()));
-        let own = clients.assign(&completion.process, start_ns, free_ns, is_end_reliable);
-        source.lacks_clients |= is_anonymous || own.is_none();
-        let Some(process) = own.or_else(|| may_overlap.then(|| new_process(&mut clients.next))) else {
-            let message = "this operation starts before the previous one of its client has ended. Check the units of the times. If clients \
-                           do have several operations in flight, see the section Order of docs/formats.md";
-            return Err(Diagnostic::new(offset, message));
-        };
-        (completion.process, completion.index) = (process, MISSING);
-        let details = Details::new(None, given);
-        raw.push(
-            Event {
-                time_ns: start_ns,
-                kind: EventKind::Invoke,
-                value: argument,
-                details,
-                ..completion.clone()
-            },
-            offset,
-        );
-        if let Some(time_ns) = end_ns {
-            raw.push(Event { time_ns, ..completion }, offset);
+        if completion.time_ns == MISSING && completion.kind == EventKind::Fail {
+            completion.time_ns = invocation.time_ns;
         }
+        let is_anonymous = invocation.process == ANONYMOUS;
+        // Operations that touch in time are ordered only if they are known to be those of one client.
+        let free_ns = (completion.time_ns != MISSING).then(|| completion.time_ns + u64::from(is_anonymous));
+        // After an unknown outcome, the recorded end is often artificial: the end of the test.
+        let own = clients.assign(
+            &invocation.process,
+            invocation.time_ns,
+            free_ns,
+            completion.kind != EventKind::Info,
+        );
+        source.lacks_clients |= is_anonymous || own.is_none();
+        // Porcupine uses `ClientId` only for display, and many programs leave it 0.
+        if own.is_none() && !is_anonymous && source.format != Some(Format::Porcupine) {
+            let message = "this operation starts before the previous one of its client has ended. Check the units of the times. If clients \
+                           do have several operations in flight, leave out or ignore the client's field";
+            return Err(Diagnostic::new(origin.offset, message));
+        }
+        invocation.process = own.unwrap_or_else(|| new_process(&mut clients.next));
+        completion.process = invocation.process.clone();
     }
-    Ok(raw)
+    Ok(())
 }
 
 fn new_process(next: &mut u64) -> Process {

@@ -11,7 +11,6 @@ mod long_files;
 mod malformed;
 mod mutations;
 mod porcupine;
-mod proposals;
 mod recorder;
 mod records;
 mod round_trips;

@@ -79,7 +79,7 @@ VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still
 [{"process":-1}] => 1:2 expected a process: an integer from 0 or a name, found -1
 [{"type":"ok","time":"noon"}] => 1:2 expected in `time` a time
 [{"type":"ok","index":"a"}] => 1:2 expected an index: an integer, found "a"
-[{"f":1,"f":1}] => 1:2 expected the field `f` once, found it again
+[{"f":1,"f":2}] => 1:2 expected one `f`, found two
 [{"value":1]}] => 1:12 expected `,` or `}`
 [{"value":NaN}] => 1:11 expected a value, found `NaN`
 [{"value":"a⏎"}] => 2:1 expected control characters in strings to be escaped
@@ -91,7 +91,7 @@ VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still
 [VALID,⏎VALID] => 2:1 process 0 invokes `readx` while its `readx` of event 0
 {"op":"read","start":1} => 1:1 expected the time at which the operation ended
 {"op":"read","start":2,"end":1} => 1:1 expected an operation that ends at or after its start
-{"op":"read","start":1,"end":1}⏎{"type":"ok"} => 1:1 expected all records to be events, or all
+{"op":"read","start":1,"end":1}⏎{"type":"ok"} => 2:1 expected all records to be events, or all
 {"writers":[VALID],"readers":[VALID]} => 1:* not standard: readers, writers
 "#,
     ),
@@ -104,8 +104,7 @@ VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still
 [{"Call":7,⏎"Return":3}] => 1:2 expected an operation that ends at or after its start
 [{"Call":1,"Return": => 1:21 expected the rest of a value, found the end of the file
 VALID => 1:1 expected the function of the operation
-[{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] => 1:* --field Input.Foo=value
-[{"ClientId":0,"Input":{"Op":1,"Key":"x","Value":"8"},"Call":1,"Output":{"Value":"7"},"Return":1}] => 1:2 put completed with "7"
+[{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] => 1:* not standard: Input.Foo
 {"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"Conditions":[{"Key":"x","ExpectedRevision":4}],"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}],"OperationsOnFailure":[{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}]}},"Call":0,"Output":{"Error":"timeout"},"Return":5} => 1:1 expected a transaction that writes in one of its branches
 "#,
     ),

@@ -78,7 +78,7 @@ fn requests_to_etcd_are_operations_on_a_map() {
             "0 delete \"x\" nil -> info",
             "2 get \"x\" nil -> info",
             "2 put \"x\" \"1\" -> fail",
-            "0 delete \"x\" nil -> info"
+            "3 delete \"x\" nil -> info"
         ]
     );
     assert_eq!(report.history.source().omissions.len(), 1);

@@ -155,3 +155,12 @@ fn every_example_of_the_documentation_is_read_without_a_warning() {
         assert!(operations.iter().all(|operation| !operation.f().is_empty()), "{example}");
     }
 }
+
+#[test]
+fn the_schema_has_the_fields_that_are_read() {
+    let schema: serde_json::Value =
+        serde_json::from_str(include_str!("../../../docs/schemas/history.schema.json")).unwrap();
+    let fields = schema["$defs"]["record"]["properties"].as_object().unwrap();
+    assert!(fields.keys().all(|name| labrys_history::is_field_name(name)));
+    assert!(labrys_history::field_names().all(|names| fields.contains_key(names[0])));
+}

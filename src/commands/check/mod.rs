@@ -3,9 +3,11 @@
 mod options;
 
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_offline::{
@@ -142,8 +144,40 @@ fn show_joined(whole: &Found, Checked { read, verdict, .. }: Checked, pipeline: 
     println!("{name}: unknown, because {}", verdict.checks[0].reason);
     print!("{}", scope::text(&verdict));
     pipeline.add(Suite::of(&Inputs { history, verdict: &verdict, run: &run }, None));
-    let (code, operations) = (exit::of(verdict.validity), history.operations().len());
+    let (code, operations) = (exit::of(verdict.validity), history.each_operation().len());
     Row { file: name, verdict: Some(verdict), operations, code, ..Row::default() }
+}
+
+/// Runs `work`. If that takes long, shows its stage: with a spinner on a terminal, and otherwise in an occasional line.
+fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
+    const FIRST_DRAW: Duration = Duration::from_secs(1);
+    const LINE_INTERVAL: Duration = Duration::from_secs(10);
+    let style = ProgressStyle::with_template("{spinner} {prefix}: {msg} ({elapsed})")
+        .expect("it is a valid template");
+    let spinner = &ProgressBar::hidden().with_style(style).with_prefix(name).with_message("reading");
+    let (working, ended) = mpsc::channel::<()>();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            let goes_on = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
+            if goes_on(FIRST_DRAW) {
+                spinner.set_draw_target(ProgressDrawTarget::stderr());
+                spinner.enable_steady_tick(Duration::from_millis(100));
+            }
+            while goes_on(LINE_INTERVAL) {
+                if spinner.is_hidden() {
+                    eprintln!(
+                        "{}: {} ({} s)",
+                        spinner.prefix(),
+                        spinner.message(),
+                        spinner.elapsed().as_secs()
+                    );
+                }
+            }
+            spinner.finish_and_clear();
+        });
+        let _working = working;
+        work(spinner)
+    })
 }
 
 /// Checks one history and prints the result.
@@ -154,7 +188,15 @@ fn check_and_show(
     pipeline: &mut Pipeline<'_>,
 ) -> (Row, Option<Extent>) {
     let started = Instant::now();
-    let checked = check.history(found, |warning| warning!("{warning}")).map_err(Failure::of);
+    let mut warnings = Vec::new();
+    let checked = with_spinner(name_of(&found.names), |spinner| {
+        check.history(found, |read| {
+            warnings.extend(read.warnings.iter().map(labrys_sanitize::text::line));
+            spinner.set_message(format!("checking {} operations", read.history.each_operation().len()));
+        })
+    });
+    warnings.iter().for_each(|warning| warning!("{warning}"));
+    let checked = checked.map_err(Failure::of);
     let mut row = Row {
         file: name_of(&found.names),
         milliseconds: started.elapsed().as_secs_f64() * 1e3,
@@ -189,7 +231,7 @@ fn show(
     let Checked { read, verdict, .. } = checked;
     let (history, paths) = (&read.history, &found.names);
     let _notation = history.notation().enter();
-    (row.operations, row.code) = (history.operations().len(), exit::of(verdict.validity));
+    (row.operations, row.code) = (history.each_operation().len(), exit::of(verdict.validity));
     println!(
         "{}: {} ({} operations, {:.0} ms)",
         row.file,

@@ -68,18 +68,10 @@ fn renaming_a_field_or_an_outcome_never_gives_the_opposite_verdict() {
         if sample.generated.is_some() {
             edits.iter().for_each(|(_, edit)| tally.forbid(!sample.is_valid, sample, edit));
         }
-        // Only the program proposes commands.
         for (kind, edit) in sample.some(1, edits) {
             tally.forbid_to_user(!sample.is_valid, sample, &edit, &sample.path);
             tally.count(kind);
         }
     }
-    tally.finish(&[
-        ("field", 100),
-        ("outcome", 30),
-        // A whole command is rare, because all meanings must agree.
-        ("pasted", 1),
-        ("generated, decided", 10),
-        ("corpus, undecided", 100),
-    ]);
+    tally.finish(&[("field", 100), ("outcome", 30), ("generated, decided", 10), ("corpus, undecided", 100)]);
 }

@@ -1,6 +1,6 @@
 //! Files with known verdicts, from the generators and from the corpus, and the check of an edited copy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::rc::Rc;
 
@@ -130,6 +130,7 @@ pub fn corpus() -> Vec<Sample> {
             files.insert(path.clone(), case[1..].join("\n") + "\n");
         }
         if let (Some(text), Some(code @ ("0" | "1"))) = (files.get(&path), expected.split(',').next())
+            && !arguments.contains(" | ")
             && only().is_none_or(|only| only == path)
         {
             let (origin, text, is_valid) = (path.clone(), text.clone(), code == "0");
@@ -180,33 +181,21 @@ impl Tally {
         }
     }
 
-    /// Stores the edited file at `path`, and checks that the program does not give it the verdict `is_valid`: neither at once, nor to
-    /// a user who pastes a command whenever a refusal has exactly one.
+    /// Stores the edited file at `path`, and checks that the program does not give it the verdict `is_valid`.
     pub fn forbid_to_user(&mut self, is_valid: bool, sample: &Sample, edit: &Edit, path: &str) {
-        const MOST_PASTES: usize = 3;
         let user = User::with(&Files::from([(path.to_owned(), edit.text.clone().into())]));
         let mut arguments = sample.options.clone();
         arguments.insert(0, path.split('/').next().unwrap().to_owned());
-        let mut transcript = String::new();
-        for pastes in 0..=MOST_PASTES {
-            let finished = finish(labrys(user.directory.path(), "check").args(&arguments));
-            let (printed, quoted) =
-                (finished.printed(), shlex::try_join(arguments.iter().map(String::as_str)).unwrap());
-            transcript += &format!("$ labrys check {quoted}\n{printed}");
-            let code = match finished.code {
-                Some(code) if [code_of(!is_valid), UNKNOWN, USAGE].contains(&code) => code,
-                Some(_) | None => return self.fail(sample, edit, &transcript),
-            };
-            let commands: BTreeSet<&str> =
-                printed.lines().filter_map(|line| Some(line.split_once("labrys check ")?.1)).collect();
-            if code != USAGE || commands.len() != 1 || pastes == MOST_PASTES {
-                return self.count_answer(sample, code);
+        let finished = finish(labrys(user.directory.path(), "check").args(&arguments));
+        match finished.code {
+            Some(code) if [code_of(!is_valid), UNKNOWN, USAGE].contains(&code) => {
+                self.count_answer(sample, code)
             }
-            let Some(proposed) = shlex::split(commands.first().unwrap()) else {
-                return self.fail(sample, edit, &format!("{transcript}A shell cannot parse this command.\n"));
-            };
-            self.count("pasted");
-            arguments = proposed;
+            Some(_) | None => self.fail(
+                sample,
+                edit,
+                &format!("$ labrys check {}\n{}", arguments.join(" "), finished.printed()),
+            ),
         }
     }
 

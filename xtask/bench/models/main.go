@@ -7,6 +7,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"hash/maphash"
 	"log"
 	"math"
 	"os"
@@ -30,6 +31,7 @@ type input struct {
 
 var register = checker.Model{
 	Init: func() interface{} { return int64(0) },
+	Hash: func(state interface{}) uint64 { return uint64(state.(int64)) },
 	Step: func(state, in, out interface{}) (bool, interface{}) {
 		switch op := in.(input); op.f {
 		case "read":
@@ -45,6 +47,8 @@ var register = checker.Model{
 	},
 }
 
+var seed = maphash.MakeSeed()
+
 var kv = checker.Model{
 	Partition: func(history []checker.Operation) (partitions [][]checker.Operation) {
 		positions := map[string]int{}
@@ -59,6 +63,7 @@ var kv = checker.Model{
 		return partitions
 	},
 	Init: func() interface{} { return "" },
+	Hash: func(state interface{}) uint64 { return maphash.String(seed, state.(string)) },
 	Step: func(state, in, out interface{}) (bool, interface{}) {
 		switch op := in.(input); op.f {
 		case "get":
@@ -73,6 +78,12 @@ var kv = checker.Model{
 
 var bank = checker.Model{
 	Init: func() interface{} { return [5]int64{1000, 1000, 1000, 1000, 1000} },
+	Hash: func(state interface{}) (hash uint64) {
+		for _, balance := range state.([5]int64) {
+			hash = hash*1_000_003 + uint64(balance)
+		}
+		return hash
+	},
 	Step: func(state, in, out interface{}) (bool, interface{}) {
 		op, balances := in.(input), state.([5]int64)
 		if op.f == "read" {

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Completion, Operation, Part, Value};
 
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
@@ -34,12 +34,12 @@ pub(crate) static COUNTER: Declaration = Declaration {
     description: "a number: add, read, add-and-get; --initial NUMBER (default: 0)",
     functions: &[
         Function::update(&["add"]),
-        Function::update(&["increment"]),
-        Function::update(&["decrement"]),
+        Function::update(&["increment"]).requiring(&[]),
+        Function::update(&["decrement"]).requiring(&[]),
         Function::query(&["read"]),
         Function::call(&["add-and-get"]),
-        Function::call(&["increment-and-get"]),
-        Function::call(&["decrement-and-get"]),
+        Function::call(&["increment-and-get"]).requiring(&[Part::Result]),
+        Function::call(&["decrement-and-get"]).requiring(&[Part::Result]),
     ],
     fields: &[],
     keys: Keys::Independent,

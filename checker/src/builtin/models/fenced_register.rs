@@ -39,7 +39,7 @@ pub(crate) static FENCED_REGISTER: Declaration = Declaration {
     functions: &[
         Function::new(&["acquire"], Argument::None, Returns::Value).with_mode(Mode::ReadWrite),
         Function::update(&["write-if-held"]).with_mode(Mode::ReadWrite),
-        Function::update(&["release"]).with_mode(Mode::ReadWrite),
+        Function::update(&["release"]).requiring(&[]).with_mode(Mode::ReadWrite),
         Function::query(&["read"]),
     ],
     fields: &[],

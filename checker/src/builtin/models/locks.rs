@@ -96,8 +96,8 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
     name: "semaphore",
     description: "acquire, release of N permits; --initial PERMITS (default: 1)",
     functions: &[
-        Function::update(&["acquire"]).with_mode(Mode::ReadWrite),
-        Function::update(&["release"]).with_mode(Mode::ReadWrite),
+        Function::update(&["acquire"]).requiring(&[]).with_mode(Mode::ReadWrite),
+        Function::update(&["release"]).requiring(&[]).with_mode(Mode::ReadWrite),
     ],
     fields: &[],
     keys: Keys::Independent,
@@ -116,7 +116,10 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
 pub(crate) static FENCED_LOCK: Declaration = Declaration {
     name: "fenced-lock",
     description: "acquire, which returns an increasing fencing token, and release; --initial TOKEN (default: none)",
-    functions: &[Function::new(&["acquire"], CLIENT, Returns::Value).with_mode(Mode::ReadWrite), RELEASE],
+    functions: &[
+        Function::new(&["acquire"], CLIENT, Returns::Value).requiring(&[]).with_mode(Mode::ReadWrite),
+        RELEASE,
+    ],
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,

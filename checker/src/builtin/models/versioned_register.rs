@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use labrys_history::{Completion, Operation, Text, Value};
+use labrys_history::{Completion, Operation, Part, Text, Value};
 use rustc_hash::FxHashMap;
 
 use super::map::KV;
@@ -40,10 +40,16 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
     description: "get, put, cas, delete with conditions on `version`, `etag` or `revision`; --initial VALUE (default: nil)",
     functions: &[
         Function::query(&["get", "read"]).with_fields(&[], STAMPS),
-        Function::call(&["put", "write"]).with_fields(CONDITIONS, STAMPS),
-        Function::call(&["create"]).with_mode(Mode::ReadWrite).with_fields(CONDITIONS, STAMPS),
-        Function::call(&["cas"]).with_mode(Mode::ReadWrite).with_fields(CONDITIONS, STAMPS),
-        Function::query(&["delete"]).with_mode(Mode::Write).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["put", "write"]).requiring(&[Part::Argument]).with_fields(CONDITIONS, STAMPS),
+        Function::call(&["create"])
+            .requiring(&[Part::Argument])
+            .with_mode(Mode::ReadWrite)
+            .with_fields(CONDITIONS, STAMPS),
+        Function::call(&["cas"])
+            .requiring(&[Part::Argument])
+            .with_mode(Mode::ReadWrite)
+            .with_fields(CONDITIONS, STAMPS),
+        Function::query(&["delete"]).requiring(&[]).with_mode(Mode::Write).with_fields(CONDITIONS, STAMPS),
     ],
     fields: &[
         "etag",

@@ -34,8 +34,8 @@ pub(crate) static EVENTUAL_COUNTER: Declaration = Declaration {
     description: "add, read: reads may be stale, but those with the field `final` show every update; --initial NUMBER (default: 0)",
     functions: &[
         Function::update(&["add"]),
-        Function::update(&["increment"]),
-        Function::update(&["decrement"]),
+        Function::update(&["increment"]).requiring(&[]),
+        Function::update(&["decrement"]).requiring(&[]),
         Function::query(&["read"]),
     ],
     fields: FINAL_FIELDS,

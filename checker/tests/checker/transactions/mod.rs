@@ -1,6 +1,7 @@
 //! Tests of isolation levels (named anomalies, a simulated store, brute force, Elle's test cases) and of session
 //! guarantees.
 
+mod adya;
 mod anomalies;
 mod counterexamples;
 mod deciders;

@@ -155,7 +155,7 @@ pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History 
     History::new(events.collect()).expect("a valid history")
 }
 
-fn size(rng: &mut Rng) -> Size {
+pub fn size(rng: &mut Rng) -> Size {
     Size {
         transactions: rng.random_range(5..60),
         clients: rng.random_range(2..8),

@@ -14,7 +14,7 @@ use anyhow::{Context, bail, ensure};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Validity;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_history::{File, ReadError, ReadOptions, read_joined};
+use labrys_history::{FUNCTIONS, File, Input, ReadError, ReadOptions};
 use labrys_sanitize::text;
 use tempfile::TempDir;
 
@@ -295,18 +295,25 @@ impl Histories {
     /// Returns whether a file that could be anything is a history.
     fn has_operations(&self, file: &File) -> bool {
         let options = ReadOptions { memory_limit_bytes: Some(self.limit_bytes), ..ReadOptions::default() };
-        plain_name(&file.path).starts_with("history")
-            || match read_joined(std::slice::from_ref(file), &options) {
-                Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
-                Err(ReadError::Inconsistent { .. }) => true,
-                Err(ReadError::Unmapped { advice, .. }) => advice.has_operations,
-                Err(
-                    ReadError::Io { .. }
-                    | ReadError::UnknownFormat { .. }
-                    | ReadError::TooLarge { .. }
-                    | ReadError::Malformed { .. },
-                ) => false,
+        if plain_name(&file.path).starts_with("history") {
+            return true;
+        }
+        let Ok(input) = Input::load(std::slice::from_ref(file), &options) else { return false };
+        let is_function =
+            |word: &str| word == "invoke" || FUNCTIONS.concat().contains(&&*word.to_lowercase());
+        match input.read(&options) {
+            Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
+            Err(ReadError::Inconsistent { .. }) => true,
+            Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
+                crate::outline::Outline::of(input.text()).is_none_or(|it| it.words().any(is_function))
             }
+            Err(
+                ReadError::Io { .. }
+                | ReadError::UnknownFormat { .. }
+                | ReadError::TooLarge { .. }
+                | ReadError::Malformed { .. },
+            ) => false,
+        }
     }
 }
 

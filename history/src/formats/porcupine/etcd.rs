@@ -16,11 +16,10 @@ use std::collections::BTreeMap;
 use super::Operation;
 use crate::diagnostic::Diagnostic;
 use crate::event::unsigned;
-use crate::foreign::ForeignEvent;
+use crate::foreign::{ForeignEvent, Recorded};
 use crate::functions::argument_of;
 use crate::read::Reader;
-use crate::record::{Content, Interpreted, Interval};
-use crate::results::Places;
+use crate::record::Content;
 use crate::times::Time;
 use crate::{EventKind, Process, Value};
 
@@ -78,7 +77,10 @@ impl Requests {
             }
         };
         let return_ns = Some(return_ns).filter(|time| *time != i64::MAX as u64);
-        reader.push_record(record(steps, outcome, Some(Process::Client(client)), call_ns, return_ns), offset)
+        reader.push_record(
+            Ok(record(steps, outcome, Some(Process::Client(client)), call_ns, return_ns)),
+            offset,
+        )
     }
 
     fn steps_of_transaction(
@@ -165,7 +167,10 @@ impl Requests {
             keys.dedup();
             for key in keys {
                 let deletion = vec![[Value::keyword("w"), key, Value::Nil]];
-                reader.push_record(record(deletion, (EventKind::Info, None), None, call_ns, None), offset)?;
+                reader.push_record(
+                    Ok(record(deletion, (EventKind::Info, None), None, call_ns, None)),
+                    offset,
+                )?;
             }
         }
         if self.is_lossy && !reader.options.ignores("Revision") {
@@ -196,7 +201,7 @@ fn record(
     process: Option<Process>,
     call_ns: u64,
     return_ns: Option<u64>,
-) -> Interpreted {
+) -> Content {
     let (f, key, value) = match steps.as_slice() {
         [[f, key, value]] if f.as_text() == Some("r") => ("get", Some(key.clone()), value.clone()),
         [[_, key, value]] => {
@@ -212,17 +217,11 @@ fn record(
         key,
         value,
         error,
-        places: Places::BOTH,
+        recorded: Recorded::value(true),
+        time: return_ns.map(Time::Whole),
         ..ForeignEvent::default()
     };
-    let operation = Interval {
-        argument,
-        given: Vec::new(),
-        completion,
-        start: Time::Whole(call_ns),
-        end: return_ns.map(Time::Whole),
-    };
-    Interpreted { content: Some(Content::Operation(operation)), notes: Vec::new() }
+    Content::Operation { completion, start: Time::Whole(call_ns), argument, given: Vec::new() }
 }
 
 /// Returns a key's value: its text, or its hash if the file has only the hash. etcd's tests hash long values.

@@ -13,16 +13,17 @@
 mod etcd;
 
 use rustc_hash::FxHashMap;
+use serde::Deserializer as _;
 
 use super::FormatSpec;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::functions::{is_update, mapped, only_returns};
-use crate::json::FieldsSeed;
+use crate::json::Fields;
 use crate::json::objects::{self, Objects};
 use crate::names::Names;
 use crate::read::Reader;
-use crate::record::{Content, Interpreter};
-use crate::{ReadOptions, Text, Value, code};
+use crate::record::{Content, Interpreter, Record};
+use crate::{Format, ReadOptions, Text, Value, code};
 
 pub(super) static SPEC: FormatSpec = FormatSpec {
     name: "porcupine",
@@ -31,9 +32,6 @@ pub(super) static SPEC: FormatSpec = FormatSpec {
     detect: None,
     read,
 };
-
-/// The levels of nesting that `Input` and `Output` may put around a value. They are allowed in addition to the depth limit.
-const WRAPPERS: usize = 4;
 
 /// A `porcupine.Operation`.
 #[derive(Default)]
@@ -48,29 +46,40 @@ struct Operation {
 }
 
 fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
-    let parse = |objects: &mut Objects<'a>, names: &mut Names| objects.parse(FieldsSeed(names, WRAPPERS));
-    let (mut interpreter, mut etcd, mut events) =
-        (Interpreter::default(), etcd::Requests::default(), Events::default());
-    interpreter.defaults = Some(standard_name);
+    let parse = |objects: &mut Objects<'a>, names: &mut Names| {
+        objects.parse(|json| json.deserialize_map(Fields(names)))
+    };
+    let (mut interpreter, mut etcd, mut events) = (
+        Interpreter::new(Format::Porcupine, reader.options, reader.used),
+        etcd::Requests::default(),
+        Events::default(),
+    );
     let mut push = |reader: &mut Reader<'a>, operation: Operation, offset: usize| {
-        let error = |message| Diagnostic { offset, message };
         if etcd::is_request(&operation.input) {
             return etcd.push(reader, &operation, offset);
         }
-        let mut record =
-            interpreter.interpret(operation.into_fields(reader.options), reader.options).map_err(error)?;
-        if let Some(Content::Operation(operation)) = &mut record.content
+        let mut record = Record::default();
+        for (name, value) in operation.into_fields(reader.options) {
+            interpreter.add(&mut record, &name, value).map_err(|message| reader.refuse(offset, message))?;
+        }
+        let mut record = interpreter.interpret(&mut record);
+        if let Ok(Content::Operation { argument, completion, .. }) = &mut record
             && !reader.options.literal
         {
-            empty_text_is_absent(&mut operation.argument, &mut operation.completion);
+            empty_text_is_absent(argument, completion);
         }
         reader.push_record(record, offset)
     };
-    for object in objects::read_all(reader.utf8()?, reader.range.start, "an operation: a JSON object", parse)
-    {
+    for object in objects::read_all(
+        reader.utf8()?,
+        reader.range.start,
+        "an operation: a JSON object",
+        Names::default,
+        parse,
+    ) {
         let (offset, fields) = object?;
         if let Some((operation, offset)) =
-            events.accept(fields, offset).map_err(|message| Diagnostic { offset, message })?
+            events.accept(fields, offset).map_err(|message| reader.refuse(offset, message))?
         {
             push(reader, operation, offset)?;
         }
@@ -83,7 +92,7 @@ fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
 }
 
 /// Maps the fields of `Input` and `Output` to standard names.
-fn standard_name(path: &str) -> Option<&str> {
+pub(crate) fn standard_name(path: &str) -> Option<&str> {
     match path.split_once('.').unwrap_or((path, "value")) {
         ("Input", name) if name.eq_ignore_ascii_case("kind") || name.eq_ignore_ascii_case("type") => {
             Some("f")

@@ -38,7 +38,10 @@ pub(crate) static ORDERED_KV: Declaration = Declaration {
         Function::query(&["get", "read"]).with_fields(FIELDS, &[]),
         Function::query(&["list"]).with_fields(FIELDS, &[]),
         Function::update(&["put", "write"]),
-        Function::query(&["delete"]).with_mode(Mode::Write).with_fields(&["prefix", "range_end"], &[]),
+        Function::query(&["delete"])
+            .requiring(&[])
+            .with_mode(Mode::Write)
+            .with_fields(&["prefix", "range_end"], &[]),
         Function::call(&["batch"]),
     ],
     fields: FIELDS,

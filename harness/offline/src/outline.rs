@@ -1,0 +1,159 @@
+//! [`Outline`]: the fields of a file in JSON or CSV, with examples. Nothing here gives them a meaning.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+/// A field with up to this many distinct values may hold functions or outcomes, so all are shown.
+const MAX_CODES: usize = 12;
+
+/// Limits that keep a message short, and quick to make.
+const MAX_FIELDS: usize = 30;
+const MAX_RECORDS: usize = 200_000;
+const MAX_DOCUMENT_BYTES: usize = 64 << 20;
+
+/// Where the records are.
+pub enum Layout {
+    Lines,
+    /// Objects of several lines each, one after the other.
+    Concatenated,
+    /// An array, after these subscripts of Python.
+    Array(String),
+    /// A table with this separator.
+    Table(char),
+}
+
+#[derive(Default)]
+pub struct Field {
+    /// The number of records that have it.
+    pub count: usize,
+    /// Its first distinct values, and then one of each further type.
+    values: Vec<Json>,
+}
+
+pub struct Outline {
+    pub layout: Layout,
+    pub first: Json,
+    pub count: usize,
+    /// By their subscripts in Python, such as `["request"]["key"]`.
+    pub fields: BTreeMap<String, Field>,
+    pub has_fractions: bool,
+}
+
+fn subscript(path: &str, name: &str) -> String {
+    format!("{path}[{}]", Json::from(name))
+}
+
+/// Returns the longest array of objects in `json`, and its subscripts.
+fn longest_array<'j>(json: &'j Json, path: &str) -> Option<(&'j [Json], String)> {
+    if let Json::Array(records) = json {
+        return records.first()?.is_object().then(|| (&records[..], path.to_owned()));
+    }
+    let arrays =
+        json.as_object()?.iter().filter_map(|(name, inner)| longest_array(inner, &subscript(path, name)));
+    arrays.max_by_key(|(records, _)| records.len())
+}
+
+impl Outline {
+    /// Returns `None` if `text` is neither JSON nor a table.
+    pub fn of(text: &[u8]) -> Option<Outline> {
+        let text = text[..text.len().min(MAX_DOCUMENT_BYTES)].trim_ascii();
+        if !matches!(text.first()?, b'{' | b'[' | b'(' | b'#' | b';') {
+            return Outline::of_table(text);
+        }
+        let mut documents = serde_json::Deserializer::from_slice(text).into_iter::<Json>();
+        let first = documents.next()?.ok()?;
+        let (start, rest) = text.split_at(documents.byte_offset());
+        if rest.is_empty()
+            && let Some((records, path)) = longest_array(&first, "")
+        {
+            return Outline::of_records(Layout::Array(path), records.iter().cloned());
+        }
+        let layout = if start.contains(&b'\n') { Layout::Concatenated } else { Layout::Lines };
+        Outline::of_records(layout, [first].into_iter().chain(documents.map_while(Result::ok)))
+    }
+
+    fn of_table(text: &[u8]) -> Option<Outline> {
+        let separator = labrys_history::separator(text);
+        let mut table = csv::ReaderBuilder::new().delimiter(separator).from_reader(text);
+        let header = table.headers().ok()?.clone();
+        // The first line of a log has a time or a number.
+        if header.len() < 3
+            || header.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit() || c == ':'))
+        {
+            return None;
+        }
+        let rows = table.records().map_while(Result::ok).map(|row| Json::from_iter(header.iter().zip(&row)));
+        Outline::of_records(Layout::Table(separator.into()), rows)
+    }
+
+    fn of_records(layout: Layout, records: impl Iterator<Item = Json>) -> Option<Outline> {
+        let mut records = records.take(MAX_RECORDS).peekable();
+        let mut outline = Outline {
+            layout,
+            first: records.peek()?.clone(),
+            count: 0,
+            fields: BTreeMap::new(),
+            has_fractions: false,
+        };
+        for record in records {
+            outline.count += 1;
+            outline.add(String::new(), record);
+        }
+        Some(outline)
+    }
+
+    fn add(&mut self, path: String, value: Json) {
+        self.has_fractions |= has_fraction(&value);
+        match value {
+            Json::Object(fields) if (1..MAX_FIELDS).contains(&fields.len()) => {
+                fields.into_iter().for_each(|(name, inner)| self.add(subscript(&path, &name), inner))
+            }
+            _ if self.fields.len() == MAX_FIELDS && !self.fields.contains_key(&path) => {}
+            value => {
+                let Field { count, values } = self.fields.entry(path).or_default();
+                *count += 1;
+                if !values.contains(&value)
+                    && (values.len() <= MAX_CODES || !values.iter().any(|it| are_alike(it, &value)))
+                {
+                    values.push(value);
+                }
+            }
+        }
+    }
+
+    /// Returns the strings among the examples.
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        self.fields.values().flat_map(|field| &field.values).filter_map(Json::as_str)
+    }
+}
+
+fn has_fraction(json: &Json) -> bool {
+    json.is_f64()
+        || json.as_array().is_some_and(|it| it.iter().any(has_fraction))
+        || json.as_object().is_some_and(|it| it.values().any(has_fraction))
+}
+
+/// Returns whether two values have one type, and neither is among the usual ways to write "nothing".
+fn are_alike(a: &Json, b: &Json) -> bool {
+    let is_special = |it: &Json| *it == "" || *it == 0 || *it == -1 || *it == "-1";
+    std::mem::discriminant(a) == std::mem::discriminant(b) && !is_special(a) && !is_special(b)
+}
+
+impl Field {
+    /// Returns all values if they are few, and otherwise one of each type.
+    pub fn examples(&self) -> String {
+        let are_many = self.values.len() > MAX_CODES;
+        let mut shown = Vec::new();
+        for (position, value) in self.values.iter().enumerate() {
+            if !are_many || !self.values[..position].iter().any(|it| are_alike(it, value)) {
+                shown.push(shortened(&value.to_string(), 60));
+            }
+        }
+        shown.join(", ") + if are_many { ", ..." } else { "" }
+    }
+}
+
+pub fn shortened(text: &str, max_chars: usize) -> String {
+    format!("{text:.max_chars$}{}", if text.chars().nth(max_chars).is_some() { "..." } else { "" })
+}

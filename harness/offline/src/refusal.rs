@@ -1,0 +1,157 @@
+//! What follows the refusal of a file: its record beside the one that Labrys needs, and the skeleton of a filter between them.
+
+use std::collections::BTreeSet;
+
+use labrys_checker::{CheckError, CheckSpec, models_with_field};
+use labrys_history::{Input, ReadError, ReadOptions};
+use labrys_sanitize::text;
+use serde_json::value::RawValue;
+
+use crate::arguments::{command, name_of, quoted};
+use crate::files::{Found, Origin};
+use crate::outline::{Layout, Outline, shortened};
+
+const NEEDED: &str =
+    r#"{"client": 0, "op": "get", "key": "x", "result": 7, "status": "ok", "start": 10, "end": 15}"#;
+
+/// Each `?` is a syntax error, so no meaning can be left out by mistake. One array is printed last, so a filter that fails gives no history.
+const BLANKS: &str = r#"    history.append({
+        "client": ?,  # has one operation in flight; None if that is not known
+        "op": ?,      # get, put, delete, cas, append, add, txn, ...: see --help
+        "key": ?,     # None if there is only one object
+        "value": ?,   # the argument: None for a get, [expected, new] for a cas
+        "result": ?,  # what a get returned: None if it found nothing, and for a put
+        "status": ?,  # ok, fail (certainly no effect), info (unknown), or precondition-failed
+        "start": ?,   # numbers or dates. If calls and returns are separate records, replace these
+        "end": ?,     # three by "type" ("invoke", or the status) and "time"
+    })"#;
+
+/// Returns the message for a file that cannot be read.
+pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &CheckSpec) -> String {
+    let mut message = text::line(error);
+    let offset = match error {
+        ReadError::Io { .. } | ReadError::TooLarge { .. } | ReadError::Malformed { .. } => return message,
+        ReadError::UnknownFormat { .. } => None,
+        ReadError::Record { location, .. } | ReadError::Inconsistent { location, .. } => {
+            Some(location.offset)
+        }
+        ReadError::UnknownFields { location, fields } => {
+            message += "\nIf only a name differs, add --field NAME=FIELD. If a field says nothing about what happened, add --ignore-field NAME.";
+            let models = BTreeSet::from_iter(
+                fields.iter().filter_map(|path| path.rsplit('.').next()).flat_map(models_with_field),
+            );
+            if !models.is_empty() {
+                message += &format!(
+                    "\nSome are checked with --model {} (docs/models.md).",
+                    Vec::from_iter(models).join(" or --model ")
+                );
+            }
+            Some(location.offset)
+        }
+    };
+    message + &advice(input, offset, found, spec)
+}
+
+/// Returns the message for a history that cannot be checked. Its text was freed before the check, so this loads it again if it can.
+pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String {
+    let message = format!("{}: {error}", name_of(&found.names));
+    let offset = match error {
+        CheckError::Record { offset, .. } => *offset,
+        CheckError::Model(_) => None,
+        CheckError::ModelChoice(_)
+        | CheckError::Program(_)
+        | CheckError::Usage(_)
+        | CheckError::Convention { .. } => return message,
+    };
+    let Some(Ok(input)) = is_on_disk(found).then(|| Input::load(&found.files, &spec.read)) else {
+        return message;
+    };
+    offset.map_or(message, |offset| format!("{}: {error}", input.location(offset)))
+        + &advice(&input, offset, found, spec)
+}
+
+fn is_on_disk(found: &Found) -> bool {
+    found.files.iter().all(|file| file.path.is_file())
+}
+
+fn advice(input: &Input<'_>, offset: Option<usize>, found: &Found, spec: &CheckSpec) -> String {
+    let (Origin::Unknown, Some(outline)) = (&found.origin, Outline::of(input.file_at(offset.unwrap_or(0))))
+    else {
+        return String::new();
+    };
+    let record = offset.and_then(|offset| record_at(input.text().get(offset..)?, &outline));
+    let label = if record.is_some() { "your record" } else { "first record" };
+    let record = shortened(&record.unwrap_or_else(|| outline.first.to_string()), 240);
+    let mut advice = format!("\n\n{label:12}  {}\nLabrys needs  {NEEDED}", text::line(record));
+    // An array of standard fields from a pipe is the output of a filter already.
+    let is_standard = |name: &String| labrys_history::is_field_name(name);
+    if !is_on_disk(found)
+        && matches!(outline.layout, Layout::Array(_))
+        && outline.first.as_object().is_some_and(|it| it.keys().all(is_standard))
+    {
+        return advice;
+    }
+    let is_plain = matches!(&found.names[..], [only] if only.metadata().is_ok_and(|it| it.len() == input.text().len() as u64));
+    let filter = if is_plain {
+        format!("python3 filter.py < {}", quoted(&found.names))
+    } else {
+        "... | python3 filter.py".to_owned()
+    };
+    let check = command("-", &CheckSpec { read: ReadOptions::default(), ..spec.clone() });
+    advice += &format!(
+        "\n\nTo convert your records, save this as filter.py, fill in each ?, and run: {filter} | {check}\n\n"
+    );
+    text::lines(&(advice + &skeleton(&outline)))
+}
+
+/// Returns the record at the start of `text`, on one line.
+fn record_at(text: &[u8], outline: &Outline) -> Option<String> {
+    if let Layout::Table(_) = outline.layout {
+        return Some(
+            String::from_utf8_lossy(text.trim_ascii_start().split(|byte| *byte == b'\n').next()?)
+                .trim_end()
+                .to_owned(),
+        );
+    }
+    let record = serde_json::Deserializer::from_slice(text).into_iter::<&RawValue>().next()?.ok()?.get();
+    let is_wrapper = matches!(outline.layout, Layout::Array(_)) && record.len() == text.trim_ascii().len();
+    (!is_wrapper).then(|| Vec::from_iter(record.lines().map(str::trim)).join(" "))
+}
+
+fn skeleton(outline: &Outline) -> String {
+    // A float would round a time with nanoseconds.
+    let (decimal, parse, dump) = if outline.has_fractions {
+        (
+            "decimal, ",
+            ", parse_float=decimal.Decimal",
+            r#", default=lambda number: {"$decimal": str(number)}"#,
+        )
+    } else {
+        ("", "", "")
+    };
+    let (modules, records) = match &outline.layout {
+        Layout::Lines => {
+            ("json", format!("(json.loads(line{parse}) for line in sys.stdin if line.strip()):"))
+        }
+        Layout::Concatenated => (
+            "json, re",
+            format!(r#"json.loads("[" + re.sub(r"}}\s*\n{{", "}},{{", sys.stdin.read()) + "]"{parse}):"#),
+        ),
+        Layout::Array(path) => ("json", format!("json.load(sys.stdin{parse}){path}:")),
+        Layout::Table(separator) => (
+            "csv, json",
+            format!("csv.DictReader(sys.stdin, delimiter={separator:?}):  # each cell is a string"),
+        ),
+    };
+    let mut lines = vec![format!("import {decimal}{modules}, sys\nhistory = []\nfor r in {records}")];
+    for (path, field) in &outline.fields {
+        let share = if field.count < outline.count {
+            format!(" (in {} of {})", field.count, outline.count)
+        } else {
+            String::new()
+        };
+        lines.push(format!("    # r{}{share}: {}", shortened(path, 80), field.examples()));
+    }
+    lines.extend([BLANKS.to_owned(), format!("print(json.dumps(history{dump}))")]);
+    lines.join("\n")
+}

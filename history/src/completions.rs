@@ -1,0 +1,233 @@
+//! Pairs each completion with its invocation, once and for all formats, and brings the pair into the form that models expect. O(n).
+//!
+//! | in the file | becomes |
+//! | --- | --- |
+//! | lists of micro-operations, under any function | transactions, if the history has nothing else |
+//! | an argument that only the completion has | the argument |
+//! | a read that failed with `not-found` | a read of nil |
+//! | `false` from `cas`, `acquire`, `release` or `delete` | a failure |
+//! | `true` or `"ok"` from an update | an acknowledgement |
+//! | another result of an update, which the user maps with `--outcome` | that outcome |
+//!
+//! Any other result stays, and the checker refuses it unless the model reads it.
+
+use rustc_hash::FxHashMap;
+
+use crate::diagnostic::{Diagnostic, visible};
+use crate::foreign::Recorded;
+use crate::functions::{argument_of, can_be_transaction, is_update, only_returns, stores_argument};
+use crate::history::is_invocation;
+use crate::order::RawEvents;
+use crate::shapes::{Shapes, says_ok};
+use crate::{Details, Event, EventKind, Outcome, Process, ReadOptions, Step, Value, code, is_read};
+
+/// Extra field that is set to false on a read of nil if the response explicitly said that the key is absent.
+pub const FOUND: &str = "found";
+
+/// Extra field that holds the `value` of a completion with a `result`, until that is compared with its invocation's.
+pub(crate) const ARGUMENT: &str = "labrys-argument";
+
+/// Matches the events, which must be in order. One that has no partner is left for the validator to refuse.
+pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Shapes, Diagnostic> {
+    let is_plain = |event: &Event| {
+        is_invocation(event)
+            && matches!(&*event.f, "read" | "write" | "append")
+            && !is_empty_list(&event.value)
+            && !can_be_transaction(&event.f, &event.value)
+    };
+    let keeps_names = options.literal || raw.events.iter().any(is_plain);
+    let mut shapes = Shapes::default();
+    let mut open: FxHashMap<Process, usize> = FxHashMap::default();
+    for (position, origin) in raw.origins.iter().enumerate() {
+        let (before, [event, ..]) = raw.events.split_at_mut(position) else { break };
+        if is_invocation(event) {
+            open.insert(event.process.clone(), position);
+            continue;
+        }
+        let Some(invoked) = open.remove(&event.process) else { continue };
+        let invocation = &mut before[invoked];
+        if event.f != invocation.f && !event.f.is_empty() {
+            continue;
+        }
+        let error = |message| Diagnostic { offset: origin.offset, message };
+        name_transaction(invocation, keeps_names).map_err(error)?;
+        if event.f != invocation.f {
+            event.f = invocation.f.clone();
+        }
+        let is_late = match_argument(invocation, event, origin.recorded, options).map_err(error)?;
+        let mut origin = *origin;
+        origin.recorded.argument =
+            is_late || raw.origins[invoked].recorded.argument || event.f == "txn" && !event.value.is_nil();
+        apply_outcome(event, options);
+        shapes.add(invocation, Some(event), origin, is_late, options);
+        match_result(invocation, event, options).map_err(error)?;
+    }
+    let mut pending = Vec::from_iter(open.into_values());
+    pending.sort_unstable();
+    for position in pending {
+        name_transaction(&mut raw.events[position], keeps_names)
+            .map_err(|message| raw.error_at(position, message))?;
+        shapes.add(&raw.events[position], None, raw.origins[position], false, options);
+    }
+    Ok(shapes)
+}
+
+fn is_empty_list(value: &Value) -> bool {
+    value.as_sequence().is_some_and(<[Value]>::is_empty)
+}
+
+/// Renames a transaction to `txn`. If the file `keeps_names`, a list that looks like micro-operations is only a value.
+fn name_transaction(Event { f, value, .. }: &mut Event, keeps_names: bool) -> Result<(), String> {
+    let may_rename = f.is_empty() || !keeps_names && f != "txn";
+    if may_rename && can_be_transaction(f, value) || f.is_empty() && is_empty_list(value) {
+        *f = arcstr::literal!("txn");
+    }
+    if f.is_empty() {
+        return Err("expected the function of the operation, such as `read` or `write`, in `f`".to_owned());
+    }
+    Ok(())
+}
+
+/// Checks that a completion repeats the key and the argument, if it has them. Returns whether only it had the argument, as Knossos allows.
+fn match_argument(
+    invocation: &mut Event,
+    completion: &mut Event,
+    recorded: Recorded,
+    options: &ReadOptions,
+) -> Result<bool, String> {
+    if let Some(key) = &completion.key
+        && completion.key != invocation.key
+    {
+        let invoked = invocation.key.as_ref().map_or_else(|| "none".to_owned(), visible);
+        return Err(format!("expected the key of the invocation ({invoked}), found {}", visible(key)));
+    }
+    let (f, beside) = (&*invocation.f, completion.take_field(ARGUMENT));
+    if invocation.value.is_nil() && !only_returns(f) && !options.literal {
+        let value = &completion.value;
+        // Old versions of Jepsen put an error such as `:timed-out` in the place of the value.
+        let is_error = completion.kind != EventKind::Ok && matches!(value, Value::Keyword(_));
+        let is_result = recorded.result_field && completion.kind == EventKind::Ok || says_ok(value);
+        let is_stored = stores_argument(f) || f == "add" && !matches!(value, Value::Bool(_));
+        invocation.value = beside
+            .or_else(|| (is_stored && !is_error && !is_result).then(|| value.clone()))
+            .unwrap_or_default();
+        return Ok(!invocation.value.is_nil());
+    }
+    let Some(beside) = beside else { return Ok(false) };
+    let with_key = Value::vector([invocation.key.clone().unwrap_or_default(), invocation.value.clone()]);
+    if [&invocation.value, &completion.value, &with_key, &"".into()].contains(&&beside) {
+        return Ok(false);
+    }
+    Err(format!(
+        "expected the `value` of the invocation ({}) beside the result, found {}",
+        visible(&invocation.value),
+        visible(beside)
+    ))
+}
+
+fn match_result(invocation: &mut Event, completion: &mut Event, options: &ReadOptions) -> Result<(), String> {
+    if completion.kind != EventKind::Ok || options.literal {
+        return Ok(());
+    }
+    if invocation.f == "txn" {
+        return match_steps(invocation, completion);
+    }
+    if completion.value.is_nil() || completion.value == invocation.value || options.keep_fields {
+        return Ok(());
+    }
+    let outcome = match (&*invocation.f, &completion.value) {
+        ("add" | "remove", Value::Bool(_)) => None,
+        ("put" | "write", Value::Bool(false) | Value::Int(0 | 1))
+        | ("delete", Value::Bool(_) | Value::Int(_))
+            if !options.model_fields.is_empty() =>
+        {
+            None
+        }
+        ("cas", Value::Bool(false)) => Some(Outcome::PreconditionFailed),
+        ("delete", Value::Bool(false)) => Some(Outcome::NotFound),
+        ("acquire" | "release", &Value::Bool(is_done)) => {
+            (completion.kind, completion.value) =
+                (if is_done { EventKind::Ok } else { EventKind::Fail }, Value::Nil);
+            None
+        }
+        (f, _) if !(is_update(f) || f == "remove" && !invocation.value.is_nil()) => None,
+        (f, result)
+            if *result == Value::Bool(true) && f != "delete"
+                || says_ok(result)
+                || result.as_text() == Some("") =>
+        {
+            Some(Outcome::Ok)
+        }
+        (_, result) => options.outcomes.get(&code(result)).copied().filter(|it| *it != Outcome::Invoke),
+    };
+    if let Some(outcome) = outcome {
+        completion.value = invocation.value.clone();
+        set_outcome(completion, outcome);
+    }
+    Ok(())
+}
+
+/// Checks that a committed transaction has all the micro-operations that it was invoked with, in order. The completion may have additional
+/// ones.
+fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String> {
+    if invocation.value.is_nil() {
+        invocation.value = argument_of("txn", &completion.value);
+    }
+    let lacks_result =
+        |step: &&Value| matches!(step.as_sequence(), Some([f, _]) if f.as_name().is_some_and(is_read));
+    if let Some(step) = completion.value.as_sequence().unwrap_or_default().iter().find(lacks_result) {
+        return Err(format!("expected the result of {}, as null if it found nothing", visible(step)));
+    }
+    let mut completed = Step::all_in(&completion.value);
+    let is_same = |a: Step<'_>, b: Step<'_>| {
+        a.f == b.f && a.key == b.key && (a.f == "r" || a.value == b.value || a.value.is_nil())
+    };
+    match Step::all_in(&invocation.value).find(|invoked| !completed.any(|step| is_same(*invoked, step))) {
+        Some(missing) => Err(format!(
+            "expected the completion to have the micro-operation {} of its invocation",
+            visible(missing.to_value())
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Applies the user's `--outcome` mappings to the errors of unsuccessful operations, and recognizes the errors that reveal something
+/// about the state, such as `not-found`.
+pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
+    let (EventKind::Fail | EventKind::Info, Some(error)) = (event.kind, event.error()) else { return };
+    let mapped = options.outcomes.get(&code(error)).copied();
+    // A standard error code such as `not-found` can make a `fail`, or the `info` of a read, more specific. It does not overrule the
+    // `info` of an update, which may have taken effect.
+    let refined = || {
+        options.outcome(error).filter(|outcome| {
+            outcome.is_observation()
+                && !options.literal
+                && (event.kind == EventKind::Fail || is_read(&event.f))
+        })
+    };
+    let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke) else { return };
+    if outcome == Outcome::NotFound && is_read(&event.f)
+        || outcome.is_observation() && error.as_text() != Some(outcome.name())
+    {
+        set_outcome(event, outcome);
+    } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
+        // The user says that this error reveals nothing about the state.
+        event.kind = outcome.kind();
+        event.details = Details::new(None, event.extra().to_vec());
+    } else {
+        event.kind = outcome.kind();
+    }
+}
+
+fn set_outcome(completion: &mut Event, outcome: Outcome) {
+    if outcome == Outcome::NotFound && is_read(&completion.f) {
+        (completion.kind, completion.value) = (EventKind::Ok, Value::Nil);
+        completion.details = Details::new(None, completion.extra().to_vec());
+        completion.add_extra(FOUND, Value::Bool(false));
+    } else if outcome.is_observation() {
+        completion.kind = EventKind::Fail;
+        completion.details = Details::new(Some(outcome.name().into()), completion.extra().to_vec());
+    } else {
+        completion.kind = outcome.kind();
+    }
+}

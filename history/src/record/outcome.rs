@@ -1,0 +1,144 @@
+//! How the operation of a record has ended. The text of an error is never taken as a hint, except to refuse the record.
+
+use super::{Record, Role};
+use crate::answers::is_read_by_a_model;
+use crate::diagnostic::visible;
+use crate::functions::only_returns;
+use crate::{EventKind, Outcome, ReadOptions, Value, argument, code, is_read};
+
+pub(super) struct Ending {
+    pub outcome: Outcome,
+    pub error: Option<Value>,
+    /// Whether a field says that the operation has succeeded.
+    pub says_ok: bool,
+}
+
+fn unknown_code(value: &Value) -> String {
+    let names = Outcome::CODES.map(|(outcome, _)| outcome.name()).join(", ");
+    let option = argument("outcome", &format!("{}=OUTCOME", code(value)));
+    format!(
+        "the outcome {} is not a standard code. If it always means one of {names}, add {option}",
+        visible(value)
+    )
+}
+
+impl Record {
+    /// Removes the fields about the outcome.
+    ///
+    /// If the type or status says `fail` or `info`, that is the outcome, and the error can only refine it. Otherwise an error, an unknown
+    /// status or `"ok": false` means that the operation did not succeed, and the first of these must be a standard code, or be mapped.
+    pub(super) fn take_ending(&mut self, f: &str, options: &ReadOptions) -> Result<Ending, String> {
+        let meaning = |value: &Option<Value>| options.outcome(value.as_ref()?);
+        let kind = self
+            .take(Role::Type)
+            .map(|kind| options.outcome(&kind).ok_or_else(|| unknown_code(&kind)))
+            .transpose()?;
+        let mut status = self.take(Role::Status).filter(|status| status.as_text() != Some(""));
+        let error = self
+            .take(Role::Error)
+            .filter(|error| !is_unset(error) && options.outcome(error) != Some(Outcome::Ok));
+        let (ok, is_unknown) = (self.take_flag(Role::Ok)?, self.take_flag(Role::Unknown)? == Some(true));
+        let of_status = meaning(&status);
+        let says_ok = ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
+        let denies = |it: &Value| {
+            matches!(options.outcome(it), Some(Outcome::Fail | Outcome::Info))
+                && !options.outcomes.contains_key(&code(it))
+        };
+        if says_ok && (is_unknown || error.iter().chain(&status).any(denies)) {
+            return Err("this record reports success, and also a failure or an unknown outcome. Drop the wrong one with --ignore-field".to_owned());
+        }
+        let is_success = |outcome: &Outcome| matches!(outcome, Outcome::Ok | Outcome::Return);
+        if of_status.as_ref().is_some_and(is_success) {
+            status = None;
+        }
+        let any_other = || options.outcomes.get("*").copied();
+        let outcome = match (kind.into_iter().chain(of_status).find(|it| !is_success(it)), &error) {
+            _ if is_unknown => Outcome::Info,
+            // A server that answers every exception with 500 also does so for a missing key.
+            (_, Some(reason)) if status == Some(Value::Int(500)) && is_read(f) && !options.literal => {
+                let stated = options.outcomes.get(&code(reason)).copied().or_else(any_other);
+                let outcome = stated
+                    .or(meaning(&error).filter(|it| !it.is_observation()))
+                    .ok_or_else(|| unknown_code(reason))?;
+                if outcome == Outcome::NotFound { outcome } else { Outcome::Info }
+            }
+            (Some(Outcome::Fail), _) => of_status.filter(|it| it.is_observation()).unwrap_or(Outcome::Fail),
+            (Some(outcome), _) => outcome,
+            (None, _) => {
+                // A semaphore that is `unavailable` has answered, unlike a server. Only the status tells which is meant.
+                let is_ambiguous = |it: &Value| {
+                    status.is_some()
+                        && meaning(&error) == Some(Outcome::Info)
+                        && is_read_by_a_model(f, &code(it))
+                };
+                let not_ok = ok.filter(|ok| !ok).map(Value::Bool);
+                match error.iter().filter(|it| !is_ambiguous(it)).chain(&status).chain(&not_ok).next() {
+                    None => Outcome::Ok,
+                    Some(reason) => options
+                        .outcome(reason)
+                        .or(meaning(&not_ok))
+                        .or_else(any_other)
+                        .ok_or_else(|| unknown_code(reason))?,
+                }
+            }
+        };
+        let mut error =
+            error.or(status.filter(|status| status.as_name().and_then(EventKind::named).is_none()));
+        if outcome.is_observation() && !(options.literal && error.is_some()) {
+            error = Some(outcome.name().into());
+        }
+        Ok(Ending { outcome, error, says_ok })
+    }
+
+    /// Fails if a failure is contradicted, as by a timeout or by a result, or if its reason is unknown and may be an observation.
+    pub(super) fn check_failure(
+        &self,
+        Ending { outcome, error, .. }: &mut Ending,
+        f: &str,
+        options: &ReadOptions,
+    ) -> Result<(), String> {
+        let result = self.get(Role::Result).unwrap_or(&Value::Nil);
+        let finds_no_value = f == "cas" && *outcome == Outcome::PreconditionFailed
+            || is_read(f) && *outcome == Outcome::NotFound;
+        if finds_no_value && !is_unset(result) && options.outcome(result).is_none() {
+            return Err(format!("expected no result beside {}, found {}", outcome.name(), visible(result)));
+        }
+        if *outcome != Outcome::Fail {
+            return Ok(());
+        }
+        if result.as_text().is_some_and(|text| !text.is_empty())
+            || f == "cas" && *result == Value::Bool(false)
+        {
+            error.get_or_insert_with(|| result.clone());
+        }
+        let Some(reason) = error else { return Ok(()) };
+        let text = code(reason);
+        let may_observe = only_returns(f)
+            || matches!(f, "" | "add" | "cas" | "contains" | "delete" | "remove")
+            || matches!(f, "create" | "list" | "put" | "write") && !options.model_fields.is_empty();
+        // A code may stand in a sentence, as in `i/o timeout`.
+        let mut codes = text.split(|c: char| !c.is_alphabetic()).filter_map(Outcome::of_code);
+        match options.outcome(reason).or_else(|| codes.find(|code| *code == Outcome::Info && !is_read(f))) {
+            _ if is_read_by_a_model(f, &text) || options.outcomes.contains_key(&text) => {}
+            Some(Outcome::Info) if !is_read(f) => {
+                let option = argument("outcome", &format!("{text}=info"));
+                return Err(format!(
+                    "this {f} is marked as failed, but its error says that it may have taken effect. Add {option}, or =fail"
+                ));
+            }
+            None if may_observe => {
+                let outcome = options.outcomes.get("*").ok_or_else(|| unknown_code(reason))?;
+                if outcome.is_observation() {
+                    *reason = outcome.name().into();
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether Go or C would write this for a field that is not set.
+pub(super) fn is_unset(value: &Value) -> bool {
+    matches!(value, Value::Nil | Value::Bool(false) | Value::Int(0)) || value.as_text() == Some("")
+}
