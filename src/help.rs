@@ -1,11 +1,8 @@
-//! The layout of `--help`: command groups, option headings, and the options that `-h` shows.
+//! The layout of `--help`: command groups and lists.
 
 use std::fmt::Write as _;
 
-use clap::{Arg, Command};
-use labrys_harness::config::{TestConfig, WORKLOADS};
-use labrys_harness::swarm;
-use labrys_nemesis::FaultKind;
+use clap::Command;
 
 const COMMAND_GROUPS: &[(&str, &[&str])] = &[
     ("Test a system under faults", &["test", "system", "sim", "shrink", "inspect"]),
@@ -15,25 +12,10 @@ const COMMAND_GROUPS: &[(&str, &[&str])] = &[
     ("Set up and clean up", &["doctor", "heal", "completions", "man"]),
 ];
 
-/// The options of `test`, `sim` and `shrink`, by heading. Each command has a subset.
-const HEADINGS: &[(&str, &str)] = &[
-    ("Test", "system nodes workload model nemesis time-limit seed option defect bug control swarm"),
-    ("Clients", "concurrency rate key-count ops-per-key unique-values operation-timeout"),
-    ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
-    (
-        "Checks",
-        "fail-fast consistency checks check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
-    ),
-    ("Machines", "testbed hosts attach"),
-    ("Many runs", "test-count budget repeat jobs shard keep-going resume"),
-    ("Output", "out name secret json junit markdown"),
-];
-
-/// Options that do not apply to the simulator.
-const REAL_NODES_ONLY: &str = "testbed hosts attach fail-fast repeat";
-
 /// Lays out the help of all commands.
 pub fn apply(command: Command) -> Command {
+    #[cfg(target_os = "linux")]
+    let command = crate::commands::help::apply(command);
     let mut groups = String::new();
     let header = *command.get_styles().get_header();
     for (title, names) in COMMAND_GROUPS {
@@ -44,70 +26,10 @@ pub fn apply(command: Command) -> Command {
         }
         groups.push('\n');
     }
-    command
-        .help_template(format!(
-            "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}{{after-help}}",
-            groups.trim_end()
-        ))
-        .mut_subcommand("test", |test| {
-            let common = "system nodes workload nemesis time-limit seed option fail-fast test-count out";
-            with_catalog(with_options(test, common, ""))
-        })
-        .mut_subcommand("sim", |sim| {
-            let common =
-                "system nodes workload nemesis time-limit seed option defect test-count keep-going out";
-            with_catalog(with_options(sim, common, REAL_NODES_ONLY))
-        })
-        .mut_subcommand("shrink", |shrink| {
-            with_options(
-                shrink,
-                "property runs budget repeat file nodes seed defect json",
-                "system fail-fast out",
-            )
-        })
-}
-
-/// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden` options are never shown.
-fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
-    let options =
-        HEADINGS.iter().flat_map(|(heading, names)| names.split(' ').map(move |name| (*heading, name)));
-    for (order, (heading, name)) in options.enumerate() {
-        let id =
-            command.get_arguments().find(|arg| arg.get_long() == Some(name)).map(|arg| arg.get_id().clone());
-        if let Some(id) = id {
-            // `mut_arg` moves the option to the end, which also puts the headings in order.
-            command = command.mut_arg(id, |arg| arg.help_heading(heading).display_order(order));
-        }
-    }
-    let defaults: toml::Table = TestConfig::defaults().to_toml().parse().unwrap_or_default();
-    command.mut_args(|arg| {
-        let Some(name) = arg.get_long().map(str::to_owned) else { return arg };
-        let is_in = |names: &str| names.split(' ').any(|listed| listed == name);
-        let is_hidden = arg.is_hide_set() || is_in(hidden);
-        let default = if name == "seed" || name == "name" { None } else { defaults.get(&name) };
-        with_default(arg.hide(is_hidden).hide_short_help(!is_in(common)), &name, default)
-    })
-}
-
-fn with_default(arg: Arg, name: &str, default: Option<&toml::Value>) -> Arg {
-    let Some(default) = default.map(format_value).filter(|default| !default.is_empty()) else { return arg };
-    let default = if swarm::DRAWN.contains(&name) {
-        format!("randomized; {default} with --swarm false")
-    } else {
-        default
-    };
-    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
-    arg.long_help(format!("{help} [default: {default}]"))
-}
-
-fn format_value(value: &toml::Value) -> String {
-    match value {
-        toml::Value::String(text) => text.clone(),
-        toml::Value::Array(elements) if elements.is_empty() => "none".to_owned(),
-        toml::Value::Table(fields) if fields.is_empty() => "none".to_owned(),
-        toml::Value::Array(elements) => elements.iter().map(format_value).collect::<Vec<_>>().join(","),
-        other => other.to_string(),
-    }
+    command.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}{{after-help}}",
+        groups.trim_end()
+    ))
 }
 
 /// Formats one entry of a two-column list, with a hanging indent. The description is wrapped here, because clap would continue a long line
@@ -117,20 +39,6 @@ pub fn list_row(name: &str, name_width: usize, description: &str) -> String {
     let indent = 2 + name_width;
     let lines = labrys_reports::wrapped(description, LINE_WIDTH - indent, usize::MAX);
     format!("  {name:<name_width$}{}\n", lines.join(&format!("\n{:indent$}", "")))
-}
-
-/// Appends the lists of fault kinds and workloads to `--help`.
-fn with_catalog(command: Command) -> Command {
-    let row = |name: &str, summary: &str| list_row(name, 28, summary);
-    let kinds: String = FaultKind::all().map(|kind| row(kind.name(), kind.summary())).collect();
-    let workloads: String = WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
-    let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
-    command.after_long_help(format!(
-        "Fault kinds (docs/faults.md). Each can have a target, e.g. kill:leader or pause:\"one of followers\":\n{kinds}\
-         Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then restarts twice and gets to lead.\n\
-         final-KIND comes once, at the end of the run.\n\n\
-         Workloads (docs/workloads.md):\n{workloads}\n{examples}"
-    ))
 }
 
 #[cfg(test)]
@@ -146,21 +54,5 @@ mod tests {
         names.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(names, grouped);
-    }
-
-    #[test]
-    fn short_help_fits_on_a_screen_and_every_option_has_a_heading() {
-        let mut command = crate::command().term_width(120);
-        command.clone().debug_assert();
-        for name in ["test", "sim"] {
-            let command = command.find_subcommand_mut(name).unwrap();
-            let options =
-                command.get_arguments().filter(|arg| arg.get_long().is_some() && !arg.is_hide_set());
-            let unsorted: Vec<_> =
-                options.filter(|arg| arg.get_help_heading().is_none()).map(Arg::get_id).collect();
-            assert!(unsorted.is_empty(), "add these to HEADINGS: {unsorted:?}");
-            let help = command.render_help().to_string();
-            assert!(help.lines().count() <= 36, "{help}");
-        }
     }
 }

@@ -10,19 +10,16 @@ mod commands;
 mod exit;
 mod help;
 mod pipeline;
-mod progress;
 #[cfg(test)]
 mod reference;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use labrys_campaign::{run, system_check};
 
-use crate::commands::processes;
 use crate::exit::{Failure, Outcome};
 
 const EXAMPLES: &str = "\
@@ -74,43 +71,9 @@ enum Command {
     Completions(commands::completions::Arguments),
     /// Write the manual pages
     Man(commands::man::Arguments),
-    /// Run nodes and faults on another machine; started by `labrys test --testbed ssh`
-    #[command(name = commands::agent::NAME, hide = true)]
-    Agent(commands::agent::Arguments),
-    /// Apply and undo faults; started by `labrys test`
-    #[command(name = "nemesis-process", hide = true)]
-    NemesisProcess {
-        #[arg(long)]
-        setup: PathBuf,
-    },
-    /// Perform one run; started by every command that makes runs
-    #[command(name = run::COMMAND, hide = true)]
-    RunProcess,
-    /// Try a description; started by `labrys system check`
-    #[command(name = system_check::COMMAND, hide = true)]
-    SystemCheckProcess,
-    /// Run a program deterministically; started by `labrys sim`
-    #[command(name = run::SUPERVISOR, hide = true)]
-    SupervisorProcess,
-    /// Perform a run under the supervisor; started by it
-    #[command(name = run::SUPERVISED, hide = true)]
-    SupervisedRun,
-    /// Serve the disk of a node; started by `labrys test`
-    #[command(name = processes::DISK, hide = true)]
-    DiskProcess { commands: PathBuf },
-    /// Execute a program in the image of a node; the interpreter of a launcher
-    #[command(name = processes::CONTAINER, hide = true)]
-    ContainerProcess {
-        /// The launcher and its arguments
-        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-        words: Vec<std::ffi::OsString>,
-    },
-    /// Delay, reorder and corrupt packets; started by the nemesis
-    #[command(name = processes::PACKETS, hide = true)]
-    PacketProcess { commands: PathBuf },
-    /// Limit the CPU time of a process; started by the nemesis
-    #[command(name = processes::CPU, hide = true)]
-    CpuProcess { commands: PathBuf },
+    #[cfg(target_os = "linux")]
+    #[command(flatten)]
+    Internal(commands::processes::Command),
 }
 
 fn main() -> ExitCode {
@@ -176,15 +139,7 @@ fn run(command: Command) -> Outcome {
         Command::Heal(arguments) => commands::heal::run(&arguments),
         Command::Completions(arguments) => commands::completions::run(&arguments),
         Command::Man(arguments) => commands::man::run(&arguments),
-        Command::Agent(arguments) => commands::agent::run(&arguments),
-        Command::NemesisProcess { setup } => processes::serve_nemesis(&setup),
-        Command::RunProcess => Ok(run::serve().map(|()| 0)?),
-        Command::SystemCheckProcess => Ok(system_check::serve().map(|()| 0)?),
-        Command::SupervisorProcess => Ok(run::serve_supervisor().map(|()| 0)?),
-        Command::SupervisedRun => Ok(run::serve_supervised().map(|()| 0)?),
-        Command::DiskProcess { commands } => Ok(labrys_nemesis::run_disk(&commands).map(|()| 0)?),
-        Command::ContainerProcess { words } => processes::enter_image(&words),
-        Command::PacketProcess { commands } => Ok(labrys_nemesis::hold_packets(&commands).map(|()| 0)?),
-        Command::CpuProcess { commands } => Ok(labrys_nemesis::limit_cpu(&commands).map(|()| 0)?),
+        #[cfg(target_os = "linux")]
+        Command::Internal(command) => commands::processes::run(command),
     }
 }

@@ -13,9 +13,7 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
-use labrys_campaign::Message;
-pub use labrys_campaign::files::write_file;
-use labrys_harness::under_test::trial::Finding;
+pub use labrys_recorded::files::write_file;
 use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
 use serde::Serialize;
@@ -47,19 +45,7 @@ macro_rules! eprintln {
 
 /// Prints a warning.
 macro_rules! warning {
-    ($($argument:tt)*) => { $crate::output::tell(labrys_campaign::Message::Warning(format!($($argument)*))) };
-}
-
-/// Prints a message of a run.
-pub fn tell(message: Message) {
-    match message {
-        Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
-        Message::Progress(line) | Message::Note(line) => eprintln!("{line}"),
-        Message::Warning(warning) => eprintln!("labrys: warning: {warning}"),
-        Message::Step(what, Finding::Works(text)) => println!("ok       {what}: {text}"),
-        Message::Step(what, Finding::Limited(text)) => println!("limited  {what}: {text}"),
-        Message::Step(what, Finding::Fails(text)) => println!("FAILED   {what}: {text}"),
-    }
+    ($($argument:tt)*) => { eprintln!("labrys: warning: {}", format_args!($($argument)*)) };
 }
 
 /// Writes to standard error, ignoring errors.

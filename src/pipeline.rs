@@ -5,10 +5,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
-use labrys_campaign::Runner;
-use labrys_campaign::files::from_here;
 use labrys_checker::verdict::Validity;
-use labrys_harness::error::chain;
+use labrys_common::error::chain;
+use labrys_recorded::files::from_here;
 use labrys_reports::ci::{Suite, annotations, junit, markdown};
 use labrys_sanitize::secrets::mask;
 
@@ -53,39 +52,11 @@ impl Pipeline<'_> {
         pipeline.finish(outcome)
     }
 
-    /// Returns a runner that knows the files of the results.
-    pub fn runner(&self) -> anyhow::Result<Runner> {
-        let mut runner = Runner::new(std::env::current_exe()?, crate::progress::log);
-        for (_, file) in self.files.named().filter(|(_, file)| !file.is_dir()) {
-            // The directories that will be created for it are results too.
-            let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
-            runner
-                .results
-                .push(from_here(file.ancestors().take_while(is_missing).last().unwrap_or(file)).into());
-        }
-        Ok(runner)
-    }
-
-    /// Returns whether the results will be written anywhere.
-    pub fn is_wanted(&self) -> bool {
-        self.files.named().next().is_some() || is_on_github()
-    }
-
     /// Adds a suite of results. The path of its report is made relative to the working directory, so that it matches the paths of CI artifacts.
     pub fn add(&mut self, suite: Suite) {
         if !suite.cases.is_empty() {
             self.suites.push(Suite { report: from_here(&suite.report), ..suite });
         }
-    }
-
-    /// Writes the results of a command that is still running, in case it is killed. A device or a pipe gets only the final ones.
-    pub fn save(&self, mut suites: Vec<Suite>) -> anyhow::Result<()> {
-        suites.iter_mut().for_each(|suite| suite.report = from_here(&suite.report));
-        suites.push(Suite::failed(
-            "labrys",
-            "the command has not finished. If it was interrupted, add --resume to go on",
-        ));
-        self.write_files(&suites, |file| file.symlink_metadata().ok().is_none_or(|it| it.is_file()))
     }
 
     /// Writes all files. If the command failed, its error is added to the results. If it was interrupted, exit code 0 is replaced by that
@@ -95,7 +66,7 @@ impl Pipeline<'_> {
     /// See [`after_writing`].
     fn finish(mut self, outcome: Outcome) -> Outcome {
         let outcome = match outcome {
-            Ok(0) if labrys_harness::interrupt::received().is_some() => Err(Failure::interrupted()),
+            Ok(0) if labrys_common::interrupt::received().is_some() => Err(Failure::interrupted()),
             outcome => outcome,
         };
         if let Err(failure) = &outcome {
@@ -131,6 +102,39 @@ impl Pipeline<'_> {
             // The user did not request the summary, so this does not change the exit code.
             warning!("{GITHUB_SUMMARY}: {}: {error}", summary.display());
         }
+    }
+}
+
+/// For the commands that make runs.
+#[cfg(target_os = "linux")]
+impl Pipeline<'_> {
+    /// Returns a runner that knows the files of the results.
+    pub fn runner(&self) -> anyhow::Result<labrys_campaign::Runner> {
+        let mut runner =
+            labrys_campaign::Runner::new(std::env::current_exe()?, crate::commands::progress::log);
+        for (_, file) in self.files.named().filter(|(_, file)| !file.is_dir()) {
+            // The directories that will be created for it are results too.
+            let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+            runner
+                .results
+                .push(from_here(file.ancestors().take_while(is_missing).last().unwrap_or(file)).into());
+        }
+        Ok(runner)
+    }
+
+    /// Returns whether the results will be written anywhere.
+    pub fn is_wanted(&self) -> bool {
+        self.files.named().next().is_some() || is_on_github()
+    }
+
+    /// Writes the results of a command that is still running, in case it is killed. A device or a pipe gets only the final ones.
+    pub fn save(&self, mut suites: Vec<Suite>) -> anyhow::Result<()> {
+        suites.iter_mut().for_each(|suite| suite.report = from_here(&suite.report));
+        suites.push(Suite::failed(
+            "labrys",
+            "the command has not finished. If it was interrupted, add --resume to go on",
+        ));
+        self.write_files(&suites, |file| file.symlink_metadata().ok().is_none_or(|it| it.is_file()))
     }
 }
 

@@ -25,3 +25,17 @@ jobs:
       - name: Allow unprivileged user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+  # `labrys check`, `convert` and `report` must compile for macOS. Nothing is linked or run.
+  macos:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    env:
+      RUSTFLAGS: -D warnings
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: rustup toolchain install stable --profile minimal --target aarch64-apple-darwin
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo check --locked --target aarch64-apple-darwin

@@ -11,13 +11,7 @@ use tempfile::TempDir;
 
 use crate::machine_clock::execute;
 use crate::machine_clock::fake::FakeMachine;
-use crate::plan::FaultKind;
 use crate::types::{ActiveFault, Effect, Fault, FaultReport, Nodes, Observation};
-
-/// Parses a comma-separated list of fault kinds.
-pub(crate) fn kinds(names: &str) -> Vec<FaultKind> {
-    names.split(',').map(|name| name.parse().unwrap()).collect()
-}
 
 /// Returns an active fault with one observation on `n1`.
 pub(crate) fn observed_fault(resolved: Fault<Nodes>, effect: Effect) -> ActiveFault {

@@ -1,8 +1,8 @@
-//! Fault injection: fault types, a seeded planner, injectors, and the nemesis process, which undoes all faults even if the
+//! Fault injection: injectors, and the nemesis process, which undoes all faults even if the
 //! harness dies.
 //!
-//! The crate has three layers, and each imports only from those before it: `types` (faults as data), `plan` (which faults, and when)
-//! and `inject` (on which nodes, and how). Injectors control helper processes, which have modules of their own: `disk`, `packets`,
+//! Faults as data and their planner are re-exported from [`labrys_faults`]. The module `inject` decides on which nodes they happen,
+//! and how. Injectors control helper processes, which have modules of their own: `disk`, `packets`,
 //! `cpu_limiter` and [`machine_clock`].
 //!
 //! The life of a fault:
@@ -20,6 +20,8 @@
 //! Invariants: no host is changed before the intent to apply the fault is durable in the journal. A fault stays outstanding until its undo
 //! has been verified on every node. The planner, the resolver and the file formats are pure, which `clippy.toml` enforces.
 
+#![cfg(target_os = "linux")]
+
 mod connections;
 mod cpu_limiter;
 mod disk;
@@ -27,14 +29,13 @@ mod disk;
 mod fake;
 mod files;
 mod inject;
-mod lines;
 pub mod machine_clock;
 mod packets;
-mod plan;
 mod poll;
 pub mod seccomp;
 mod tap;
-mod types;
+
+use labrys_faults::{lines, types};
 
 pub use cpu_limiter::limit_cpu;
 pub use disk::{DiskError, errors_file, points_file, run_disk, start_disk, stop_disk, with_syncs_reported};
@@ -43,13 +44,13 @@ pub use inject::{
     NemesisClient, OTHER_VERSION, Programs, Resolver, RuleKind, RunTag, ServeConfig, SharedEngine, View,
     daemon_hit_at_message, find_firewall, firewall_traces, heal, ignore_terminal_signals,
     may_have_run_out_of_memory, memory_limits_file, read_journal, remove_control_groups, resolve, serve,
-    start_high_priority_session, why_unsupported_by_machine_clock,
+    start_high_priority_session,
+};
+pub use labrys_faults::plan::{
+    FaultKind, FaultList, LeftOut, MINIMUM_INTERVAL_MS, Plan, PlanConfig, TimedFault, Window, plan,
 };
 pub use lines::FileError;
 pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};
-pub use plan::{
-    FaultKind, FaultList, LeftOut, MINIMUM_INTERVAL_MS, Plan, PlanConfig, TimedFault, Window, plan,
-};
 pub use poll::Timeouts;
 pub use types::{
     ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure, Family, Fault,

@@ -10,6 +10,8 @@
 //!
 //! Threads change at system calls, and at the breakpoints of `tracer/slow_points.rs` and `tracer/watchdog.rs`. The kernel's own TCP does not run.
 
+#![cfg(target_os = "linux")]
+
 pub mod control;
 pub mod device;
 mod error;

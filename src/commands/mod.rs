@@ -1,50 +1,27 @@
 //! One module per command, and the helpers that they share.
 
-pub mod agent;
-mod bugs;
 pub mod check;
 pub mod completions;
 pub mod convert;
-pub mod doctor;
-pub mod gate;
-pub mod heal;
-pub mod inspect;
+#[cfg(target_os = "linux")]
+mod linux;
 pub mod man;
-pub mod processes;
+#[cfg(any(test, not(target_os = "linux")))]
+pub mod needs_linux;
 mod reading;
 pub mod report;
-pub mod run_output;
-mod series;
-pub mod serve;
-pub mod shrink;
-pub mod sim;
-pub mod system;
-pub mod test;
 
-use std::path::Path;
-
-use labrys_campaign::{CampaignFile, Runner};
 use labrys_history::Format;
 
-use crate::exit::Failure;
-use crate::output::tell;
+#[cfg(target_os = "linux")]
+pub use linux::*;
+#[cfg(not(target_os = "linux"))]
+pub use needs_linux::{
+    self as doctor, self as gate, self as heal, self as inspect, self as serve, self as shrink, self as sim,
+    self as system, self as test,
+};
 
 pub fn format_named(name: &str) -> Result<Format, String> {
     let known = || Format::names(Format::ALL);
     Format::named(name).ok_or_else(|| format!("unknown format `{name}`. Formats: {}", known()))
-}
-
-fn read_campaign(path: Option<&Path>) -> Result<Option<CampaignFile>, Failure> {
-    path.map(|path| CampaignFile::read(path, &tell)).transpose().map_err(Failure::of)
-}
-
-/// Parses a positive count.
-pub fn at_least_one(text: &str) -> Result<u64, String> {
-    let number = text.parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| "use a whole number, at least 1".to_owned())
-}
-
-/// Returns a runner that executes each run by starting another `labrys` process.
-fn runner() -> anyhow::Result<Runner> {
-    Ok(Runner::new(std::env::current_exe()?, crate::progress::log))
 }

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use labrys_campaign::files::from_here;
-use labrys_campaign::runs;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::TestConfig;
-use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::runner::check_recorded_run;
+use labrys_common::config::TestConfig;
+use labrys_common::run_directory::RunDirectory;
+use labrys_common::verdict::check_within_limits;
 use labrys_history::{ReadOptions, read_history};
+use labrys_recorded::files::from_here;
+use labrys_recorded::runs;
 use labrys_reports::{Inputs, summary};
 
 use crate::exit::{self, Failure, Outcome};
@@ -67,7 +67,8 @@ fn index(root: &Path) -> Outcome {
 /// Checks the history of a run that ended without a verdict.
 fn check_now(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict, Failure> {
     eprintln!("labrys: the run was interrupted before its verdict; checking its history");
-    let verdict = check_recorded_run(config, &[], directory).map_err(Failure::usage)?;
+    let history = directory.read_history().map_err(Failure::usage)?;
+    let verdict = check_within_limits(config, &[], &history).map_err(Failure::usage)?;
     directory.write_verdict(&verdict)?;
     Ok(verdict)
 }

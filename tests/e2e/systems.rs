@@ -443,9 +443,16 @@ fn code(directory: &Path, lines: &mut Vec<(String, String)>) {
 #[test]
 fn the_harness_and_the_nemesis_name_no_system() {
     let mut lines = Vec::new();
-    for directory in
-        ["harness/run/src", "harness/testbed/src", "nemesis/src", "base/host/src", "workloads/src"]
-    {
+    for directory in [
+        "harness/common/src",
+        "harness/inventory/src",
+        "nemesis/faults/src",
+        "harness/run/src",
+        "harness/testbed/src",
+        "nemesis/src",
+        "base/host/src",
+        "workloads/src",
+    ] {
         code(&root().join(directory), &mut lines);
     }
     assert!(lines.len() > 10_000, "{} lines", lines.len());

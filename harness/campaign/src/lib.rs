@@ -9,16 +9,15 @@
 //!
 //! This crate prints nothing for people: see [`Message`] and [`Runner::log`].
 
+#![cfg(target_os = "linux")]
+
 pub mod bugs;
 mod campaign_file;
-pub mod files;
 mod fix;
 pub mod gate;
 pub mod inspect;
 mod ledger;
 mod parallel;
-mod problems;
-mod result;
 pub mod run;
 mod runner;
 pub mod runs;
@@ -28,7 +27,10 @@ mod shard;
 pub mod shrink;
 pub mod system_check;
 
+use labrys_recorded::{problems, result};
+
 pub use campaign_file::CampaignFile;
+pub use labrys_recorded::files;
 pub use ledger::{Ledger, Subject};
 pub use parallel::{in_parallel, job_count};
 pub use result::{RunResult, detection_times, first_violation};

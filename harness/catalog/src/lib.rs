@@ -9,6 +9,7 @@
 //!
 //! The harness does not depend on this crate: it sees a system only as data and through the `Protocol` trait.
 
+#![cfg(target_os = "linux")]
 #![warn(missing_docs)]
 
 pub mod bugs;
@@ -26,7 +27,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use include_dir::{Dir, include_dir};
 use labrys_harness::config::{
     ClockControl, Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind,
     invalid,
@@ -40,12 +40,9 @@ use labrys_harness::under_test::{
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
 use labrys_simulator::places::real_path;
+pub use labrys_systems::{DESCRIPTION, names};
+use labrys_systems::{DIRECTORIES, split_version};
 use labrys_workloads::register;
-
-static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../systems");
-
-/// File name of a system's description.
-pub const DESCRIPTION: &str = "system.toml";
 
 /// File name of the description of one plain node of a system, as a service would use it.
 const ROLE: &str = "role.toml";
@@ -75,16 +72,6 @@ pub fn settings_schemas(generator: &mut schemars::SchemaGenerator) -> [(&'static
     ]
 }
 
-/// Returns the names of the built-in systems, sorted.
-pub fn names() -> Vec<&'static str> {
-    let directories = DIRECTORIES
-        .dirs()
-        .filter(|directory| directory.get_file(directory.path().join(DESCRIPTION)).is_some());
-    let mut names: Vec<&str> = directories.filter_map(|directory| directory.path().to_str()).collect();
-    names.sort_unstable();
-    names
-}
-
 /// Returns whether `name` is that of a built-in system or workload.
 pub fn is_built_in(name: &str) -> bool {
     names().contains(&name) || labrys_workloads::entry(name).is_ok()
@@ -105,13 +92,6 @@ pub fn find(name: &str) -> Result<System, ConfigError> {
         return Err(invalid("--system", problem));
     }
     Ok(System { name: name.to_owned(), program: Some(program), ..system })
-}
-
-/// Splits `NAME@VERSION` or `PATH@VERSION`. A path that exists as a whole has no version.
-fn split_version(name: &str) -> Option<(&str, &str)> {
-    let (base, version) = name.rsplit_once('@')?;
-    let is_path = Path::new(base).exists() && !Path::new(name).exists();
-    (is_path || names().contains(&base)).then_some((base, version))
 }
 
 /// Returns the name by which the cache knows a system. Two descriptions in directories of the same name do not share their versions.
@@ -361,7 +341,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
     if options.capabilities().has_virtual_time {
-        options.settle_date();
+        settle_date(&mut options);
     }
     let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
@@ -417,6 +397,13 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
+}
+
+/// Gives `date` its default, unless it is set.
+fn settle_date(options: &mut TestOptions) {
+    if options.date.as_ref().is_none_or(String::is_empty) {
+        options.date = Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
+    }
 }
 
 #[cfg(test)]

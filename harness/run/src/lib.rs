@@ -12,13 +12,13 @@
 //! - [`verdict`]: checks the history of a run. [`run_directory`]: the files of a run. [`archive`]: the same, packed.
 //! - [`runner`]: wires all of this together. [`heal`]: undoes what a killed run has left.
 //!
+//! The modules that `labrys check` and `labrys report` need too are re-exported from [`labrys_common`].
 //! The machines are in `labrys-testbed`, the checkers in `labrys-checker`, and the reports in `labrys-reports`.
 
-pub mod archive;
-pub mod config;
+#![cfg(target_os = "linux")]
+
 mod deployment;
 pub mod doctor;
-pub mod error;
 mod fail_fast;
 pub mod faults;
 pub mod heal;
@@ -26,11 +26,8 @@ pub mod interpreter;
 pub mod interrupt;
 mod liveness;
 pub mod machines;
-pub mod memory;
-pub mod output;
 pub mod progress;
 pub mod reached;
-pub mod run_directory;
 pub mod runner;
 pub mod swarm;
 pub mod under_test;
@@ -38,3 +35,4 @@ pub mod verdict;
 pub mod workload;
 
 pub use deployment::only_steps_wall_clocks;
+pub use labrys_common::{archive, config, error, memory, output, run_directory};

@@ -4,7 +4,8 @@ use anyhow::Result;
 use labrys_nemesis::{Family, RuleKind, RunTag, Schedule};
 use labrys_testbed::probe::Diagnosis;
 use labrys_testbed::{
-    Feature, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed, Upload, route_through_jump_hosts,
+    Feature, LocalFiles, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed, Upload,
+    route_through_jump_hosts,
 };
 
 use crate::config::{InboundCut, TestConfig, TestbedKind};
@@ -32,7 +33,7 @@ pub(crate) fn build(
             needs: needs(config, system, &features),
             upload,
         };
-        SshTestbed::build(request, directory.for_machines())
+        SshTestbed::build(request, local_files(directory))
     };
     if config.testbed == TestbedKind::Ssh {
         return connect().map(Testbed::ssh);
@@ -98,4 +99,9 @@ fn features(config: &TestConfig, schedule: &Schedule) -> Vec<(Feature, bool)> {
         features.push((Feature::Reboot, has(Family::Reboot)));
     }
     features
+}
+
+/// Returns the files of a run that concern remote machines.
+pub fn local_files(run: &RunDirectory) -> LocalFiles {
+    LocalFiles { journal: run.nemesis_journal(), nodes: run.nodes(), unfetched: run.unfetched() }
 }

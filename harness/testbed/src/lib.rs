@@ -12,6 +12,8 @@
 //!
 //! This crate knows nothing about the system under test and does not plan faults.
 
+#![cfg(target_os = "linux")]
+
 pub mod agent;
 pub mod disks;
 pub mod image;
@@ -34,12 +36,10 @@ mod testbed;
 pub use agent::examine::{Feature, Needs};
 pub use fault_link::FaultLink;
 pub use identity::{Holder, Liveness, TestbedIdentity};
+pub use labrys_inventory::{RunningProcess, numbered_names};
 pub use local_host::LocalHost;
-pub use netns::{
-    HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from, numbered_names,
-};
+pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 pub use node::TestbedNode;
-pub use running_process::RunningProcess;
 pub use ssh::{
     Healing, Inventory, LocalFiles, Login, Machine, Obstacle, RemotePrograms, SYSTEM_DIRECTORY, SshRequest,
     SshTestbed, SshTestbedConfig, Unavailable, Upload, UploadFile, broken_tunnels, heal_machines,

@@ -440,7 +440,7 @@ impl Host for LocalHost {
 
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
         if let Some(process) = &self.process {
-            return process.start(self);
+            return crate::running_process::start(process, self);
         }
         let _lock = self.lock()?;
         if let Some(last) = self.daemon()?
@@ -473,7 +473,7 @@ impl Host for LocalHost {
         match recorded {
             // Prefer the recorded daemon: it may still be paused, and a command that queries it for its PID would then hang.
             Some(daemon) if self.process_state(daemon)? != ProcessState::Gone => Ok(Some(daemon)),
-            _ => process.find(self),
+            _ => crate::running_process::find(process, self),
         }
     }
 

@@ -158,11 +158,6 @@ fn local_host(config: &NetnsTestbedConfig, node: &TestbedNode, namespace: &Path)
     Ok(LocalHost::new(&node.name, node.address, namespace, &node.directory)?)
 }
 
-/// Returns the names of `count` nodes without roles: `n1`, `n2` and so on.
-pub fn numbered_names(count: usize) -> Vec<String> {
-    (1..=count).map(|number| format!("n{number}")).collect()
-}
-
 pub(crate) fn nodes_of(names: &[String], nodes_directory: &Path) -> Result<Vec<TestbedNode>> {
     let count = names.len();
     ensure!((1..=MAXIMUM_NODES).contains(&count), "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}");
@@ -208,7 +203,7 @@ mod tests {
 
     #[test]
     fn node_numbers_start_at_one_and_match_addresses() {
-        let nodes = nodes_of(&numbered_names(3), Path::new("/tmp/run/nodes")).unwrap();
+        let nodes = nodes_of(&crate::numbered_names(3), Path::new("/tmp/run/nodes")).unwrap();
         let (name, directory) = ("n3".to_owned(), "/tmp/run/nodes/n3".into());
         assert_eq!(nodes.len(), 3);
         assert_eq!(nodes[2], TestbedNode { name, address: [10, 0, 0, 3].into(), directory });

@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use labrys_host::{Host, HostError, ProcessIdentity, ProcessState};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use labrys_inventory::RunningProcess;
 
 use super::LocalHost;
 use crate::process;
@@ -38,50 +37,40 @@ fn is_stale(host: &LocalHost, pid: i32) -> bool {
     }
 }
 
-/// Shell commands that control an externally managed process, run on its machine.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub struct RunningProcess {
-    /// Prints the PID, e.g. `pidof -s etcd` or `cat /run/etcd.pid`.
-    pub pid: String,
-    /// Restarts the process after a kill. The command must exit instead of running the process in the foreground, e.g.
-    /// `systemctl reset-failed etcd; systemctl start --no-block etcd`. Required for kill faults.
-    pub restart: Option<String>,
+/// Returns the process, or `None` if the command fails or prints nothing or 0.
+pub(crate) fn find(
+    commands: &RunningProcess,
+    host: &LocalHost,
+) -> Result<Option<ProcessIdentity>, HostError> {
+    let Ok(printed) = host.run("sh", &["-c", &commands.pid]) else { return Ok(None) };
+    let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
+    let not_a_pid = || format!("it printed `{word}`, which is not a PID");
+    let pid: i32 = word.parse().map_err(|_| host.command_error(commands.pid.clone(), not_a_pid()))?;
+    let start_ticks =
+        Some(pid).filter(|pid| *pid > 0 && !is_stale(host, *pid)).and_then(process::start_ticks);
+    Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
 }
 
-impl RunningProcess {
-    /// Returns the process, or `None` if the command fails or prints nothing or 0.
-    pub(crate) fn find(&self, host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
-        let Ok(printed) = host.run("sh", &["-c", &self.pid]) else { return Ok(None) };
-        let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
-        let not_a_pid = || format!("it printed `{word}`, which is not a PID");
-        let pid: i32 = word.parse().map_err(|_| host.command_error(self.pid.clone(), not_a_pid()))?;
-        let start_ticks =
-            Some(pid).filter(|pid| *pid > 0 && !is_stale(host, *pid)).and_then(process::start_ticks);
-        Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
-    }
-
-    pub(crate) fn start(&self, host: &LocalHost) -> Result<ProcessIdentity, HostError> {
-        let command = self.restart.clone().unwrap_or_default();
-        // The process must outlive the agent. Unset the marker, because the agent kills every process that has it during cleanup.
-        // Redirect the output, because the agent waits until a command's pipes are closed.
-        let script = format!("unset {AGENT_MARKER}; exec >> \"$0\" 2>&1; exec sh -c \"$1\"");
-        let log = host.directory().join("restart.log");
-        host.run_within(RESTART_TIMEOUT, "sh", &["-c", &script, &log.to_string_lossy(), &command])?;
-        let deadline = Instant::now() + FIND_TIMEOUT;
-        loop {
-            // A PID file may still name the previous process.
-            if let Some(process) = self.find(host)?
-                && host.process_state(process)? != ProcessState::Gone
-            {
-                return Ok(process);
-            }
-            if Instant::now() >= deadline {
-                let detail = format!("`{}` found no process afterwards; see {}", self.pid, log.display());
-                return Err(host.command_error(command, detail));
-            }
-            std::thread::sleep(POLL_INTERVAL);
+pub(crate) fn start(commands: &RunningProcess, host: &LocalHost) -> Result<ProcessIdentity, HostError> {
+    let command = commands.restart.clone().unwrap_or_default();
+    // The process must outlive the agent. Unset the marker, because the agent kills every process that has it during cleanup.
+    // Redirect the output, because the agent waits until a command's pipes are closed.
+    let script = format!("unset {AGENT_MARKER}; exec >> \"$0\" 2>&1; exec sh -c \"$1\"");
+    let log = host.directory().join("restart.log");
+    host.run_within(RESTART_TIMEOUT, "sh", &["-c", &script, &log.to_string_lossy(), &command])?;
+    let deadline = Instant::now() + FIND_TIMEOUT;
+    loop {
+        // A PID file may still name the previous process.
+        if let Some(process) = find(commands, host)?
+            && host.process_state(process)? != ProcessState::Gone
+        {
+            return Ok(process);
         }
+        if Instant::now() >= deadline {
+            let detail = format!("`{}` found no process afterwards; see {}", commands.pid, log.display());
+            return Err(host.command_error(command, detail));
+        }
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -18,18 +18,7 @@ use labrys_host::ProcessIdentity;
 use serde::{Deserialize, Serialize};
 
 use crate::files::with_suffix;
-use crate::poll::Timeouts;
 use crate::types::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
-
-impl DiskKind {
-    /// Scales the timeouts. ext4 takes longer, because mkfs, mount and umount wait for the machine's own disk.
-    pub(super) fn timeouts(self, timeouts: Timeouts) -> Timeouts {
-        match self {
-            DiskKind::Fuse | DiskKind::Journaled => timeouts,
-            DiskKind::Ext4 => Timeouts { settle_ms: timeouts.settle_ms.saturating_mul(3), ..timeouts },
-        }
-    }
-}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskAction {

@@ -112,7 +112,7 @@ pub fn stop_disk(
     timeouts: Timeouts,
 ) -> Result<(), HostError> {
     let disk = DiskClient { host, command_file: command_file.to_owned() };
-    let timeouts = disk.command()?.map_or(timeouts, |command| command.kind.timeouts(timeouts));
+    let timeouts = disk.command()?.map_or(timeouts, |command| timeouts_for(command.kind, timeouts));
     let is_alive = disk.is_alive()?;
     remove(host, command_file)?;
     disk.wake()?;
@@ -155,7 +155,7 @@ impl DiskClient<'_> {
         change(&mut command.acts);
         command.serial += 1;
         self.write(&command)?;
-        let timeouts = command.kind.timeouts(timeouts);
+        let timeouts = timeouts_for(command.kind, timeouts);
         let answer = timeouts.wait_for(|| {
             if let Some(answer) = self.answer()?.filter(|answer| answer.serial == command.serial) {
                 return Ok(Some(Some(answer)));
@@ -213,5 +213,13 @@ impl DiskClient<'_> {
 
     fn ask_supervisor(&self, what: &Request) -> Result<(), HostError> {
         request(what).map(drop).map_err(|error| failed(self.host, "control the disk", error.to_string()))
+    }
+}
+
+/// Scales the timeouts. ext4 takes longer, because mkfs, mount and umount wait for the machine's own disk.
+fn timeouts_for(kind: DiskKind, timeouts: Timeouts) -> Timeouts {
+    match kind {
+        DiskKind::Fuse | DiskKind::Journaled => timeouts,
+        DiskKind::Ext4 => Timeouts { settle_ms: timeouts.settle_ms.saturating_mul(3), ..timeouts },
     }
 }

@@ -33,7 +33,6 @@ mod traffic;
 mod view;
 
 pub use client::{ClientError, NemesisClient};
-pub use clock::why_unsupported_by_machine_clock;
 pub use engine::{Engine, SharedEngine, heal};
 pub use firewall::{find_firewall, firewall_traces};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};

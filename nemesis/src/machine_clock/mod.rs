@@ -17,10 +17,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use labrys_faults::types::MAX_DRIFT_PERCENT;
 use serde::{Deserialize, Serialize};
-
-/// The largest deviation of the tick that the kernel accepts.
-pub(crate) const MAX_DRIFT_PERCENT: i32 = 10;
 
 /// Tolerance of a restored clock.
 const RESTORE_TOLERANCE_NS: i64 = 10_000_000;

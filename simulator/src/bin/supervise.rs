@@ -2,17 +2,18 @@
 //!
 //! The command runs in a copy of `DIRECTORY`, which afterwards also has its output and its trace. The result is printed as JSON.
 
-use std::path::PathBuf;
-use std::time::Duration;
+#[cfg(not(target_os = "linux"))]
+fn main() -> Result<(), &'static str> {
+    Err("this program needs Linux")
+}
 
-use labrys_simulator::Config;
-
+#[cfg(target_os = "linux")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [seed, directory, program, arguments @ ..] = &arguments[..] else {
         return Err("usage: supervise SEED DIRECTORY PROGRAM ARGUMENTS…".into());
     };
-    let config = Config {
+    let config = labrys_simulator::Config {
         seed: seed.parse()?,
         date: labrys_simulator::next_midnight(),
         program: program.into(),
@@ -27,8 +28,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         here: None,
         moved: Default::default(),
         stalls: None,
-        trace: PathBuf::from(format!("{directory}.trace")),
-        spin_limit: Duration::from_secs(2),
+        trace: format!("{directory}.trace").into(),
+        spin_limit: std::time::Duration::from_secs(2),
         probes: Default::default(),
     };
     println!("{}", serde_json::to_string(&labrys_simulator::run(&config))?);

@@ -15,6 +15,8 @@
 //!
 //! All decision logic is free of clocks, sockets and threads, so that a simulator can drive it.
 
+#![cfg(target_os = "linux")]
+
 pub mod api;
 pub mod client;
 pub mod ctl;

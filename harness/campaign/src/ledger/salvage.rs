@@ -8,6 +8,7 @@ use labrys_checker::observer::{Observation, observations};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::heal::Leftovers;
+use labrys_harness::machines::local_files;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Recorded, check_later};
 use labrys_harness::under_test::first_reported_failure;
@@ -127,7 +128,7 @@ fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()>
     // The run's process has ended, so no agent needs to wait for it.
     let healed = heal_machines(
         &machines,
-        Healing { force: true, fetch_to: Some(&run.for_machines()), with_data, only_unfetched: true },
+        Healing { force: true, fetch_to: Some(&local_files(run)), with_data, only_unfetched: true },
     )?;
     run.mask_secrets(run.path())?;
     for (node, report) in healed {

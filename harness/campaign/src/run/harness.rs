@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use anyhow::{Context, Result};
 use labrys_harness::config::TestConfig;
 use labrys_harness::error::Error;
+use labrys_harness::output::MOVED_OUT;
 use labrys_harness::progress::Progress;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, RunOutcome};
@@ -18,9 +19,6 @@ use tracing_subscriber::prelude::*;
 
 use super::child::{Message, tell, with_progress};
 use super::visibility;
-
-/// Where the harness and the nodes find `--out`, while it looks empty in the user's project.
-pub(crate) const MOVED_OUT: &str = "/run/labrys-runs";
 
 /// Like [`perform`], while the programs under test find none of our output among the user's files.
 pub(super) fn perform_out_of_sight(

@@ -22,7 +22,6 @@ use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
 pub use self::child::{Listener, Message};
-pub(crate) use self::harness::MOVED_OUT;
 pub use self::request::{Continuation, Experiment, Original, Purpose, RunRequest, configure};
 pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
 use crate::RunResult;

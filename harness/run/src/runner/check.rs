@@ -1,23 +1,21 @@
 //! From the recorded history of a run to its verdict.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use anyhow::{Context, Result};
+use labrys_checker::Checker;
 use labrys_checker::invariants::environment_exit;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_checker::{Budget, Checker};
-use labrys_history::{History, ReadOptions, read_history};
+use labrys_history::{ReadOptions, read_history};
 use labrys_programs::Model;
 use labrys_testbed::remove_data;
 use serde::{Deserialize, Serialize};
 
 use crate::config::TestConfig;
 use crate::error::Error;
-use crate::memory::memory_budget_bytes;
 use crate::run_directory::RunDirectory;
 use crate::under_test::System;
-use crate::verdict::check_run_with;
+use crate::verdict::check_within_limits;
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -76,27 +74,4 @@ pub(super) fn conclude(
         return Err(error);
     }
     Ok(RunOutcome { verdict, stopped_early, warnings })
-}
-
-/// Checks the history on disk. This also works for a run that was killed before its own check.
-pub fn check_recorded_run(
-    config: &TestConfig,
-    own_checkers: &[Arc<dyn Checker>],
-    directory: &RunDirectory,
-) -> Result<Verdict> {
-    let history = read_history(directory.history(), &ReadOptions::default())?.history;
-    check_within_limits(config, own_checkers, &history)
-}
-
-fn check_within_limits(
-    config: &TestConfig,
-    own_checkers: &[Arc<dyn Checker>],
-    history: &History,
-) -> Result<Verdict> {
-    let started = Instant::now();
-    let clock = || started.elapsed();
-    let budget = Budget::unlimited()
-        .with_time_limit(&clock, config.check_time_limit)
-        .with_memory_limit_bytes(memory_budget_bytes());
-    check_run_with(config, own_checkers, history, budget)
 }

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
 use self::check::conclude;
-pub use self::check::{Recorded, RunOutcome, check_later, check_recorded_run};
+pub use self::check::{Recorded, RunOutcome, check_later};
 use crate::config::{ClockControl, TestConfig, TestbedKind};
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
 use crate::error::ErrorKind;

@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use super::inventory::Login;
 use super::programs::Program;
+use labrys_inventory::Login;
 
 pub(super) const SSH: &str = "ssh";
 

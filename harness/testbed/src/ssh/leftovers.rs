@@ -11,7 +11,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_host::HostError;
 
-use super::inventory::is_shell_safe;
 use super::programs::programs;
 use super::transport::SshTransport;
 use super::{SYSTEM_DIRECTORY, SshTestbedConfig, agent_arguments};
@@ -20,6 +19,7 @@ use crate::agent::protocol::{CleanupReport, MAXIMUM_LINE_BYTES, Response, Work, 
 use crate::agent::{CONNECT_TIMEOUT, CallError, Caller, Channel, Transport, Watchdog};
 use crate::disks::DATA_DIRECTORIES;
 use crate::process::{free_mib, in_parallel};
+use labrys_inventory::is_shell_safe;
 
 /// Idle timeout while a machine is healed. It is long because it covers two phases. First the agent is asked to exit, and may wait for
 /// its harness to reconnect, for in-flight actions and for slow undos. If the agent takes too long, it is killed, and the cleanup is

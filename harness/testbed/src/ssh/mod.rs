@@ -7,7 +7,6 @@
 //! removed once the run has ended and its logs are downloaded. See `docs/ssh.md`.
 
 mod command;
-mod inventory;
 mod leftovers;
 pub(crate) mod preflight;
 mod programs;
@@ -37,9 +36,9 @@ use crate::process::in_parallel;
 use preflight::Findings;
 use transport::SshTransport;
 
-pub use inventory::{Inventory, Login, Machine};
+pub use labrys_inventory::{Inventory, Login, Machine};
+pub use labrys_inventory::{Obstacle, Unavailable};
 pub use leftovers::{Healing, LocalFiles, heal_machines};
-pub use preflight::{Obstacle, Unavailable};
 pub use tunnel::{broken_tunnels, route_through_jump_hosts};
 pub use upload::{Upload, UploadFile};
 

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Result, bail};
 use labrys_host::{Host, HostError};
-use serde::{Deserialize, Serialize};
+use labrys_inventory::{Obstacle, Unavailable};
 
 use super::Remote;
 use crate::TestbedNode;
@@ -20,26 +20,6 @@ use crate::process::in_parallel;
 
 /// A larger skew makes logs from several machines hard to compare. No checker depends on these clocks.
 const MAX_CLOCK_SKEW_MS: u64 = 500;
-
-/// Why machines cannot be used at the moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Obstacle {
-    /// One refuses the login, or has a full disk, a port in use or the like. If it has never worked, that is a mistake in the set-up.
-    Unready,
-    /// One does not answer, or was lost during a run.
-    Unreachable,
-}
-
-/// An error that waiting may cure.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct Unavailable {
-    /// What to wait for.
-    pub obstacle: Obstacle,
-    /// What is wrong, where, and how to fix it.
-    pub message: String,
-}
 
 #[derive(Default)]
 pub(super) struct Findings(Vec<Finding>);

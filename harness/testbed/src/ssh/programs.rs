@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
-use super::inventory::{Inventory, is_shell_safe};
+use labrys_inventory::{Inventory, is_shell_safe};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Program {

@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use super::command::{SSH, arguments, explain, script};
-use super::inventory::{Inventory, Login, Machine};
 use super::programs::Program;
 use crate::agent::protocol::read_line;
 use crate::agent::{Channel, ConnectError, Transport, Watchdog};
 use crate::process::lock;
+use labrys_inventory::{Inventory, Login, Machine};
 
 /// Only this many bytes of ssh's standard error are kept, counted from the end.
 const STDERR_TAIL_BYTES: usize = 16 * 1024;

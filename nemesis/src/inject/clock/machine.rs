@@ -13,8 +13,8 @@ use serde::de::DeserializeOwned;
 
 use super::rate::{change, max_deviation_permille, others};
 use crate::inject::injector::{Injector, Node, StepError, StepResult};
-use crate::machine_clock::{ClockCommand, ClockStatus, MAX_DRIFT_PERCENT};
-use crate::types::{ClockChange, Effect, Fault};
+use crate::machine_clock::{ClockCommand, ClockStatus};
+use crate::types::{ClockChange, Effect, why_unsupported_by_machine_clock};
 
 /// Time for the clock program, which may have to stop or start a time service.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(40);
@@ -28,33 +28,11 @@ const RATE_PRECISION_PPM: i64 = 2_000;
 const READING_PRECISION_NS: i64 = 50_000;
 const JUMP_PRECISION_NS: i64 = 1_000_000;
 
-/// Returns why a fault cannot be applied to machine clocks; `None` if it can, or if it is not a clock fault.
-pub fn why_unsupported_by_machine_clock(fault: &Fault) -> Option<String> {
-    match fault {
-        Fault::Clock { change, .. } => why_unsupported(*change),
-        _ => None,
-    }
-}
-
-fn why_unsupported(change: ClockChange) -> Option<String> {
-    match change {
-        ClockChange::JumpMs(_) => None,
-        ClockChange::DriftPercent(percent) if percent.abs() <= MAX_DRIFT_PERCENT => None,
-        ClockChange::DriftPercent(_) => {
-            Some(format!("a machine's own clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most"))
-        }
-        ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_) => {
-            Some("a machine's own clock cannot be set back".to_owned())
-        }
-        ClockChange::Freeze => Some("a machine's own clock cannot be frozen".to_owned()),
-    }
-}
-
 pub(in crate::inject) struct MachineClock;
 
 impl Injector for MachineClock {
     fn check(&self, node: &Node<'_>) -> StepResult {
-        let reason = change(&node.fault.resolved).and_then(why_unsupported);
+        let reason = change(&node.fault.resolved).and_then(why_unsupported_by_machine_clock);
         reason.map_or(Ok(()), |reason| Err(reason.into()))
     }
 

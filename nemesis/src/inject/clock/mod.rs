@@ -17,5 +17,4 @@ mod rate;
 
 pub(super) use daemon::Clock;
 pub(super) use machine::MachineClock;
-pub use machine::why_unsupported_by_machine_clock;
 pub(super) use rate::rate_permille;

@@ -353,7 +353,12 @@ fn sharded_view() -> View {
 fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
     let config = crate::PlanConfig {
         groups: crate::fake::groups(),
-        ..crate::PlanConfig::new(crate::fake::kinds("power-cut-staggered,upgrade"), 1_000, 60_000, 7)
+        ..crate::PlanConfig::new(
+            ["power-cut-staggered", "upgrade"].map(|name| name.parse().unwrap()).into(),
+            1_000,
+            60_000,
+            7,
+        )
     };
     let (mut resolver, mut hit) = (Resolver::new(Seed(1)), BTreeMap::<_, BTreeSet<String>>::new());
     for step in crate::plan(Seed(1), &config).schedule.faults {

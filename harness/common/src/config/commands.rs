@@ -1,0 +1,58 @@
+//! The option `commands`: the user's commands for application faults.
+
+use std::collections::BTreeMap;
+
+use labrys_faults::types::Fault;
+use labrys_host::{NodeCommand, NodeCommandName};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{ConfigError, TestConfig, check};
+
+/// The user's commands for application faults, by name. They run on a node, with all variables of the
+/// system description.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct UserCommands(pub BTreeMap<String, NodeCommand>);
+
+impl UserCommands {
+    /// Returns the names of the custom commands: the commands that do not override a standard command such as `snapshot`.
+    pub fn custom_names(&self) -> Vec<String> {
+        let is_custom =
+            |name: &&String| NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str());
+        self.0.keys().filter(is_custom).cloned().collect()
+    }
+}
+
+impl TestConfig {
+    /// Every command must have a program, and every command that a fault runs must exist.
+    pub(super) fn check_commands(&self) -> Result<(), ConfigError> {
+        let kinds = self.fault_kinds()?;
+        for (name, command) in &self.commands.0 {
+            check(*name != NodeCommandName::AnyCommand.key(), "commands", || {
+                format!("`{name}` is reserved. Use another name")
+            })?;
+            let verify_line = command.verify.as_ref().map(|verify| &verify.command);
+            let lines = [Some(&command.run), command.undo.as_ref(), verify_line];
+            check(lines.into_iter().flatten().all(|line| !line.0.is_empty()), "commands", || {
+                format!("`{name}`: the command is empty")
+            })?;
+        }
+        let custom = self.commands.custom_names();
+        let runs_any =
+            |fault: &Fault| matches!(fault, Fault::Application { command: NodeCommandName::AnyCommand, .. });
+        let needs_custom = kinds.iter().any(|kind| kind.name() == "application-command")
+            || self.faults.0.iter().any(|timed| runs_any(&timed.fault));
+        check(!needs_custom || !custom.is_empty(), "commands", || {
+            "application-command needs a command. Add the table [commands] to the campaign file".to_owned()
+        })?;
+        let named = self.faults.0.iter().filter_map(|timed| match &timed.fault {
+            Fault::Application { command: NodeCommandName::Command(name), .. } => Some(name),
+            _ => None,
+        });
+        let unknown = named.into_iter().find(|name| !self.commands.0.contains_key(*name));
+        check(unknown.is_none(), "--faults", || {
+            format!("unknown command `{}`. Add it to [commands]", unknown.map_or("", String::as_str))
+        })
+    }
+}

@@ -1,0 +1,64 @@
+//! Validates the option `disk`.
+//!
+//! A real file system (`disk = "ext4"`) supports only one storage fault: a power cut that loses all unsynced data.
+
+use labrys_faults::plan::FaultKind;
+use labrys_faults::types::{DiskKind, Family, Fault, PowerLoss};
+
+use super::{ClockControl, ConfigError, TestConfig, TestbedKind, check, invalid};
+
+/// The only storage fault kind that a real file system supports.
+const PLAIN_POWER_CUT: &str = "power-cut-plain";
+
+impl TestConfig {
+    /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file system supports no kind in that family.
+    /// Under libfaketime, `resource` means only CPU limits. The library opens a file at each clock read, and the other resource limits can
+    /// make that fail.
+    pub(super) fn kind_for_all(&self, family: &'static str) -> Option<&'static str> {
+        match (self.disk, family) {
+            (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),
+            (DiskKind::Ext4, "disk") => None,
+            (_, "resource") if self.clock_by == ClockControl::Libfaketime => Some("resource-processor"),
+            _ => Some(family),
+        }
+    }
+
+    /// Checks that ext4 is used only for local nodes, and with no storage fault other than [`PLAIN_POWER_CUT`].
+    pub(super) fn check_disk(&self) -> Result<(), ConfigError> {
+        if self.disk != DiskKind::Ext4 {
+            return Ok(());
+        }
+        check(self.testbed == TestbedKind::Netns, "disk", || {
+            let why = if !self.has_machines() {
+                "the simulator has its own disks"
+            } else {
+                "on other machines, a killed agent would leave its mounts behind"
+            };
+            format!("`{}` works only with --testbed netns: {why}. Remove `disk`", self.disk)
+        })?;
+        let is_supported = |kind: &FaultKind| {
+            kind.name() == PLAIN_POWER_CUT || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut))
+        };
+        // Explicit faults replace the planned faults.
+        let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
+        if let Some(kind) = planned.into_iter().find(|kind| !is_supported(kind)) {
+            let problem = format!(
+                "`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`",
+                self.disk
+            );
+            return Err(invalid("disk", problem));
+        }
+        let unsupported = self.faults.0.iter().position(|timed| match &timed.fault {
+            Fault::Disk { .. } | Fault::IoPoint { .. } => true,
+            Fault::PowerCut { loss, .. } => *loss != PowerLoss::Everything,
+            _ => false,
+        });
+        check(unsupported.is_none(), "disk", || {
+            format!(
+                "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` with `loss = \"everything\"`",
+                self.disk,
+                unsupported.unwrap_or_default() + 1
+            )
+        })
+    }
+}

@@ -1,0 +1,286 @@
+//! The outcome of one run.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use labrys_checker::coverage::Gap;
+use labrys_checker::failure::{Failure, FailureId};
+use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
+use labrys_common::config::TestConfig;
+use labrys_common::error::{ErrorKind, chain};
+use labrys_common::run_directory::RunDirectory;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_inventory::Obstacle;
+use labrys_reports::{Inputs, RunDescription, ci};
+use serde::{Deserialize, Serialize};
+
+use crate::files::from_here;
+
+/// The name of the check that a replay of a failure gets if it passes.
+pub const FIXED: &str = "fixed";
+
+/// The outcome of one run: a verdict or an error.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunResult {
+    /// The run's seed.
+    pub seed: u64,
+    /// The verdict; `None` if the run failed with an error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validity: Option<Validity>,
+    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show a fix.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The run's distinct violations: [`Failure::all`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violates: Vec<Failure>,
+    /// The checks of an invalid run that are unknown, unless the violation ended the run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undecided: Vec<Failure>,
+    /// Time from the start of the run to the event that completes the first violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detected_after_s: Option<f64>,
+    /// The checker that found the first violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detected_by: Option<String>,
+    /// The run directory, if one was written and kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_directory: Option<PathBuf>,
+    /// Why there is no verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The name of the first anomaly, e.g. `Stale read`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub anomaly: String,
+    /// Whether the options caused `error`, rather than the environment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_usage_error: bool,
+    /// What to wait for, if `error` may pass.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
+    /// Whether the run is unknown only because its faults have met no operation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_missed_operations: bool,
+}
+
+impl RunResult {
+    /// Returns the result of a run that has a verdict.
+    pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
+        let decides = |check: &&CheckVerdict| {
+            check.validity == verdict.validity
+                && (check.validity != Validity::Valid || check.checker == FIXED)
+        };
+        let deciding = verdict.checks.iter().find(decides);
+        let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
+        let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
+        let gaps =
+            Vec::from_iter(verdict.coverage.iter().flat_map(|it| &it.gaps).filter(|gap| gap.is_decisive()));
+        let objections = verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
+        RunResult {
+            has_missed_operations: objections == 1
+                && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
+            undecided: undecided.map(Failure::from).collect(),
+            seed: config.seed.0,
+            validity: Some(verdict.validity),
+            reason: deciding.map(|check| Failure::from(check).to_string()).unwrap_or_default(),
+            violates: Failure::all(verdict),
+            anomaly: labrys_reports::runs::anomaly(verdict),
+            ..RunResult::default()
+        }
+    }
+
+    /// Returns the result of a run that ended with `error` instead of a verdict. One that was interrupted is unknown.
+    pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
+        let result = RunResult { seed, ..RunResult::default() };
+        match ErrorKind::of(error) {
+            ErrorKind::Undecided => {
+                RunResult { validity: Some(Validity::Unknown), reason: chain(error), ..result }
+            }
+            ErrorKind::Unavailable(obstacle) => {
+                RunResult { error: Some(chain(error)), obstacle: Some(obstacle), ..result }
+            }
+            kind => {
+                RunResult { error: Some(chain(error)), is_usage_error: kind == ErrorKind::Usage, ..result }
+            }
+        }
+    }
+
+    /// Opens the run's directory. Fails with the run's error, or with the reason why it has no directory.
+    pub fn directory(&self) -> anyhow::Result<RunDirectory> {
+        let (kind, message) = match (&self.run_directory, &self.error) {
+            (Some(path), None) => return RunDirectory::open(path),
+            (_, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
+            (_, Some(error)) => (ErrorKind::Environment, error),
+            (None, None) => (ErrorKind::Undecided, &self.reason),
+        };
+        Err(kind.wrap(anyhow::anyhow!("{message}")))
+    }
+
+    /// Returns whether the run has this verdict.
+    pub fn is(&self, validity: Validity) -> bool {
+        self.validity == Some(validity)
+    }
+}
+
+impl fmt::Display for RunResult {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.error, self.validity) {
+            (Some(error), _) => write!(formatter, "failed: {error}"),
+            (None, None) => formatter.write_str("no verdict"),
+            (None, Some(Validity::Valid)) if self.reason.is_empty() => formatter.write_str("valid"),
+            (None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
+            (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
+            (None, Some(Validity::Invalid)) => {
+                let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
+                let violation = self.violates.first().map(|violation| format!(": {violation}"));
+                write!(formatter, "invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())
+            }
+        }
+    }
+}
+
+/// Makes the verdict of a `replay` of a failure unknown if it has passed, until other runs decide the check [`FIXED`]. Returns whether it has.
+pub fn await_fix(replay: &RunDirectory, result: &RunResult) -> anyhow::Result<bool> {
+    // A fault that meets no operation is common in a shrunk run. The variations decide instead, and each of those must meet one.
+    if !result.is(Validity::Valid) && !result.has_missed_operations {
+        return Ok(false);
+    }
+    let mut verdict = Verdict { validity: Validity::Unknown, ..replay.read_verdict()? };
+    verdict.checks.retain(|check| check.validity == Validity::Valid);
+    if let Some(coverage) = &mut verdict.coverage {
+        coverage.gaps.retain(|gap| !gap.is_decisive());
+    }
+    let reason = "not shown to be fixed: only the replay has passed".to_owned();
+    verdict.checks.push(CheckVerdict::new(FIXED, Validity::Unknown, reason, Vec::new()));
+    replay.write_verdict(&verdict).map(|()| true)
+}
+
+/// Formats the time to detection of each run, e.g. `2.0 s, –`.
+pub fn detection_times(runs: &[RunResult]) -> String {
+    let time =
+        |run: &RunResult| run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"));
+    runs.iter().map(time).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the time of the event that completes a violation.
+pub fn completed_ns(evidence: &Evidence, history: &History) -> Option<u64> {
+    let index = match evidence {
+        Evidence::NonLinearizable(found) => found.prefix_end,
+        other => other.statement()?.1.into_iter().max()?,
+    };
+    Some(history.event(index)?.time_ns)
+}
+
+/// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the checker that found it.
+pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, String)> {
+    let earliest_in_check = |check: &CheckVerdict| {
+        let time_ns = check.violations().filter_map(|evidence| completed_ns(evidence, history)).min()?;
+        Some((time_ns, check.checker.clone()))
+    };
+    let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
+    invalid.filter_map(earliest_in_check).min_by_key(|(time_ns, _)| *time_ns)
+}
+
+/// Returns the evidence for all violations, each with its identity.
+pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (FailureId, &Evidence)> {
+    let checks = verdict.checks.iter();
+    checks.flat_map(|check| check.violations().map(move |it| (FailureId::of_evidence(check, it), it)))
+}
+
+/// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is not on this machine.
+pub fn evidence(run_directory: &Path, failure: &FailureId) -> Option<String> {
+    let directory = RunDirectory::open(run_directory).ok()?;
+    let verdict = directory.read_verdict().ok()?;
+    let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
+    let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
+    let (_, evidence) = violations(&verdict).find(|(id, _)| id == failure)?;
+    Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use labrys_checker::CheckConfig;
+    use labrys_checker::verdict::{Anomaly, Broken, IsolationAnomaly};
+    use labrys_history::{Event, EventKind, Process, Value, write_json_lines};
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    fn anomaly(name: Anomaly, is_allowed: bool) -> Evidence {
+        Evidence::Anomaly(IsolationAnomaly {
+            name,
+            violates: Vec::new(),
+            is_allowed,
+            what: format!("{name} of T1"),
+            transactions: Vec::new(),
+            dependencies: Vec::new(),
+            is_shortest: true,
+        })
+    }
+
+    /// Returns the names of the violations of a run whose only checker has this evidence.
+    fn names(evidence: Vec<Evidence>) -> Vec<String> {
+        let check = CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
+        let violations = Failure::all(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
+        assert!(violations.iter().all(|violation| violation.id.checker == "isolation"));
+        violations.into_iter().map(|violation| violation.id.to_string()).collect()
+    }
+
+    #[test]
+    fn violations_list_their_operations() {
+        let out = tempfile::tempdir().expect("a directory");
+        let directory = RunDirectory::create(out.path(), "a", SystemTime::UNIX_EPOCH, Seed(1)).expect("made");
+        directory.write_config(&TestConfig::defaults()).expect("written");
+        let event = |index: u64, kind, f: &str, value| {
+            Event::new(index, index * 1_000, Process::Client(0), kind, f, value)
+        };
+        let history = History::from_validated(vec![
+            event(0, EventKind::Invoke, "write", Value::Int(1)),
+            event(1, EventKind::Ok, "write", Value::Int(1)),
+            event(2, EventKind::Invoke, "read", Value::Nil),
+            event(3, EventKind::Ok, "read", Value::Int(0)),
+        ]);
+        let config = CheckConfig::linearizable("register", Some(Value::Int(0))).expect("a model");
+        let verdict = config.check(&history).expect("a history of a register");
+        directory.write_verdict(&verdict).expect("written");
+        let mut lines = Vec::new();
+        write_json_lines(&mut lines, history.events()).expect("written");
+        std::fs::write(directory.history(), lines).expect("written");
+        let id = |anomaly| FailureId { anomaly: Some(anomaly), ..FailureId::of_checker("linearizable") };
+        let text = evidence(directory.path(), &id(Anomaly::StaleRead)).expect("evidence");
+        assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
+        assert_eq!(evidence(directory.path(), &id(Anomaly::VanishedObject)), None);
+        assert_eq!(evidence(Path::new("worker:/runs/a"), &id(Anomaly::StaleRead)), None);
+    }
+
+    #[test]
+    fn each_name_that_a_checker_gives_is_one_violation() {
+        let named = |name: Option<&str>| {
+            Evidence::Broken(Broken {
+                anomaly: Anomaly::BrokenInvariant,
+                name: name.map(str::to_owned),
+                is_named_by_user: true,
+                key: None,
+                what: "wrong".to_owned(),
+                events: Vec::new(),
+                context: Vec::new(),
+                follow: Vec::new(),
+            })
+        };
+        assert_eq!(
+            names([Some("a"), Some("a"), None, Some("b")].map(named).into()),
+            ["isolation/broken-invariant/a", "isolation/broken-invariant", "isolation/broken-invariant/b"]
+        );
+    }
+
+    #[test]
+    fn each_forbidden_anomaly_is_one_violation() {
+        let lost = || anomaly(Anomaly::LostUpdate, false);
+        let other = Evidence::broken(Anomaly::NoValidOrder, "no order".to_owned(), Vec::new());
+        assert_eq!(names(Vec::new()), ["isolation"]);
+        let several = vec![anomaly(Anomaly::G0, false), lost(), lost(), anomaly(Anomaly::G2, true)];
+        assert_eq!(names(several), ["isolation/G0", "isolation/lost-update"]);
+        assert_eq!(names(vec![other, lost()]), ["isolation/no-valid-order", "isolation/lost-update"]);
+    }
+}

@@ -1,0 +1,145 @@
+//! The planner: derives a schedule of faults from a seed.
+//!
+//! # Timelines
+//!
+//! A *kind* is an entry of `--nemesis`, such as `kill:leader`. As in Jepsen's combined nemesis packages, each kind has its own timeline.
+//! The timeline alternates between *windows*, in which the kind is active, and *rests*, in which it is not. A window contains either one
+//! fault or a *sequence*: several coordinated faults, called its steps.
+//!
+//! The windows of different kinds overlap freely. Each kind has its own random number generator, so adding a kind does not change the
+//! faults of the other kinds.
+//!
+//! # Timing
+//!
+//! The lengths of windows and rests are drawn in one of two ways:
+//!
+//! - uniformly, around a configured interval;
+//! - log-uniformly ("any scale"), around the cluster's failover time.
+//!
+//! Log-uniform timing produces many faults, so kinds with this timing take turns. The run is divided into *episodes*, and about
+//! three random kinds are active in each episode. A run then covers many combinations, and the nemesis can keep up. With
+//! this timing, adding a kind makes the other kinds active less often.
+//!
+//! # Fault-free periods
+//!
+//! No fault is active in the *fault-free periods*: at the start of the run, at its end, and at regular times in between. The stretches
+//! between them are *fault periods*. The system must recover by itself in a fault-free period, so these periods reveal a stuck cluster.
+//!
+//! # Outage budget
+//!
+//! An *outage budget* ([`super::outage`]) limits the time during which faults leave the cluster without a majority or a leader.
+//!
+//! Without a budget, every kind that the cluster size allows gets at least one fault, provided that [`MINIMUM_INTERVAL_MS`](super::MINIMUM_INTERVAL_MS) fits between
+//! the fault-free periods. [`Plan::left_out`] tells why a kind got no fault.
+//!
+//! With a budget, kinds do affect each other, and sequences are *exclusive*: while a sequence runs, no other fault takes a node down.
+//! Sequences with log-uniform timing are then scheduled one after another by [`rotation`].
+//!
+//! # Cost
+//!
+//! Pure and deterministic. O(f log f) for f faults.
+
+use std::fmt;
+
+use labrys_seed::Seed;
+
+use super::closing::closing;
+use super::config::{NO_LIMIT, PlanConfig};
+use super::kinds::FaultKind;
+use super::outage::{is_exclusive, within_budget};
+use super::rotation::{is_in_rotation, rotation};
+use super::timeline::plan_kind;
+use crate::types::{Schedule, Scheduled};
+
+/// The faults of a run, and the kinds that they come from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The faults. Their ids count from 0.
+    pub schedule: Schedule,
+    /// The kind of each fault, by id. Empty if the faults were listed rather than planned.
+    pub kinds: Vec<FaultKind>,
+    /// The requested kinds that have no fault.
+    pub left_out: Vec<(FaultKind, LeftOut)>,
+}
+
+impl Plan {
+    /// Returns when the first fault of a [final](FaultKind::is_final) kind begins, if there is one.
+    pub fn closing_ms(&self) -> Option<u64> {
+        Some(self.schedule.faults[self.kinds.iter().position(FaultKind::is_final)?].at_ms)
+    }
+}
+
+/// Why a plan has no fault of a requested kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`Display` describes the variants")]
+pub enum LeftOut {
+    TooFewNodes,
+    TooLittleTime,
+    OutageBudget,
+}
+
+impl fmt::Display for LeftOut {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            LeftOut::TooFewNodes => "the cluster is too small for one",
+            LeftOut::TooLittleTime => "the time limit is too short for one",
+            LeftOut::OutageBudget => "the limit on outages leaves no room for one. Use a longer --time-limit, or give it an interval, as in `kill=2s`",
+        })
+    }
+}
+
+/// Plans the faults of a run. There are none if there are no kinds, no nodes, or no time between the fault-free periods.
+pub fn plan(seed: Seed, config: &PlanConfig) -> Plan {
+    let (mut faults, mut kinds) = (Vec::new(), Vec::new());
+    // A list of the same faults has the same numbers.
+    for ((position, fault), id) in plan_kinds(seed, config).into_iter().zip(1..) {
+        faults.push(Scheduled { id, ..fault });
+        kinds.push(config.kinds[position].clone());
+    }
+    let missing = config.kinds.iter().filter(|kind| kind.family().is_some() && !kinds.contains(kind));
+    let left_out = missing.map(|kind| (kind.clone(), why_left_out(kind, seed, config))).collect();
+    Plan { schedule: Schedule { faults }, kinds, left_out }
+}
+
+fn why_left_out(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> LeftOut {
+    let window = config.window(kind, config.times(kind).typical_ms());
+    let without_limit = PlanConfig { kinds: vec![kind.clone()], outage_percent: NO_LIMIT, ..config.clone() };
+    if kind.generate(&mut seed.rng(), window).is_empty() {
+        LeftOut::TooFewNodes
+    } else if plan_kinds(seed, &without_limit).is_empty() {
+        LeftOut::TooLittleTime
+    } else {
+        LeftOut::OutageBudget
+    }
+}
+
+/// Returns the faults of all kinds in time order, each with the index of its kind. The faults have no ids yet.
+fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
+    let seed = seed.fork("plan");
+    let kinds =
+        config.kinds.iter().enumerate().filter(|(position, kind)| !config.kinds[..*position].contains(kind));
+    let (finals, kinds): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| kind.is_final());
+    let (mut faults, end_ms) = closing(&finals, seed.fork("closing"), config);
+    let mut before = PlanConfig { fault_free_end_ms: config.time_limit_ms - end_ms, ..config.clone() };
+    before.kinds.retain(|kind| !kind.is_final());
+    let config = &before;
+    let (in_rotation, others): (Vec<_>, Vec<_>) =
+        kinds.into_iter().partition(|(_, kind)| is_in_rotation(kind, config));
+    let mut windows = rotation(in_rotation, seed.fork("rotation"), config);
+    for (position, kind) in others {
+        for window in plan_kind(kind, seed.fork(&kind.stream()), config) {
+            if is_exclusive(&window, config) {
+                windows.push((position, window));
+            } else {
+                windows.extend(window.into_iter().map(|fault| (position, vec![fault])));
+            }
+        }
+    }
+    windows.sort_by_key(|(position, window)| (window.first().map(|fault| fault.at_ms), *position));
+    faults.extend(within_budget(windows, config));
+    faults.sort_by_key(|(position, fault)| (fault.at_ms, *position));
+    faults
+}
+
+#[cfg(test)]
+mod tests;

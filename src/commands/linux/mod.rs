@@ -1,0 +1,40 @@
+//! The commands that need Linux, and the helpers that they share.
+
+pub mod agent;
+mod bugs;
+pub mod doctor;
+pub mod gate;
+pub mod heal;
+pub mod help;
+pub mod inspect;
+pub mod processes;
+pub mod progress;
+pub mod run_output;
+mod series;
+pub mod serve;
+pub mod shrink;
+pub mod sim;
+pub mod system;
+pub mod test;
+
+use std::path::Path;
+
+use labrys_campaign::{CampaignFile, Runner};
+
+use self::progress::tell;
+use crate::exit::Failure;
+
+fn read_campaign(path: Option<&Path>) -> Result<Option<CampaignFile>, Failure> {
+    path.map(|path| CampaignFile::read(path, &tell)).transpose().map_err(Failure::of)
+}
+
+/// Parses a positive count.
+pub fn at_least_one(text: &str) -> Result<u64, String> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| "use a whole number, at least 1".to_owned())
+}
+
+/// Returns a runner that executes each run by starting another `labrys` process.
+fn runner() -> anyhow::Result<Runner> {
+    Ok(Runner::new(std::env::current_exe()?, progress::log))
+}

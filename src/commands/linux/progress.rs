@@ -1,0 +1,166 @@
+//! Progress on standard error: one redrawn line on a terminal, otherwise a line every few seconds.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use labrys_campaign::RunResult;
+use labrys_campaign::run::{Listener, Message};
+use labrys_checker::verdict::Validity;
+use labrys_harness::under_test::trial::Finding;
+
+use crate::output::sanitized;
+
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The display of the series in progress. Code that prints anything else must hide it first, with `suspend`.
+static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
+
+/// Runs `print` while the display of a series is hidden.
+pub fn suspend(print: impl FnOnce()) {
+    let bar = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    bar.unwrap_or_else(ProgressBar::hidden).suspend(print);
+}
+
+/// Prints a line on standard error, above the display of a series.
+pub fn log(line: &str) {
+    suspend(|| eprintln!("{line}"));
+}
+
+/// Calls `run` with a listener that prints its messages, below which its progress stays on one line.
+pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
+    let bar = ProgressBar::new_spinner();
+    if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
+        bar.set_style(style);
+    }
+    let logged = Mutex::new(Instant::now());
+    let result = run(&|message| match &message {
+        Message::Progress(_) if bar.is_hidden() => {
+            let mut logged = logged.lock().unwrap_or_else(PoisonError::into_inner);
+            if logged.elapsed() >= LOG_INTERVAL {
+                *logged = Instant::now();
+                tell(message);
+            }
+        }
+        Message::Progress(line) => {
+            bar.set_message(sanitized(line));
+            bar.tick();
+        }
+        Message::Began(..) | Message::Note(_) | Message::Warning(_) | Message::Step(..) => {
+            bar.suspend(|| tell(message))
+        }
+    });
+    bar.finish_and_clear();
+    result
+}
+
+/// The progress display of many runs. It is shown until this is dropped.
+pub struct Campaign {
+    counts: Arc<Counts>,
+    /// When a line was last printed. `None` on a terminal, where one line is redrawn instead.
+    logged: Option<Mutex<Instant>>,
+}
+
+struct Counts {
+    started: Instant,
+    planned: u64,
+    budget: Option<Duration>,
+    done: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl Campaign {
+    /// Starts the display of a series that ends after `planned` runs or when its `budget` is spent.
+    pub fn start(planned: u64, budget: Option<Duration>) -> Campaign {
+        let counts =
+            Arc::new(Counts { started: Instant::now(), planned, budget, done: 0.into(), failed: 0.into() });
+        let (bar, shown) =
+            (ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()), counts.clone());
+        if let Ok(style) = ProgressStyle::with_template("{spinner} {counts}") {
+            bar.set_style(style.with_key(
+                "counts",
+                move |_: &ProgressState, out: &mut dyn std::fmt::Write| {
+                    let _ = out.write_str(&shown.line(shown.started.elapsed()));
+                },
+            ));
+        }
+        let logged = bar.is_hidden().then(|| Mutex::new(Instant::now()));
+        if logged.is_none() {
+            bar.enable_steady_tick(REDRAW_INTERVAL);
+        }
+        *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar);
+        Campaign { counts, logged }
+    }
+
+    /// Counts a finished run.
+    pub fn add(&self, run: &RunResult) {
+        self.counts.done.fetch_add(1, Ordering::Relaxed);
+        self.counts.failed.fetch_add(u64::from(!run.is(Validity::Valid)), Ordering::Relaxed);
+        let logged = self.logged.as_ref().and_then(|logged| logged.lock().ok());
+        if let Some(mut logged) = logged.filter(|logged| logged.elapsed() >= 2 * LOG_INTERVAL) {
+            *logged = Instant::now();
+            log(&self.counts.line(self.counts.started.elapsed()));
+        }
+    }
+}
+
+impl Drop for Campaign {
+    fn drop(&mut self) {
+        if let Some(bar) = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            bar.finish_and_clear();
+        }
+    }
+}
+
+impl Counts {
+    /// Returns the progress line, for example `12 of 100 runs done, 1 not valid, about 3m 20s left`.
+    fn line(&self, elapsed: Duration) -> String {
+        let (done, failed) = (self.done.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed));
+        // Without --test-count, `planned` is the huge number of remaining seeds, which is not worth showing.
+        let planned = Some(self.planned).filter(|planned| *planned <= u64::from(u32::MAX));
+        let by_count = if done > 0 {
+            planned.map(|all| elapsed.mul_f64(all.saturating_sub(done) as f64 / done as f64))
+        } else {
+            None
+        };
+        let left = by_count.into_iter().chain(self.budget.map(|budget| budget.saturating_sub(elapsed))).min();
+        let left = left.map(|left| {
+            format!(", about {} left", humantime::format_duration(Duration::from_secs(left.as_secs())))
+        });
+        let of = planned.map(|planned| format!(" of {planned}")).unwrap_or_default();
+        format!("{done}{of} runs done, {failed} not valid{}", left.unwrap_or_default())
+    }
+}
+
+/// Prints a message of a run.
+pub fn tell(message: Message) {
+    match message {
+        Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
+        Message::Progress(line) | Message::Note(line) => eprintln!("{line}"),
+        Message::Warning(warning) => warning!("{warning}"),
+        Message::Step(what, Finding::Works(text)) => println!("ok       {what}: {text}"),
+        Message::Step(what, Finding::Limited(text)) => println!("limited  {what}: {text}"),
+        Message::Step(what, Finding::Fails(text)) => println!("FAILED   {what}: {text}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_is_bounded_by_the_count_and_by_the_budget() {
+        let line = |planned, budget_s: Option<u64>, done: u64| {
+            let budget = budget_s.map(Duration::from_secs);
+            let counts =
+                Counts { started: Instant::now(), planned, budget, done: done.into(), failed: 0.into() };
+            counts.line(Duration::from_secs(20))
+        };
+        assert_eq!(line(100, None, 0), "0 of 100 runs done, 0 not valid");
+        assert_eq!(line(100, None, 10), "10 of 100 runs done, 0 not valid, about 3m left");
+        assert_eq!(line(100, Some(60), 10), "10 of 100 runs done, 0 not valid, about 40s left");
+        assert_eq!(line(u64::MAX, Some(600), 10), "10 runs done, 0 not valid, about 9m 40s left");
+    }
+}

@@ -1,0 +1,291 @@
+//! A series of runs of `labrys test` or `labrys sim`: its options, progress and summary.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use labrys_campaign::runs::{self, write_list};
+use labrys_campaign::{
+    Ledger, RunRequest, RunResult, Seeds, Series, Shard, Subject, configure, first_seed, validity_of,
+};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_reports::ci::Suite;
+use labrys_reports::runs::{Group, RunSummary, groups, problems};
+use labrys_seed::Seed;
+use serde_json::{Value, json};
+
+use super::at_least_one;
+use super::progress;
+use super::run_output;
+use crate::exit::{self, Failure, Outcome};
+use crate::output::print_json;
+use crate::pipeline::{Pipeline, after_writing};
+
+/// The options that every command with many runs has.
+#[derive(clap::Args)]
+pub struct Limits {
+    /// Number of runs, with consecutive seeds
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    pub test_count: Option<u64>,
+    /// Start runs until this time is spent, e.g. 10m. Runs in progress finish
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub budget: Option<Duration>,
+    /// Number of concurrent runs [default: 1; in the simulator, one per core]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    pub jobs: Option<u64>,
+    /// Run only a part of the seeds, e.g. 3/10 on the third of ten machines
+    #[arg(long, value_name = "K/N")]
+    pub shard: Option<Shard>,
+    /// Go on after the same command was interrupted: keep its results, and clean up its machines
+    #[arg(long)]
+    pub resume: bool,
+}
+
+#[derive(clap::Args)]
+pub struct SeriesArguments {
+    #[command(flatten)]
+    limits: Limits,
+    /// Run one seed N times and count the failures. Real nodes behave differently each time
+    #[arg(long, value_name = "N", conflicts_with_all = ["test_count", "shard"], value_parser = at_least_one)]
+    repeat: Option<u64>,
+    /// Do not stop at the first invalid run
+    #[arg(long)]
+    keep_going: bool,
+}
+
+impl SeriesArguments {
+    /// Returns whether several runs are requested.
+    pub fn is_series(&self) -> anyhow::Result<bool> {
+        let Limits { test_count, budget, jobs, shard, resume } = self.limits;
+        if test_count.is_none() && budget.is_none() && self.repeat.is_none() {
+            let unused = [
+                ("--jobs", jobs > Some(1)),
+                ("--shard", shard.is_some()),
+                ("--keep-going", self.keep_going),
+                ("--resume", resume),
+            ];
+            for (option, is_given) in unused {
+                ensure!(!is_given, "{option} needs several runs. Add --test-count or --budget, or remove it");
+            }
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn seeds(&self, first: u64) -> Result<Seeds, Failure> {
+        match self.repeat {
+            Some(count) => Ok(Seeds::repeated(first, count)),
+            None => Seeds::consecutive(first, self.limits.test_count, self.limits.shard.unwrap_or_default())
+                .map_err(Failure::usage),
+        }
+    }
+
+    /// Returns the series and its ledger.
+    fn open(&self, options: &TestOptions) -> Result<(Series, Arc<Ledger>), Failure> {
+        let Limits { test_count, budget, jobs, shard, resume } = self.limits;
+        if !options.capabilities().is_local && jobs > Some(1) {
+            return Err(Failure::usage(anyhow!("--jobs: the machines can host only one run at a time")));
+        }
+        let count = test_count.unwrap_or(if budget.is_some() { u64::MAX } else { 1 });
+        let seed = first_seed(options, count, shard.is_some());
+        self.seeds(seed.0)?;
+        let (config, _) = configure(options, seed).map_err(Failure::usage)?;
+        let subject = Subject {
+            out: &config.out,
+            name: &config.name,
+            campaigns: [(config.name.clone(), options.clone())].into(),
+            selection: format!("{shard:?} {}", self.repeat.is_some()),
+            seed: seed.0,
+            budget,
+            resume,
+        };
+        let ledger = Ledger::open(subject, progress::log).map_err(Failure::of)?;
+        let keep_going = self.keep_going || self.repeat.is_some();
+        Ok((
+            Series { seeds: self.seeds(ledger.seed())?, budget: ledger.budget_left(), jobs, keep_going },
+            Arc::new(ledger),
+        ))
+    }
+}
+
+/// Runs a series. Prints the details of its worst run, and then a summary with the distinct problems.
+pub fn run(
+    request: &RunRequest,
+    arguments: &SeriesArguments,
+    json: bool,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
+    let options = &request.options;
+    let (series, ledger) = arguments.open(options)?;
+    let first_seed = series.seeds.clone().next().unwrap_or_default();
+    let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
+    run_output::print_defects(&first);
+    run_output::print_missing_faults(options, &first, &system);
+    execute(request, &series, &first.name, &ledger, pipeline)?;
+    let notes = ledger.conclude();
+    let runs = ledger.results(&first.name);
+    let elapsed = ledger.spent();
+    let validity = validity_of(&runs);
+    // The first invalid run, or else the first unknown one.
+    let worst =
+        runs.iter().rev().filter(|run| run.validity > Some(Validity::Valid)).max_by_key(|run| run.validity);
+    // A run that was interrupted before it began has no directory.
+    let recorded = worst.and_then(|run| Some((run.seed, run.run_directory.as_deref()?)));
+    let (directory, written) =
+        match recorded.map(|(seed, path)| show(seed, path, options, pipeline)).transpose() {
+            Ok(directory) => (directory, Ok(())),
+            Err(failure) => (None, Err(failure.error)),
+        };
+    let others = runs
+        .iter()
+        .filter(|run| directory.is_none() || !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
+    add_suites(others, &first, pipeline);
+    let configs: Vec<_> =
+        runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
+    println!("");
+    run_output::print_reached(&configs, &system);
+    let summaries: Vec<RunSummary> =
+        runs.iter().filter_map(|run| runs::recorded(run.run_directory.as_ref()?)).collect();
+    print!("{}\n{}{notes}", summary_line(&runs, elapsed), problems(&summaries));
+    if validity == Validity::Valid {
+        run_output::print_more_seeds(options, &configs, &system);
+    }
+    let campaign = directory.as_ref().map(RunDirectory::campaign);
+    match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {
+        Ok(()) => {
+            run_output::write_index(&first.out);
+            ledger.close();
+        }
+        Err(error) => warning!("{error:#}"),
+    }
+    if json {
+        print_json(&to_json(&runs, &summaries, first_seed, elapsed, directory.as_ref()))?;
+    }
+    let failed = runs.iter().find_map(|run| Some((run, run.error.as_ref()?)));
+    let failed = if validity != Validity::Invalid && interrupt::received().is_none() { failed } else { None };
+    let outcome = match failed {
+        Some((run, error)) if run.is_usage_error => {
+            Err(Failure::usage(anyhow!("seed {}: {error}", run.seed)))
+        }
+        Some((run, error)) => Err(Failure::environment(anyhow!("seed {}: {error}", run.seed))),
+        None => Ok(exit::of(validity)),
+    };
+    after_writing(written, outcome)
+}
+
+/// Shows the progress. After each run, saves the results and prints a line.
+fn execute(
+    request: &RunRequest,
+    series: &Series,
+    name: &str,
+    ledger: &Arc<Ledger>,
+    pipeline: &Pipeline<'_>,
+) -> anyhow::Result<()> {
+    let runner = pipeline.runner()?.with_ledger(ledger);
+    let save = || {
+        if pipeline.is_wanted() {
+            ledger.save(|| {
+                pipeline.save(ledger.results(name).iter().map(|run| runs::suite(name, run)).collect())
+            });
+        }
+    };
+    save();
+    let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
+    runner.run_series(request, series, |run| {
+        save();
+        progress::suspend(|| println!("seed {}: {run}", run.seed));
+        if !series.stops_at(run) {
+            progress.add(run);
+        }
+    });
+    Ok(())
+}
+
+/// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
+fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
+    let interrupted = interrupt::received().map(|signal| format!(" ({signal})")).unwrap_or_default();
+    let (Some(first), Some(last)) = (runs.first(), runs.last()) else {
+        return format!("No run started{interrupted}");
+    };
+    let seeds = if first.seed == last.seed {
+        format!("seed {}", first.seed)
+    } else {
+        format!("seeds {} to {}", first.seed, last.seed)
+    };
+    let kinds = [
+        (Some(Validity::Valid), "valid"),
+        (Some(Validity::Invalid), "invalid"),
+        (Some(Validity::Unknown), "unknown"),
+        (None, "without a verdict"),
+    ];
+    let counts = kinds.iter().filter_map(|(validity, word)| {
+        let count = runs.iter().filter(|run| run.validity == *validity).count();
+        (count > 0).then(|| format!("{count} {word}"))
+    });
+    let (counts, plural) = (counts.collect::<Vec<_>>().join(", "), if runs.len() == 1 { "" } else { "s" });
+    format!("{} run{plural} in {:.1} s, {seeds}: {counts}{interrupted}", runs.len(), elapsed.as_secs_f64())
+}
+
+/// Prints the details of one run, and stores the options of the whole series in its directory.
+fn show(
+    seed: u64,
+    path: &Path,
+    options: &TestOptions,
+    pipeline: &mut Pipeline<'_>,
+) -> Result<RunDirectory, Failure> {
+    let (config, system) = configure(options, Seed(seed)).map_err(Failure::usage)?;
+    println!("");
+    run_output::print_randomized(options, &config, &system);
+    let directory = RunDirectory::open(path)?;
+    run_output::report(&config, &directory, None, false, pipeline)?;
+    directory.write_campaign(options)?;
+    directory.make_latest()?;
+    Ok(directory)
+}
+
+/// Adds a CI test suite for each run that has a verdict.
+fn add_suites<'a>(
+    runs: impl Iterator<Item = &'a RunResult>,
+    first: &TestConfig,
+    pipeline: &mut Pipeline<'_>,
+) {
+    if !pipeline.is_wanted() {
+        return;
+    }
+    for run in runs.filter(|run| run.validity.is_some()) {
+        pipeline.add(runs::suite(&first.name, run));
+    }
+    if let Some(interrupted) = interrupt::received() {
+        pipeline.add(Suite::failed(&first.name, &interrupted.to_string()));
+    }
+}
+
+fn to_json(
+    runs: &[RunResult],
+    summaries: &[RunSummary],
+    first_seed: u64,
+    elapsed: Duration,
+    shown: Option<&RunDirectory>,
+) -> Value {
+    let failures = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
+    let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
+    let of_group = |Group { problem, smallest, members, .. }| {
+        let seeds = Vec::from_iter(members.iter().map(|position| summaries[*position].seed));
+        json!({ "problem": problem, "seeds": seeds, "command": smallest.command })
+    };
+    json!({
+        "schema": 1,
+        "problems": groups(summaries).into_iter().map(of_group).collect::<Vec<_>>(),
+        "validity": validity_of(runs),
+        "first_seed": first_seed,
+        "runs": runs.len(),
+        "wall_s": elapsed.as_secs_f64(),
+        "failures": failures.collect::<Vec<_>>(),
+        "errors": errors.collect::<Vec<_>>(),
+        "run_directory": shown.map(|directory| directory.path().display().to_string()),
+    })
+}

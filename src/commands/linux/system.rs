@@ -1,0 +1,265 @@
+//! `labrys system`: lists, creates and checks descriptions of systems under test.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use labrys_campaign::Message;
+use labrys_campaign::system_check::{CLIENTS_LOG, SystemCheck};
+use labrys_catalog::compose;
+use labrys_harness::config::ConfigError;
+use labrys_harness::under_test::trial::Finding;
+use labrys_harness::under_test::{System, find_programs};
+use labrys_harness::{interrupt, swarm};
+use serde_json::json;
+
+use super::bugs;
+use super::progress::tell;
+use crate::exit::{self, Failure, Outcome};
+use crate::output::{print_json, write_file};
+
+const EXAMPLES: &str = "\
+Examples:
+  labrys system list           what Labrys can test
+  labrys system new my-db      start a description from a working example
+  labrys system new my-db --from compose.yaml
+  labrys system check my-db    check the description, step by step
+  labrys test --system my-db   test it
+
+See docs/systems.md and docs/clients.md.";
+
+#[derive(clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// List the built-in systems
+    List {
+        /// Print the list as JSON on standard output
+        #[arg(long)]
+        json: bool,
+    },
+    /// Show the workloads and options of a system
+    Show {
+        /// A name from `labrys system list`, or the path of a description
+        #[arg(value_name = "NAME|PATH")]
+        system: String,
+    },
+    /// Start a description of your own system from a built-in one, or from a Compose file
+    New {
+        /// Directory to create
+        directory: PathBuf,
+        /// Built-in system to copy, or Compose file to translate
+        #[arg(long, value_name = "NAME|FILE", default_value = "example")]
+        from: String,
+    },
+    /// Check a description: start the system, use it, kill a node, isolate one, and replay a simulated run
+    Check(CheckArguments),
+    /// Install the driver of a system's client, and a version for `--system NAME@VERSION`
+    Install {
+        /// For example, zookeeper or etcd@3.5.1
+        #[arg(value_name = "NAME[@VERSION]|PATH")]
+        system: String,
+    },
+    /// Fetch the container images of a system again
+    Pull {
+        /// A name from `labrys system list`, or the path of a description
+        #[arg(value_name = "NAME|PATH")]
+        system: String,
+    },
+    /// Reproduce published bugs of the built-in systems
+    Bugs(bugs::Arguments),
+}
+
+#[derive(clap::Args)]
+struct CheckArguments {
+    /// A name from `labrys system list`, or the path of a description
+    #[arg(value_name = "NAME|PATH")]
+    system: String,
+    /// Number of nodes [default: the system's, or 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=99))]
+    nodes: Option<u8>,
+    /// Workload whose operations to try [default: register if the system supports it, or else its first]
+    #[arg(long, value_name = "NAME|FILE")]
+    workload: Option<String>,
+    /// Option of the system; repeatable
+    #[arg(long, value_name = "NAME=VALUE")]
+    option: Vec<String>,
+    /// How long the nodes may take to start, and to recover
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, default_value = "30s")]
+    recovery_timeout: Duration,
+}
+
+fn list(json: bool) -> Outcome {
+    let mut listed = Vec::new();
+    for name in labrys_catalog::names() {
+        let system = labrys_catalog::find(name).map_err(Failure::usage)?;
+        // The installation command, if the system is not installed.
+        let missing =
+            find_programs(&system).err().map(|_| system.description.install.clone().unwrap_or_default());
+        let summary = &system.description.summary;
+        if !json {
+            println!("{name:16}{summary}");
+            missing.iter().for_each(|install| println!("{:16}not installed: {install}", ""));
+        }
+        listed.push(json!({ "name": name, "summary": summary, "missing": missing }));
+    }
+    if json {
+        print_json(&listed)?;
+        return Ok(0);
+    }
+    println!("\nTo test one: labrys test --system NAME. To add your own: labrys system new DIR");
+    Ok(0)
+}
+
+pub fn run(arguments: Arguments) -> Outcome {
+    match arguments.command {
+        Command::List { json } => list(json),
+        Command::Bugs(arguments) => bugs::run(&arguments),
+        Command::Show { system } => show(&labrys_catalog::find(&system).map_err(Failure::usage)?),
+        Command::Install { system } => {
+            let program = labrys_catalog::install(&system).map_err(|error| match error {
+                // The installer failed. Every other error means that the system's name or version is wrong.
+                ConfigError::Install(_) => Failure::environment(error),
+                _ => Failure::usage(error),
+            })?;
+            println!("{}", program.display());
+            Ok(0)
+        }
+        Command::Pull { system } => {
+            let system = labrys_catalog::find(&system).map_err(Failure::usage)?;
+            if system.description.images().is_empty() {
+                return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
+            }
+            system.fetch_images(true, |name| eprintln!("labrys: note: fetching the image {name}"))?;
+            Ok(0)
+        }
+        Command::New { directory, .. } if directory.exists() => {
+            Err(Failure::usage(anyhow::anyhow!("{} exists. Use a new directory", directory.display())))
+        }
+        Command::New { directory, from } if labrys_harness::config::is_path(&from) => {
+            translate(Path::new(&from), &directory)
+        }
+        Command::New { directory, from } => copy(&from, &directory),
+        Command::Check(arguments) => check(arguments),
+    }
+}
+
+fn show(system: &System) -> Outcome {
+    let description = &system.description;
+    // Most summaries already name their system.
+    if description.summary.to_lowercase().contains(&system.name.to_lowercase()) {
+        println!("{}\n", description.summary);
+    } else {
+        println!("{}: {}\n", system.name, description.summary);
+    }
+    println!("workloads: {}", description.supported_workloads().join(", "));
+    if description.supported_workloads().iter().any(|name| name.contains("{system}")) {
+        println!(
+            "  (write `{{system}}` literally in --workload; Labrys replaces it with the system's directory)"
+        );
+    }
+    let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
+        .iter()
+        .chain(&description.faults)
+        .map(|family| family.name())
+        .collect();
+    println!("faults in default runs: {} (see docs/faults.md)", families.join(", "));
+    for group in description.groups(&description.node_names(0)) {
+        println!("group {}: {}", group.name, group.nodes.join(", "));
+    }
+    description.images().iter().for_each(|image| println!("image: {image}"));
+    match find_programs(system) {
+        Ok(programs) if programs.is_empty() => {}
+        Ok(programs) => {
+            let paths: Vec<String> = programs.iter().map(|path| path.display().to_string()).collect();
+            println!("programs: {}", paths.join(", "));
+        }
+        Err(error) => println!("programs: {error}"),
+    }
+    for (name, option) in &description.options {
+        let default =
+            option.default.as_deref().map(|default| format!(" [default: {default}]")).unwrap_or_default();
+        let values = if option.values.is_empty() { "VALUE".to_owned() } else { option.values.join("|") };
+        let drawn: Vec<&str> = option.draw.iter().map(|choice| choice.value.as_str()).collect();
+        let drawn =
+            if drawn.is_empty() { String::new() } else { format!(" [randomized: {}]", drawn.join(", ")) };
+        println!("  --option {name}={values}  {}{default}{drawn}", option.help);
+    }
+    if description.other_options.is_some() {
+        println!("  --option NAME=VALUE  any other flag of `{}`", description.program());
+    }
+    Ok(0)
+}
+
+fn copy(name: &str, directory: &Path) -> Outcome {
+    let files = labrys_catalog::files(name).map_err(Failure::usage)?;
+    // The README describes the original system and links into this repository.
+    for (file, content) in files.into_iter().filter(|(file, _)| !file.ends_with(".md")) {
+        let path = directory.join(file);
+        write_file(&path, content)?;
+        println!("{}", path.display());
+    }
+    println!("\nEdit these files, then run: labrys system check {}", directory.display());
+    Ok(0)
+}
+
+fn translate(compose_file: &Path, directory: &Path) -> Outcome {
+    let translation = compose::translate(compose_file, directory, &|name| std::env::var(name).ok())
+        .map_err(|problem| Failure::usage(anyhow::anyhow!("{}: {problem}", compose_file.display())))?;
+    let path = directory.join(labrys_catalog::DESCRIPTION);
+    write_file(&path, &translation.description)?;
+    println!("{}\n", path.display());
+    translation.roles.iter().for_each(|role| println!("{role}"));
+    if !translation.notes.is_empty() {
+        println!("\nNot translated, or to be checked:");
+        translation.notes.iter().for_each(|note| println!("  - {note}"));
+    }
+    println!("\nEdit the client in this file, then run: labrys system check {}", directory.display());
+    Ok(0)
+}
+
+fn check(arguments: CheckArguments) -> Outcome {
+    let CheckArguments { system, nodes, workload, option, recovery_timeout } = arguments;
+    let check = SystemCheck { system, nodes: nodes.map(usize::from), workload, option, recovery_timeout };
+    interrupt::install()?;
+    let runner = super::runner()?;
+    if let Some(logs) = check.on_real_nodes(&runner, &tell).map_err(Failure::of)? {
+        print_logs(&logs);
+        return Ok(exit::ENVIRONMENT);
+    }
+    let replayed = check.in_simulator(&runner);
+    interrupt::check().map_err(Failure::of)?;
+    let system = &check.system;
+    let (finding, command) = match replayed {
+        Ok(()) => (Finding::Works("two simulated runs made the same system calls".to_owned()), "sim"),
+        Err(error) => {
+            let error = error.to_string();
+            let first_line = error.lines().next().unwrap_or_default();
+            (
+                Finding::Limited(format!(
+                    "{first_line}. For details: labrys sim --system {system} --nemesis none"
+                )),
+                "test",
+            )
+        }
+    };
+    tell(Message::Step("replay".to_owned(), finding));
+    let workload = check.workload.map(|name| format!(" --workload {name}")).unwrap_or_default();
+    println!("\nThe description works. Next: labrys {command} --system {system}{workload}");
+    Ok(0)
+}
+
+fn print_logs(directory: &Path) {
+    // Only client programs have this log.
+    let errors = std::fs::read_to_string(directory.join(CLIENTS_LOG)).unwrap_or_default();
+    let last: Vec<&str> = errors.lines().rev().take(10).collect();
+    if !last.is_empty() {
+        println!("\nLast lines of the client's standard error:");
+        last.iter().rev().for_each(|line| println!("    {line}"));
+    }
+    println!("\nLogs: {}", directory.display());
+}

@@ -1,0 +1,165 @@
+//! `labrys test`.
+
+use std::path::PathBuf;
+
+use labrys_campaign::{CampaignFile, RunRequest, random_seed, runs};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{ConfigError, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_testbed::Inventory;
+
+use super::progress;
+use super::series::{self, SeriesArguments};
+use super::{read_campaign, run_output};
+use crate::exit::{self, Failure, Outcome};
+use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
+
+const EXAMPLES: &str = "\
+Examples:
+  labrys test --system etcd --test-count 10         ten runs, with unset options randomized
+  labrys test --nemesis partition:leader,kill --time-limit 60s
+  labrys test labrys-runs/latest/test.toml          repeat the last run";
+
+const MORE_EXAMPLES: &str = "
+  labrys test labrys-runs/latest/test.toml --repeat 5
+  labrys test --swarm false --defect follower-read  enable a known bug: the verdict is invalid
+  labrys test --system shop -- pytest tests/        run your own tests under faults
+  labrys test --budget 1h --jobs 2                  two runs at a time, for up to an hour
+  labrys test --testbed ssh --hosts hosts.toml      run the nodes on other machines
+  labrys test --attach hosts.toml --system etcd     test a cluster that is already running
+  labrys test --system nats --bug kv-stale-read     reproduce a published bug
+  labrys test --faults labrys-runs/latest/internal/schedule.jsonl
+
+A campaign file accepts the options of a run, and some that have no flag: see docs/runs.md.";
+
+#[derive(clap::Args)]
+#[command(after_help = EXAMPLES, after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}"))]
+pub struct Arguments {
+    /// TOML file with options; the command line overrides it
+    #[arg(value_name = "CAMPAIGN.TOML")]
+    campaign: Option<PathBuf>,
+    #[command(flatten)]
+    run: RunArguments,
+    /// Test the running cluster listed in this file. Labrys does not start or stop its nodes, and injects faults only if the file allows
+    /// it; see docs/ssh.md
+    #[arg(long, value_name = "HOSTS.TOML", conflicts_with_all = ["testbed", "hosts"])]
+    attach: Option<Inventory>,
+}
+
+/// The options that `labrys test` and `labrys sim` share.
+#[derive(clap::Args)]
+pub struct RunArguments {
+    #[command(flatten)]
+    pub options: TestOptions,
+    #[command(flatten)]
+    series: SeriesArguments,
+    /// Use the options that reproduce a published bug of the system; see `labrys system bugs --list`
+    #[arg(long, value_name = "NAME", requires = "system", conflicts_with = "campaign")]
+    bug: Option<String>,
+    /// With --bug: run its control, in which the bug must not occur
+    #[arg(long, requires = "bug")]
+    control: bool,
+    /// Print the result as JSON on standard output
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub outputs: PipelineFiles,
+    /// A command, or a directory of commands, to run as the workload; see docs/services.md
+    #[arg(last = true, value_name = "COMMAND")]
+    words: Vec<String>,
+}
+
+impl RunArguments {
+    /// Returns the options of the command line, and those that reproduce the bug named by `--bug`.
+    pub(super) fn given(&self) -> Result<TestOptions, ConfigError> {
+        let mut given = self.options.clone();
+        given.command = (!self.words.is_empty()).then(|| self.words.clone());
+        let Some(name) = &self.bug else { return Ok(given) };
+        let system = given.system.take().unwrap_or_default();
+        let options = given.or(labrys_catalog::bugs::find(&system, name)?.options(self.control));
+        Ok(TestOptions { swarm: options.swarm.or(Some(false)), ..options })
+    }
+}
+
+pub fn run(arguments: &Arguments) -> Outcome {
+    Pipeline::run(&arguments.run.outputs, |pipeline| {
+        let file = read_campaign(arguments.campaign.as_deref())?;
+        let options = merged_options(arguments, file.as_ref()).map_err(Failure::usage)?;
+        execute(options, &arguments.run, file.as_ref(), pipeline)
+    })
+}
+
+/// Merges the command line with the campaign file.
+fn merged_options(arguments: &Arguments, file: Option<&CampaignFile>) -> Result<TestOptions, ConfigError> {
+    // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
+    let from_file = file.map(|file| TestOptions {
+        testbed: file.options.testbed.filter(|testbed| *testbed != TestbedKind::Sim),
+        ..file.options.clone()
+    });
+    let mut given = arguments.run.given()?;
+    if let Some(hosts) = &arguments.attach {
+        (given.testbed, given.hosts) = (Some(TestbedKind::Attached), Some(hosts.clone()));
+    }
+    // A file describes one particular test, so nothing is randomized by default.
+    let randomize = from_file.is_none();
+    let options = given.or(from_file.unwrap_or_default());
+    Ok(TestOptions { swarm: options.swarm.or(Some(randomize)), ..options })
+}
+
+/// Executes one run or a series, on any testbed. `file` is the campaign file, if the options come from one.
+pub(super) fn execute(
+    mut options: TestOptions,
+    arguments: &RunArguments,
+    file: Option<&CampaignFile>,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
+    interrupt::install()?;
+    if arguments.series.is_series().map_err(Failure::usage)? {
+        if options.failure.is_some() && options.capabilities().replays {
+            warning!(
+                "a series does not decide whether this file's failure is fixed. For that, run it without --test-count, --repeat and --budget"
+            );
+        }
+        let request = match file {
+            Some(file) => file.request(options),
+            None => RunRequest::new(options),
+        };
+        return series::run(&request, &arguments.series, arguments.json, pipeline);
+    }
+    options.seed.get_or_insert_with(random_seed);
+    let request = match file {
+        Some(file) => file.single_request(options, &arguments.given().map_err(Failure::usage)?),
+        None => RunRequest::new(options),
+    };
+    let (config, system) = request.configure().map_err(Failure::usage)?;
+    run_output::print_randomized(&request.options, &config, &system);
+    run_output::print_missing_faults(&request.options, &config, &system);
+    run_output::print_defects(&config);
+    let runner = pipeline.runner()?;
+    let result = progress::of_run(|listener| runner.run(&request, listener));
+    if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
+        // What was recorded before the error has been checked.
+        run_output::report(&config, &RunDirectory::open(path)?, file, false, pipeline)?;
+    }
+    let directory = result.directory().map_err(Failure::of)?;
+    // The test of a fix may report a variation of the run.
+    let config = if request.options.failure.is_some() {
+        TestConfig { groups: config.groups, ..directory.read_config()? }
+    } else {
+        config
+    };
+    let exit_code = match run_output::report(&config, &directory, file, arguments.json, pipeline) {
+        Err(failure) if result.is(Validity::Invalid) && !directory.verdict().exists() => {
+            println!("{result}");
+            pipeline.add(runs::suite(&config.name, &result));
+            after_writing(Err(failure.error), Ok(exit::of(Validity::Invalid)))?
+        }
+        outcome => outcome?,
+    };
+    if exit_code == 0 {
+        run_output::print_reached(std::slice::from_ref(&config), &system);
+        run_output::print_more_seeds(&request.options, &[config], &system);
+    }
+    Ok(exit_code)
+}
