@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use rustc_hash::FxHashMap;
 
 use crate::validate::Validator;
-use crate::{Event, EventKind, OrderBy, Problem, Process, Source, Text, Value};
+use crate::{Details, Event, EventKind, OrderBy, Problem, Process, Source, Text, Value};
 
 /// A validated list of events, in the order in which they happened.
 #[derive(Clone, Debug, Default)]
@@ -13,8 +13,44 @@ pub struct History {
     events: Vec<Event>,
     order_by: OrderBy,
     source: Source,
+    index: OnceLock<Index>,
+}
+
+/// What one pass over the events has found. A pass over millions of them is limited by the speed of the memory, however little it asks.
+#[derive(Clone, Debug, Default)]
+struct Index {
     /// The position of each invocation, and that of its completion or `u32::MAX`.
-    pairs: OnceLock<Vec<[u32; 2]>>,
+    pairs: Vec<[u32; 2]>,
+    /// The positions of the events that are not those of clients.
+    others: Vec<u32>,
+    /// Those of the clients' events that have failed, or have an error or extra fields.
+    detailed: Vec<u32>,
+    has_keys: bool,
+}
+
+impl Index {
+    fn of(events: &[Event]) -> Index {
+        assert!(events.len() < u32::MAX as usize, "so many events take 350 GiB");
+        let mut index = Index::default();
+        let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
+        for (position, event) in (0..).zip(events) {
+            if !event.process.is_client() {
+                index.others.push(position);
+                continue;
+            }
+            if event.kind == EventKind::Invoke {
+                open.insert(&event.process, index.pairs.len());
+                index.pairs.push([position, u32::MAX]);
+            } else if let Some(pair) = open.remove(&event.process) {
+                index.pairs[pair][1] = position;
+            }
+            if event.kind == EventKind::Fail || event.details != Details::default() {
+                index.detailed.push(position);
+            }
+            index.has_keys |= event.key.is_some();
+        }
+        index
+    }
 }
 
 /// Histories are equal regardless of their source.
@@ -228,7 +264,7 @@ impl History {
     /// Returns a history with the same order and source, but with `events`, which must keep the invariants.
     #[must_use]
     pub fn with_events(&self, events: Vec<Event>) -> History {
-        History { events, order_by: self.order_by, source: self.source.clone(), pairs: OnceLock::new() }
+        History { events, order_by: self.order_by, source: self.source.clone(), index: OnceLock::new() }
     }
 
     pub(crate) fn with_source(self, source: Source) -> History {
@@ -304,32 +340,35 @@ impl History {
 
     /// Like [`History::operations`], without allocating. The events are paired only once.
     pub fn each_operation(&self) -> impl ExactSizeIterator<Item = Operation<'_>> + Clone {
-        self.pairs.get_or_init(|| self.pair()).iter().map(|&[invoked, completed]| Operation {
+        self.index().pairs.iter().map(|&[invoked, completed]| Operation {
             invocation: &self.events[invoked as usize],
             completion: self.events.get(completed as usize),
             order_by: self.order_by,
         })
     }
 
-    fn pair(&self) -> Vec<[u32; 2]> {
-        assert!(self.events.len() < u32::MAX as usize, "so many events take 350 GiB");
-        let mut pairs = Vec::with_capacity(self.events.len() / 2);
-        let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
-        for (position, event) in (0..).zip(&self.events) {
-            if is_invocation(event) {
-                open.insert(&event.process, pairs.len());
-                pairs.push([position, u32::MAX]);
-            } else if let Some(pair) = open.remove(&event.process) {
-                pairs[pair][1] = position;
-            }
-        }
-        pairs
+    fn index(&self) -> &Index {
+        self.index.get_or_init(|| Index::of(&self.events))
+    }
+
+    /// Returns whether some operation has an independent key.
+    #[must_use]
+    pub fn has_keys(&self) -> bool {
+        self.index().has_keys
+    }
+
+    /// Returns the clients' events that are failures, or have an error or extra fields.
+    pub fn detailed_events(&self) -> impl Iterator<Item = &Event> + Clone {
+        self.index().detailed.iter().map(|&position| &self.events[position as usize])
     }
 
     /// Groups the client operations by independent key. Keys and operations are in invocation order, and operations
     /// without a key are under `None`. O(n).
     #[must_use]
     pub fn by_key(&self) -> Vec<(Option<&Value>, Vec<Operation<'_>>)> {
+        if !self.has_keys() && !self.index().pairs.is_empty() {
+            return vec![(None, self.operations())];
+        }
         let mut groups: Vec<(Option<&Value>, Vec<Operation<'_>>)> = Vec::new();
         let mut positions: FxHashMap<Option<&Value>, usize> = FxHashMap::default();
         for operation in self.each_operation() {
@@ -342,9 +381,10 @@ impl History {
         groups
     }
 
-    /// Returns the events of the process `name`, e.g. [`Process::NEMESIS`], in order.
+    /// Returns the events of [`Process::NEMESIS`] or [`Process::OBSERVER`], in order.
     pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Event> {
-        self.events.iter().filter(move |event| matches!(&event.process, Process::Named(n) if &**n == name))
+        let others = self.index().others.iter().map(|&position| &self.events[position as usize]);
+        others.filter(move |event| matches!(&event.process, Process::Named(n) if &**n == name))
     }
 }
 

@@ -151,6 +151,9 @@ impl RawEvents {
     /// Converts the [times](RawEvents::times) to nanoseconds.
     pub(crate) fn scale_times(&mut self, fractions: &[(usize, Time)]) {
         let scale = Scale::of(self.times(fractions));
+        if fractions.is_empty() && scale.ns(Time::Whole(1)) == 1 {
+            return;
+        }
         for event in self.events.iter_mut().filter(|event| event.time_ns != MISSING) {
             event.time_ns = scale.ns(Time::Whole(event.time_ns));
         }
@@ -299,15 +302,16 @@ impl RawEvents {
     /// Fills in missing times, and makes the times non-decreasing by either raising or lowering them, whichever changes fewer events. A
     /// changed event keeps its recorded time in the extra field `original-time`.
     fn make_times_monotonic(&mut self) {
-        let mut previous = 0;
+        let (mut previous, mut is_sorted) = (0, true);
         for (position, event) in (0..).zip(&mut self.events) {
             if event.time_ns == MISSING {
                 event.time_ns = previous.max(position);
             }
+            is_sorted &= previous <= event.time_ns;
             previous = event.time_ns;
         }
         let times = || self.events.iter().map(|event| event.time_ns);
-        if times().is_sorted() {
+        if is_sorted {
             return;
         }
         let running = |pick: fn(u64, u64) -> u64| {
@@ -352,7 +356,7 @@ impl RawEvents {
     pub(crate) fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
         self.check_times()?;
         let mut order: Vec<(u64, usize)> = self.events.iter().map(|event| event.time_ns).zip(0..).collect();
-        order.sort_unstable();
+        order.sort_by_key(|(time_ns, _)| *time_ns);
         let mut order_by = OrderBy::Record;
         for instant in order.chunk_by_mut(|(a, _), (b, _)| a == b).filter(|instant| instant.len() > 1) {
             if self.break_ties(instant) == OrderBy::Time {

@@ -11,10 +11,10 @@ use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterato
 use crate::diagnostic::Diagnostic;
 
 /// The approximate size of a part: large enough to amortize the overhead, and small enough to balance the load.
-pub(crate) const PART_BYTES: usize = 1 << 19;
+pub(crate) const PART_BYTES: usize = 1 << 17;
 
-/// The maximum number of parsed parts in memory.
-pub(crate) const PARTS_AT_A_TIME: usize = 32;
+/// The maximum number of parsed parts in memory: so few that they are still in the cache when they are used.
+pub(crate) const PARTS_AT_A_TIME: usize = 16;
 
 /// The result of parsing one part.
 pub(crate) struct Part<T> {

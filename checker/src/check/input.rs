@@ -46,7 +46,8 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
         return Err(error);
     }
     let operations = history.operations();
-    let keyed = operations.iter().find(|operation| operation.key().is_some());
+    let keyed =
+        if history.has_keys() { operations.iter().find(|operation| operation.key().is_some()) } else { None };
     let reads_other_fields = |other: &&Declaration| {
         matches!(other.property, Property::Linearizable { .. }) && !other.fields.is_empty() && *other != model
     };
@@ -64,7 +65,9 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
             return unfit(format!("event {}: {problem}", operation.invoke_index()));
         }
     }
-    if history.source().format.is_none_or(Format::is_jepsen) {
+    let has_flags =
+        model.keys == Keys::InField || model.functions.iter().any(|it| it.result == Returns::Boolean);
+    if !has_flags || history.source().format.is_none_or(Format::is_jepsen) {
         Ok(())
     } else {
         refuse_omitted_false(&operations, model)

@@ -227,7 +227,7 @@ pub fn isolation(history: &History, spec: &CheckSpec) -> Result<Isolation, Check
 
 /// Returns whether the harness or the simulator recorded `history`. Such a history is unambiguous, so it has only one reading.
 fn is_run(history: &History, spec: &CheckSpec) -> bool {
-    spec.run.is_some() || history.events().iter().any(Event::marks_run)
+    spec.run.is_some() || history.named(Process::OBSERVER).any(Event::marks_run)
 }
 
 fn has_operations(history: &History) -> bool {

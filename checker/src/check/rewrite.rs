@@ -95,13 +95,13 @@ fn have_collision<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> bool {
 
 /// Returns whether the history spells one key in two ways, such as `1` and `"1"`.
 pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
-    if have_collision(history.events().iter().filter_map(|event| event.key.as_ref())) {
+    if history.has_keys() && have_collision(history.events().iter().filter_map(|event| event.key.as_ref())) {
         return true;
     }
     if !question.is_map() {
         return false;
     }
-    let keys: FxHashSet<&Value> = history.operations().iter().flat_map(keys_in_argument).collect();
+    let keys: FxHashSet<&Value> = history.each_operation().flat_map(|it| keys_in_argument(&it)).collect();
     have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
 }
 

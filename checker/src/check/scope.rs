@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, FOUND, History, Operation, Value, code, is_read};
+use labrys_history::{EventKind, FOUND, History, Value, code, is_read};
 
 use super::observed::is_any_update_observed;
 use super::question::{Judge, Property, Question};
@@ -164,7 +164,7 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
 /// Lists the extra fields of operations that no checker read. Jepsen's formats define extra fields as metadata, so they are not
 /// an input error there.
 fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
-    let clients = history.events().iter().filter(|event| event.process.is_client());
+    let clients = history.detailed_events();
     let names: BTreeSet<&str> = clients.flat_map(|event| event.extra()).map(|(name, _)| &**name).collect();
     let is_new = |name: &&str| {
         !["node", FOUND, "original-time", "transaction-order"].contains(name)
@@ -199,20 +199,11 @@ fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
 
 /// Describes a property that could not be checked in a history from another program, because no result observes it.
 fn unobserved(history: &History) -> Option<String> {
-    let operations = history.operations();
-    let is_refused = |operation: &Operation<'_>| {
-        operation.f() == "acquire" && matches!(operation.completion(), Completion::Fail { .. })
-    };
-    if operations.iter().any(is_refused) {
+    let failures = history.detailed_events().filter(|event| event.kind == EventKind::Fail);
+    if failures.clone().any(|event| event.f == "acquire") {
         return Some("whether the lock was held when an acquire failed".to_owned());
     }
-    let errors =
-        operations.iter().filter(|operation| is_read(operation.f())).filter_map(|operation| match operation
-            .completion()
-        {
-            Completion::Fail { error: Some(error), .. } => Some(code(error)),
-            _ => None,
-        });
+    let errors = failures.filter(|event| is_read(&event.f)).filter_map(|event| event.error().map(code));
     let errors: BTreeSet<String> = errors.collect();
     (!errors.is_empty()).then(|| format!("reads that failed with {}. If an error means that the key is absent, add --outcome ERROR=not-found", listed(errors)))
 }

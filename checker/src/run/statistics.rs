@@ -113,7 +113,12 @@ impl Checker for Statistics {
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
         let functions = functions(&operations);
-        let vacuity = vacuity(&functions, &operations).or_else(|| client_bug(&operations));
+        let mut vacuity = vacuity(&functions, &operations);
+        if vacuity.is_none()
+            && history.detailed_events().any(|event| event.error().is_some_and(is_lost_result))
+        {
+            vacuity = client_bug(&operations);
+        }
         let mut total = Counts::default();
         let mut statistics = BTreeMap::new();
         for (name, counts) in functions {

@@ -3,8 +3,21 @@
 use crate::Value;
 
 /// Returns whether a byte can occur in a keyword, symbol or number. All non-ASCII bytes can.
-pub(super) const fn is_word(byte: u8) -> bool {
-    !matches!(
+#[inline]
+pub(super) fn is_word(byte: u8) -> bool {
+    const TABLE: [bool; 256] = {
+        let (mut table, mut byte) = ([true; 256], 0);
+        while byte < 128 {
+            table[byte as usize] = !is_delimiter(byte);
+            byte += 1;
+        }
+        table
+    };
+    TABLE[usize::from(byte)]
+}
+
+const fn is_delimiter(byte: u8) -> bool {
+    matches!(
         byte,
         0..=b' '
             | b','
@@ -32,6 +45,7 @@ pub(super) const fn is_blank(byte: u8) -> bool {
 
 /// Parses a leading integer of at most 18 digits without a leading zero, and returns it with its length in bytes. This
 /// is a fast path: if it returns `None`, the caller falls back to [`atom`].
+#[inline]
 pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
     let (mut number, mut length) = (0, 0);
     for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {

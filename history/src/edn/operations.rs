@@ -145,7 +145,7 @@ impl<'a> Operations<'a> {
             "key" => event.key = Some(self.parser.value(MAX_DEPTH)?),
             field::INDEPENDENT => event.independent = self.parser.value(MAX_DEPTH)? == Value::Bool(true),
             field::EXTRA => self.escaped_extra(event)?,
-            _ => event.extra.push((name.into(), self.parser.value(MAX_DEPTH)?)),
+            _ => event.extra.push((self.names.intern(name), self.parser.value(MAX_DEPTH)?)),
         }
         Ok(())
     }
@@ -176,6 +176,9 @@ impl<'a> Operations<'a> {
     }
 
     fn process(&mut self) -> Result<Option<Process>, Diagnostic> {
+        if let Some(number) = self.parser.natural() {
+            return Ok(Some(Process::Client(number.unsigned_abs())));
+        }
         let (start, value) = self.parser.value_and_start()?;
         match process(&value, &self.names) {
             None if !value.is_nil() => {
@@ -186,12 +189,18 @@ impl<'a> Operations<'a> {
     }
 
     fn time(&mut self) -> Result<Option<Time>, Diagnostic> {
+        if let Some(number) = self.parser.natural() {
+            return Ok(Some(Time::Whole(number.unsigned_abs())));
+        }
         let (start, value) = self.parser.value_and_start()?;
         Time::of(&value).ok_or_else(|| Diagnostic::new(start, format!("expected {}", times::EXPECTED)))
     }
 
     /// Parses an integer. Returns `None` for nil and for negative numbers, which Jepsen uses to mean "unknown".
     fn integer(&mut self, expected: &str) -> Result<Option<u64>, Diagnostic> {
+        if let Some(number) = self.parser.natural() {
+            return Ok(Some(number.unsigned_abs()));
+        }
         let (start, value) = self.parser.value_and_start()?;
         match &value {
             Value::Nil => Ok(None),

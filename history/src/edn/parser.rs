@@ -13,6 +13,9 @@ type Parsed<T> = Result<T, Diagnostic>;
 /// The maximum number of entries in `recent_steps`: enough for a few hundred transactions, and small enough to fit in the CPU cache.
 const STEP_CACHE_SIZE: usize = 1 << 11;
 
+/// Enough for a read of a hundred elements. Elle retires a key after 32 appends by default.
+const MAX_STEP_BYTES: usize = 1 << 10;
+
 /// A recursive-descent parser.
 #[derive(Default)]
 pub(crate) struct Parser<'a> {
@@ -67,7 +70,8 @@ impl<'a> Parser<'a> {
     #[inline]
     pub(crate) fn peek(&mut self, depth: usize) -> Parsed<u8> {
         let bytes = self.text.as_bytes();
-        // Fast path: at most one space.
+        // Fast path: at most one comma and one space.
+        self.offset += usize::from(bytes.get(self.offset) == Some(&b','));
         self.offset += usize::from(bytes.get(self.offset) == Some(&b' '));
         match bytes.get(self.offset) {
             Some(&byte) if !atom::is_blank(byte) && byte != b';' && byte != b'#' => Ok(byte),
@@ -117,6 +121,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a keyword and returns its name.
+    #[inline]
     pub(super) fn keyword(&mut self) -> Parsed<&'a str> {
         let start = self.offset;
         self.take();
@@ -180,6 +185,7 @@ impl<'a> Parser<'a> {
         depth.checked_sub(1).ok_or_else(|| self.error(too_deep()))
     }
 
+    #[inline]
     fn word(&mut self) -> &'a str {
         let (text, start) = (self.text, self.offset);
         let rest = &text.as_bytes()[start..];
@@ -188,10 +194,17 @@ impl<'a> Parser<'a> {
         &text[start..start + length]
     }
 
+    /// Consumes a short natural number, if one is next. Most values are such.
+    #[inline]
+    pub(super) fn natural(&mut self) -> Option<i64> {
+        let (number, length) = atom::plain_integer(&self.text.as_bytes()[self.offset..])?;
+        self.offset += length;
+        Some(number)
+    }
+
     fn atom(&mut self) -> Parsed<Value> {
         let start = self.offset;
-        if let Some((number, length)) = atom::plain_integer(&self.text.as_bytes()[start..]) {
-            self.offset += length;
+        if let Some(number) = self.natural() {
             return Ok(Value::Int(number));
         }
         let word = self.word();
@@ -205,9 +218,9 @@ impl<'a> Parser<'a> {
     }
 
     fn vector(&mut self, depth: usize) -> Parsed<Items<Value>> {
-        let Some(text) = self.plain_step() else { return self.sequence(b']', depth) };
+        // A step has two levels at most, so it cannot reach the limit.
+        let (3.., Some(text)) = (depth, self.plain_step()) else { return self.sequence(b']', depth) };
         if let Some(step) = self.recent_steps.get(text).cloned() {
-            self.inside(depth)?;
             self.offset += text.len();
             return Ok(step);
         }
@@ -219,12 +232,19 @@ impl<'a> Parser<'a> {
         Ok(step)
     }
 
-    /// Returns the text of the next vector, if it starts with a keyword and contains only names and natural numbers.
+    /// Returns the text of the next vector, if it starts with a keyword and contains only names and natural numbers, and perhaps a last
+    /// vector of those.
     fn plain_step(&self) -> Option<&'a str> {
         let rest = &self.text[self.offset..];
         let inside = rest.as_bytes().strip_prefix(b"[:")?;
-        let length = inside.iter().position(|byte| !byte.is_ascii_alphanumeric() && !b" :".contains(byte))?;
-        (inside[length] == b']').then(|| &rest[..length + "[:]".len()])
+        let inside = &inside[..memchr(b']', &inside[..inside.len().min(MAX_STEP_BYTES)])?];
+        // Unlike a search, counting is vectorized.
+        let others = inside
+            .iter()
+            .filter(|&&byte| !(byte.is_ascii_alphanumeric() | (byte == b' ') | (byte == b':')))
+            .count();
+        let text = rest.get(..inside.len() + "[:]".len() + others)?;
+        (others == 0 || others == 1 && inside.contains(&b'[') && text.ends_with("]]")).then_some(text)
     }
 
     fn sequence(&mut self, close: u8, depth: usize) -> Parsed<Items<Value>> {
@@ -232,7 +252,10 @@ impl<'a> Parser<'a> {
         self.take();
         let first = self.elements.len();
         while self.peek(inside)? != close {
-            let element = self.value(inside)?;
+            let element = match self.natural() {
+                Some(number) => Value::Int(number),
+                None => self.value(inside)?,
+            };
             self.elements.push(element);
         }
         self.take();

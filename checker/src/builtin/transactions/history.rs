@@ -123,7 +123,7 @@ pub(super) struct Transactions<'h> {
     first_steps: Vec<u32>,
     key_numbers: FxHashMap<&'h Value, u32>,
     /// One table per key: a history uses few keys at a time, so these stay in the CPU cache.
-    version_numbers: Vec<FxHashMap<Value, u32>>,
+    version_numbers: Vec<FxHashMap<&'h Value, u32>>,
 }
 
 impl<'h> Transactions<'h> {
@@ -253,7 +253,7 @@ impl<'h> Transactions<'h> {
             return Err(twice("the key held before the first transaction".to_owned()));
         }
         let next = self.versions.len() as u32;
-        match self.version_numbers[key as usize].entry(value.clone()) {
+        match self.version_numbers[key as usize].entry(value) {
             Entry::Vacant(entry) => {
                 entry.insert(next);
                 self.versions.push(Version::new(key, value, transaction));
@@ -324,7 +324,7 @@ impl<'h> Transactions<'h> {
     /// writer becomes [`Outcome::Observed`].
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
-        let version = *self.version_numbers[key as usize].entry(value.clone()).or_insert(next);
+        let version = *self.version_numbers[key as usize].entry(value).or_insert(next);
         if version == next {
             self.versions.push(Version::new(key, value, NONE));
         }
@@ -413,7 +413,7 @@ impl<'h> Transactions<'h> {
 
     /// Returns the approximate memory in use.
     pub fn bytes(&self) -> usize {
-        let of_version = size_of::<Version<'_>>() + 2 * size_of::<(Value, u32)>();
+        let of_version = size_of::<Version<'_>>() + 2 * size_of::<(&Value, u32)>();
         self.steps.len() * size_of::<Step<'_>>()
             + self.versions.len() * of_version
             + self.operations.len() * size_of::<Operation<'_>>()
