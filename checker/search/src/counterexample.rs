@@ -10,6 +10,8 @@
 //!    order has no such explanation, both lead to the same state.
 //! 4. No omitted operation from its time would make it linearizable.
 //!
+//! Where an acknowledged operation can take the place of a crashed one, it does.
+//!
 //! If that takes more than a few operations from the initial state, as for a counter or a bank, the counterexample starts from a state
 //! that the order reaches. If the result has no explanation either, it keeps every change that is concurrent with the blocked operation.
 //! Operations are dropped by delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing
@@ -284,6 +286,7 @@ impl<'t> Trace<'t> {
 }
 
 /// The search for a counterexample that starts in the state before the rank `start`. Lists of ranks are ascending.
+#[derive(Clone)]
 struct Attempt<'a> {
     violation: Violation<'a>,
     model: &'a Stepper<'a>,
@@ -322,10 +325,12 @@ impl Attempt<'_> {
 
     fn run(mut self) -> Result<Option<Counterexample>, Exhausted> {
         let Some(sources) = self.sources()? else { return Ok(None) };
+        let required = self.pinned.clone();
         for _ in 0..=REPAIRS_LIMIT {
             let Some(guess) = self.guess(&sources)? else { return Ok(None) };
             let Some(kept) = shrink(guess, usize::MAX, |ranks| self.refuted(ranks))? else { return Ok(None) };
             let Some(repair) = self.repair(&kept)? else {
+                let kept = self.with_fewer_crashed(kept, &required);
                 let start = (self.start > 0).then(|| self.trace.before(self.start).clone());
                 return Ok(Some(Counterexample { start, positions: self.positions(&kept) }));
             };
@@ -335,6 +340,48 @@ impl Attempt<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Replaces the crashed operations of the counterexample `kept` that are not `required`, for as long as the budget lasts.
+    fn with_fewer_crashed(&self, mut kept: Vec<usize>, required: &[usize]) -> Vec<usize> {
+        for rank in kept.clone().into_iter().rev() {
+            if self.has_crashed(rank) && kept.contains(&rank) && !required.contains(&rank) {
+                let mut attempt = self.clone();
+                attempt.pinned.retain(|pinned| *pinned != rank && kept.contains(pinned));
+                if let Ok(Some(better)) = attempt.replacing(rank, &kept) {
+                    kept = better;
+                }
+            }
+        }
+        kept
+    }
+
+    /// Returns a counterexample like `kept`, with an acknowledged operation in place of `crashed`. The guesses overlook one that changed
+    /// nothing in the order, because the crashed one had already had the same effect.
+    fn replacing(&self, crashed: usize, kept: &[usize]) -> Result<Option<Vec<usize>>, Exhausted> {
+        let Violation { machine, order, .. } = self.violation;
+        let is_candidate = |rank: &usize| {
+            !self.has_crashed(*rank) && !kept.contains(rank) && !machine.is_pure(&self.trace.calls[*rank])
+        };
+        // The likeliest source of a result is the last one before it.
+        let next = kept.iter().copied().find(|&rank| rank > crashed).unwrap_or(order.len());
+        let earlier = (self.start..next).rev().filter(is_candidate).take(RECENT);
+        let later = (next..order.len()).filter(is_candidate).take(RECENT);
+        let accept = |ranks: &[usize]| match self.refuted(ranks)? {
+            Some(ranks) if self.repair(&ranks)?.is_none() => Ok(Some(ranks)),
+            Some(_) | None => Ok(None),
+        };
+        for other in earlier.chain(later) {
+            let rest = kept.iter().copied().filter(|&rank| rank != crashed);
+            if let Some(ranks) = accept(&Vec::from_iter(rest.chain([other])))? {
+                return shrink(ranks, usize::MAX, accept);
+            }
+        }
+        Ok(None)
+    }
+
+    fn has_crashed(&self, rank: usize) -> bool {
+        self.violation.intervals[self.violation.order[rank] as usize].completed.is_none()
     }
 
     /// Returns the few changes that explain the blocked operation's result, or `None` if that takes too many.

@@ -59,11 +59,22 @@ pub(crate) fn explain(
         let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call };
         explainer.add_orders(order, &mut evidence, meter);
     }
-    let (minimal, reason) = found.unzip();
-    let reason = reason.flatten().unwrap_or_else(|| {
-        let own = evidence.candidates.iter().find(|candidate| candidate.operation == ending.operation);
-        reason::refused(ending.operation, &blocked_call, own.map(|own| own.reason.as_str()), anomaly)
-    });
+    let own = evidence.candidates.iter().find(|candidate| candidate.operation == ending.operation);
+    let in_history = own.map(|own| own.reason.as_str());
+    let refused = |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
+    let (minimal, shown) = found.unzip();
+    let reason = match shown {
+        Some(Shown::Reason(reason)) => reason,
+        Some(Shown::Refusal(Some(refusal))) if in_history != Some(&refusal) => {
+            let reason = refused(Some(&refusal));
+            Reason {
+                text: format!("{} This counts only the operations of the counterexample.", reason.text),
+                ..reason
+            }
+        }
+        Some(Shown::Refusal(refusal)) => refused(refusal.as_deref()),
+        None => refused(in_history),
+    };
     evidence.minimal = minimal;
     set_reason(&mut evidence, reason, intervals, key);
     evidence
@@ -112,19 +123,24 @@ fn set_reason(
     (evidence.anomaly, evidence.headline) = (reason.anomaly, reason.headline);
 }
 
+/// What a counterexample shows.
+enum Shown {
+    Reason(Reason),
+    /// Only that the blocked operation is not possible, with the model's words if the others have a known order.
+    Refusal(Option<String>),
+}
+
 /// Returns a counterexample and what it shows. `anomaly` is the one that the blocked operation's role implies.
-fn counterexample(
-    prefix: &Prefix<'_>,
-    anomaly: Option<Anomaly>,
-) -> Result<(MinimalHistory, Option<Reason>), String> {
+fn counterexample(prefix: &Prefix<'_>, anomaly: Option<Anomaly>) -> Result<(MinimalHistory, Shown), String> {
     prefix.meter.check_time().map_err(|why| why.to_string())?;
     let writes = Writes::of(&prefix.model, prefix.intervals);
     if let Some(finding) = writes.findings(prefix.ending.blocked).next() {
         let (minimal, reason) = of_finding(prefix, &writes, &finding);
-        return Ok((minimal, Some(reason)));
+        return Ok((minimal, Shown::Reason(reason)));
     }
     let replayed = Replayed::of(prefix, prefix.minimal()?);
-    Ok((replayed.evidence(), replayed.reason(anomaly)))
+    let shown = replayed.reason(anomaly).map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
+    Ok((replayed.evidence(), shown))
 }
 
 fn of_finding(prefix: &Prefix<'_>, writes: &Writes<'_>, finding: &Finding<'_>) -> (MinimalHistory, Reason) {

@@ -31,7 +31,7 @@ use super::polynomial::{self, Answer};
 use super::removal::Removal;
 use crate::support::sort::sort_by_numbers;
 use crate::types::access::Effect;
-use crate::types::class::Role;
+use crate::types::class::{Class, Role};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 
@@ -82,8 +82,14 @@ impl Prefix<'_> {
 
     /// Returns a counterexample, or the reason why there is none.
     pub fn minimal(&self) -> Result<Minimal, String> {
+        // The removal of an element that was never inserted is a violation by itself, but that does not show what the container held.
+        let is_container = matches!(
+            self.model.class(),
+            Some(Class::Queue | Class::Stack | Class::Bag | Class::PriorityQueue)
+        );
+        let fewest = if is_container { 2 } else { 1 };
         let reduced = match self.model.class().map(|_| by_rules(self, &[])) {
-            Some(Ok(minimal)) if minimal.positions.len() <= SMALL => return Ok(minimal),
+            Some(Ok(minimal)) if (fewest..=SMALL).contains(&minimal.positions.len()) => return Ok(minimal),
             reduced => reduced,
         };
         let Prefix { model, intervals, ending, order, meter } = *self;

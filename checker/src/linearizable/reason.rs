@@ -15,8 +15,6 @@ use crate::types::interval::Interval;
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, MinimalHistory, MinimalOperation, Step};
 
-/// Maximum number of possible values to list.
-const VALUES_LIMIT: usize = 4;
 /// Maximum length of a value or a call in a sentence, in characters.
 const TEXT_LIMIT: usize = 100;
 /// Maximum length of a model's refusal that is quoted whole, in bytes.
@@ -105,8 +103,6 @@ impl<'r> Replayed<'r> {
     }
 
     /// Says which write the blocked operation missed, if it missed one. `anomaly` is the one that its role implies.
-    ///
-    /// The model's refusal is no substitute here: it would describe the state of the counterexample, which the history may never have had.
     pub fn reason(&self, anomaly: Option<Anomaly>) -> Option<Reason> {
         let Prefix { model, ending, meter, .. } = *self.prefix;
         let (call, end) = (self.prefix.call(ending.blocked), self.states.last()?);
@@ -118,6 +114,13 @@ impl<'r> Replayed<'r> {
         let calls: Vec<Call> = self.order.iter().map(|&position| *self.prefix.call(position)).collect();
         let missed = counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()??;
         Some(self.of_missed(&missed, anomaly))
+    }
+
+    /// Returns why the model refuses the blocked operation after the others. The whole history may never have been in that state.
+    pub fn refusal(&self) -> Option<String> {
+        let Prefix { model, ending, .. } = *self.prefix;
+        let (call, end) = (self.prefix.call(ending.blocked), self.states.last()?);
+        model.step(end, call).is_none().then(|| model.refusal(end, call))
     }
 
     fn of_missed(&self, missed: &Missed, anomaly: Option<Anomaly>) -> Reason {
@@ -246,12 +249,16 @@ pub(super) fn of_finding(
     let after = missed.map(|missed| {
         format!(" after {} ({}) had completed", brief(&model.describe_call(prefix.call(missed))), id(missed))
     });
-    // The possible values follow from the latest write, so they are listed only if the counterexample has it.
-    let has_possible =
-        !is_set && !finding.possible.is_empty() && missed == finding.overwriters.first().copied();
-    let possible = has_possible.then(|| listed(&finding.possible));
-    let only = possible.as_ref().map(|possible| format!(" Only {possible} was possible."));
-    let instead = possible.map(|possible| format!(" instead of {possible}"));
+    // The first possible value is that of the latest write. The others come from writes that the counterexample does not have.
+    let has_latest = !is_set && missed.is_some() && missed == finding.overwriters.first().copied();
+    let (mut instead, mut only) = (String::new(), String::new());
+    if has_latest && let [latest, others @ ..] = &finding.possible[..] {
+        let latest = brief(&latest.to_string());
+        instead = format!(" instead of {latest}");
+        if others.is_empty() {
+            only = format!(" Only {latest} was possible.");
+        }
+    }
     let written = if is_set { "added" } else { "written" };
     let it = if finding.seen == Effect::FoundAny && !is_set { "It" } else { &seen };
     let (origin, source) = match finding.origin {
@@ -265,12 +272,8 @@ pub(super) fn of_finding(
     Reason {
         anomaly,
         key,
-        headline: format!("{observer} {verb} {seen}{}", instead.unwrap_or_default()),
-        text: format!(
-            "{subject} {verb} {seen}{}.{} {origin}",
-            after.unwrap_or_default(),
-            only.unwrap_or_default()
-        ),
+        headline: format!("{observer} {verb} {seen}{instead}"),
+        text: format!("{subject} {verb} {seen}{}.{only} {origin}", after.unwrap_or_default()),
         named: missed.into_iter().chain(source).collect(),
     }
 }
@@ -325,19 +328,4 @@ fn brief(text: &str) -> String {
         return text.to_owned();
     }
     chars[..TEXT_LIMIT / 2].iter().chain(&['…']).chain(&chars[chars.len() - TEXT_LIMIT / 2..]).collect()
-}
-
-/// Formats `1, 2 or 3`, abbreviating long lists.
-fn listed(values: &[&Value]) -> String {
-    let mut items: Vec<String> =
-        values.iter().take(VALUES_LIMIT).map(|value| brief(&value.to_string())).collect();
-    match values.len().saturating_sub(VALUES_LIMIT) {
-        0 => {}
-        1 => items.push("one other value".to_owned()),
-        others => items.push(format!("one of {others} other values")),
-    }
-    match items.split_last() {
-        Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),
-        _ => items.concat(),
-    }
 }

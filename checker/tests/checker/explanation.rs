@@ -106,7 +106,7 @@ fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
     for (text, reason) in [
         (
             format!("{during}; 3 inv w4; 3 ok; 3 inv r; 3 ok 0; 0 ok; 1 ok; 2 ok"),
-            "Stale read: #5 read 0 after write 4 (#3) had completed. Only 4, 1, 2 or 3 was possible. 0 is the initial value.",
+            "Stale read: #5 read 0 after write 4 (#3) had completed. 0 is the initial value.",
         ),
         (
             "0 inv w7; 0 ok; 0 inv c7>8; 0 ok; 1 inv r; 1 ok 7".to_owned(),
@@ -114,7 +114,7 @@ fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
         ),
         (
             format!("{during}; 3 inv w4; 4 inv w5; 5 inv r; 5 ok 9; 0 ok; 1 ok; 2 ok; 3 ok; 4 ok"),
-            "Read of an unwritten value: #5 read 9. Only 0, 1, 2, 3 or one of 2 other values was possible. 9 was never written.",
+            "Read of an unwritten value: #5 read 9. 9 was never written.",
         ),
     ] {
         let verdict = verdict_on(&text);

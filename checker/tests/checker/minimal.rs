@@ -11,7 +11,7 @@ use rand::Rng as _;
 
 use crate::support::brute_force::{self, Timed};
 use crate::support::generate::{self, Shape};
-use crate::support::{Op, histories, history_of, interval_of, mini, proofs, unit};
+use crate::support::{Call, Op, histories, history_of, interval_of, mini, proofs, unit};
 
 /// Default number of random histories.
 const HISTORIES: u64 = 20_000;
@@ -143,6 +143,123 @@ fn minimal_counterexamples_are_confirmed_by_brute_force_and_nothing_can_be_left_
         smaller += u64::from(minimal.operations.len() < ops.len());
     }
     assert!(found > histories(HISTORIES) / 5 && smaller * 2 > found, "{found} found, {smaller} smaller");
+}
+
+/// Returns correct consecutive operations on three values, some of which time out, and then a read of another value.
+fn sequence_with_timeouts(rng: &mut labrys_seed::Rng) -> Vec<Op> {
+    let (mut ops, mut state) = (Vec::new(), 0);
+    for step in 0..rng.random_range(8..40) {
+        let value = rng.random_range(1..=3);
+        let call = [Call::Read(state), Call::Write(value), Call::Cas(state, value)][rng.random_range(0..3)];
+        state = brute_force::step(state, call).unwrap();
+        ops.push(Op {
+            key: 0,
+            call,
+            invoked: 2 * step,
+            completed: rng.random_bool(0.85).then_some(2 * step + 1),
+        });
+    }
+    ops.push(Op { key: 0, call: Call::Read(state % 3 + 1), invoked: 100, completed: Some(101) });
+    ops
+}
+
+/// Returns invalid histories with timeouts and few values, most of them too long to be shown whole.
+fn violations_with_timeouts() -> impl Iterator<Item = (Vec<Op>, NonLinearizable)> {
+    (0..histories(HISTORIES)).filter_map(|number| {
+        let mut rng = Seed(0x3e3).fork_index(number).rng();
+        if number % 4 > 0 {
+            // This model has no rules of removal, so it takes the way that works for any model.
+            let config = CheckConfig::linearizable("versioned-register", Some(Value::Int(0))).unwrap();
+            let ops = sequence_with_timeouts(&mut rng);
+            let verdict = config.check(&history_of(&ops).0).unwrap();
+            return Some((ops, proofs(&verdict).first()?.1.clone()));
+        }
+        let shape = Shape::small(rng.random_range(10..50), &mut rng);
+        let shape = Shape { values: 4, crashed_per_mille: 300, with_cas: true, coarseness: 1, ..shape };
+        let mut ops = generate::linearizable(shape, &mut rng);
+        (0..6).for_each(|_| generate::corrupt(&mut ops, 4, &mut rng));
+        evidence_on(&ops).map(|evidence| (ops, evidence))
+    })
+}
+
+#[test]
+fn no_timeout_stands_in_for_the_acknowledged_write_right_before_a_result() {
+    let (mut with_timeouts, mut missing) = (0, Vec::new());
+    for (ops, evidence) in violations_with_timeouts() {
+        let minimal = evidence.minimal.as_ref().expect("a counterexample");
+        let indices = history_of(&ops).1;
+        let op = |index: u64| ops[indices.iter().position(|it| it.0 == index).unwrap()];
+        let shown = Vec::from_iter(minimal.operations.iter().map(|it| op(it.operation)));
+        let precedes = |a: &Op, b: &Op| a.completed.is_some_and(|at| at < b.invoked);
+        with_timeouts += u64::from(shown.iter().any(|op| op.completed.is_none()));
+        for pair in minimal.linearization.windows(2) {
+            let (source, observer) = (op(pair[0].operation), op(pair[1].operation));
+            let (Call::Read(value) | Call::Cas(value, _)) = observer.call else { continue };
+            // Anything in between could show that the write had been overwritten.
+            let is_last = |write: &Op| {
+                let mut others =
+                    ops.iter().filter(|it| ![write, &observer].contains(it) && it.completed.is_some());
+                precedes(write, &observer) && others.all(|it| precedes(it, write) || precedes(&observer, it))
+            };
+            if source.completed.is_none()
+                && let Some(write) = ops.iter().find(|it| it.call == Call::Write(value) && is_last(it))
+                && !shown.contains(write)
+            {
+                missing.push(format!("{write:?} is missing from {shown:?}"));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "{} of {with_timeouts}: {missing:#?}", missing.len());
+    assert!(with_timeouts > histories(HISTORIES) / 50, "{with_timeouts}");
+}
+
+#[test]
+fn an_acknowledged_write_is_shown_although_a_timeout_had_already_written_its_value() {
+    let text = "4 inv c4>1; 3 inv c4>3; 4 info; 3 info; 0 inv w4; 0 ok; 0 inv w4; 0 ok; 0 inv w4; 0 ok; 0 inv w3; 0 ok; \
+                9 inv c1>4; 0 inv w1; 0 ok; 0 inv w4; 0 ok; 1 inv r; 1 ok 3; 0 inv w3; 0 ok; 0 inv c3>1; 0 ok; 1 inv r; 1 ok 3";
+    let config = CheckConfig::linearizable("cas-register", None).unwrap();
+    let verdict = config.check(&mini::history(text)).unwrap();
+    let minimal = proofs(&verdict)[0].1.minimal.as_ref().unwrap();
+    assert_eq!(Vec::from_iter(minimal.operations.iter().map(|op| op.operation)), [19, 21, 23]);
+}
+
+/// Asserts that each number in the words of `evidence` is an operation or a value of its counterexample, or the initial 0.
+fn assert_names_only_what_is_shown(evidence: &NonLinearizable) {
+    let numbers = |text: &str| -> Vec<String> {
+        let words = text.split(|it: char| it != '#' && !it.is_ascii_digit());
+        words.filter(|word| !["", "#", "0"].contains(word)).map(str::to_owned).collect()
+    };
+    let minimal = evidence.minimal.as_ref().expect("a counterexample");
+    let labels = minimal.operations.iter().map(|op| format!("#{} {}", op.operation, op.description));
+    let shown = Vec::from_iter(labels.chain(minimal.start.clone()).flat_map(|label| numbers(&label)));
+    let text = format!("{} {}", evidence.headline, evidence.what);
+    assert!(numbers(&text).iter().all(|number| shown.contains(number)), "{text}: {minimal:#?}");
+}
+
+#[test]
+fn a_sentence_names_only_values_of_its_counterexample() {
+    let mut found = 0;
+    for (_, evidence) in violations_with_timeouts() {
+        assert_names_only_what_is_shown(&evidence);
+        found += 1;
+    }
+    assert!(found > histories(HISTORIES) / 5, "{found}");
+    for (model, object) in [("queue", Object::Queue), ("list", Object::List), ("set", Object::Set(12))] {
+        for seed in 0..50 {
+            let violation_at_percent = Some(70);
+            let recipe = Recipe {
+                object,
+                operations: 80,
+                clients: 4,
+                keys: 1,
+                crashed_per_mille: 0,
+                violation_at_percent,
+            };
+            let history = recipe.history(Seed(seed)).unwrap();
+            let verdict = CheckConfig::linearizable(model, None).unwrap().check(&history).unwrap();
+            assert_names_only_what_is_shown(proofs(&verdict)[0].1);
+        }
+    }
 }
 
 #[test]
