@@ -17,7 +17,7 @@
 //! A breadth-first search starts from each transaction that has an outgoing edge of the kind that defines the shape, e.g. an
 //! anti-dependency for G2. It stops at the length of the shortest cycle found so far. That is O(transactions · edges) at worst, so
 //! the number of edges visited is limited. If the limit is reached, the best cycle so far is reported, marked as possibly not the
-//! shortest. The limit always suffices to find one cycle if any exists, except for G-single.
+//! shortest. The limit always suffices to find one cycle if any exists, except for G-single and G-update.
 
 use labrys_search::budget::{Exhausted, Meter, Pace};
 
@@ -98,6 +98,27 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
     found
 }
 
+/// Returns a cycle of data dependencies with an anti-dependency and at most one read-only transaction: G-update, in Adya 1999.
+///
+/// Only anti-dependencies leave a read-only transaction, so a search that may start at one, but never enters one, misses no such cycle.
+///
+/// # Errors
+/// Returns the limit that was reached before any was found.
+pub(super) fn among_updates(
+    graph: &Graph,
+    is_read_only: &[bool],
+    meter: &Meter<'_>,
+) -> Result<Option<Cycle>, Exhausted> {
+    let mut search = Search { is_avoided: is_read_only, ..Search::new(graph, Shape::G2, Order::Data) };
+    match search.shortest(meter) {
+        (Some(links), exhausted) => {
+            Ok(Some(Cycle { anomaly: anomaly_of(&links), links, is_shortest: exhausted.is_none() }))
+        }
+        (None, Some(exhausted)) => Err(exhausted),
+        (None, None) => Ok(None),
+    }
+}
+
 /// When a cycle may take a further anti-dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Further {
@@ -145,6 +166,8 @@ struct Search<'g> {
     /// The set of allowed dependencies, other than anti-dependencies.
     allowed: u8,
     further: Further,
+    /// For each transaction, whether it can only be the first of a cycle. May be empty.
+    is_avoided: &'g [bool],
     /// The strongly connected component of each vertex. Cycles stay within one.
     component: Vec<u32>,
     /// For each vertex, the last round that reached it; a round is one breadth-first search. `before` holds its BFS parent.
@@ -168,6 +191,7 @@ impl<'g> Search<'g> {
             shape,
             allowed: Dependency::WriteWrite.bit() | reads | order.bits(),
             further,
+            is_avoided: &[],
             component: Vec::new(),
             reached: vec![0; vertices as usize],
             before: vec![(NONE, Dependency::WriteWrite); vertices as usize],
@@ -270,10 +294,13 @@ impl<'g> Search<'g> {
         }
     }
 
-    /// Enqueues `to`, unless it was reached before or lies in another component.
+    /// Enqueues `to`, unless it was reached before, lies in another component or is avoided.
     fn reach(&mut self, to: u32, from: u32, label: Dependency, level: &mut Vec<u32>, next: &mut Vec<u32>) {
         let vertex = to as usize;
-        if self.reached[vertex] == self.round || self.component[vertex] != self.component[from as usize] {
+        if self.reached[vertex] == self.round
+            || self.component[vertex] != self.component[from as usize]
+            || self.is_avoided.get(vertex / 2) == Some(&true)
+        {
             return;
         }
         self.reached[vertex] = self.round;

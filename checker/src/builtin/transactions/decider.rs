@@ -102,13 +102,17 @@ pub(super) fn decide(
     let forbidden = if level == Level::expect_named("parallel-snapshot-isolation") {
         findings.worst(Level::expect_named("consistent-view"))
     } else if level == Level::expect_named("update-serializable") {
-        findings.among_updates.as_ref()
+        findings.against_update_serializability()
     } else {
         None
     };
     if let Some(anomaly) = forbidden.cloned() {
         let violates = vec![level.name().to_owned()];
         findings.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
+        return Ok(());
+    }
+    // If the lists show the whole version order, the graph is Adya's.
+    if level == Level::expect_named("update-serializable") && lists.is_some() && findings.unordered == 0 {
         return Ok(());
     }
     let levels = DECIDED.iter().map(|&(name, axiom, order)| (Level::expect_named(name), axiom, order));

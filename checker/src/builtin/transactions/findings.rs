@@ -96,6 +96,12 @@ impl Findings {
         cases.flat_map(|(_, cases)| &cases.shown).next()
     }
 
+    /// Returns an anomaly that update serializability forbids, although Elle's lattice does not say so. Each transaction has a serial order
+    /// with the updates, so its reads are atomic too.
+    pub fn against_update_serializability(&self) -> Option<&IsolationAnomaly> {
+        self.among_updates.as_ref().or_else(|| self.worst(Level::expect_named("read-atomic")))
+    }
+
     /// Returns the verdict on `level`.
     pub fn verdict(self, level: Level) -> CheckVerdict {
         let mut violated = self.violated();
@@ -131,9 +137,11 @@ impl Findings {
             ("anomalies", numbers.into()),
             ("also-not", json!(violated.without(weakest).names())),
         ]);
+        // If the level forbids some cycles of a shape, the others are not listed as allowed.
         let is_repeated = |anomaly: Phenomenon| {
-            matches!(&self.violation, Some(Evidence::Anomaly(it)) if it.name == anomaly.into())
-                && !anomaly.violated().contains(level)
+            let is_like_violation = matches!(&self.violation, Some(Evidence::Anomaly(it)) if it.name == anomaly.into())
+                || self.among_updates.is_some() && matches!(anomaly, Phenomenon::Cycle(..));
+            is_like_violation && !anomaly.violated().contains(level)
         };
         let cases = Vec::from_iter(self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)));
         let anomalies = cases.into_iter().flat_map(|(anomaly, cases)| {
@@ -165,8 +173,9 @@ impl Findings {
             anomalies.clone().map(|anomaly| Anomaly::from(anomaly).to_string()).collect();
         let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
         let weakest = of_these.weakest().names().join(" and ");
-        let refuted =
-            Levels::of(self.among_updates.iter().map(|_| Level::expect_named("update-serializable")));
+        let refuted = Levels::of(
+            self.against_update_serializability().map(|_| Level::expect_named("update-serializable")),
+        );
         let mut left =
             level.included().without(violated.union(refuted)).without(self.undecided).strongest().names();
         // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's lattice does not record this; see

@@ -37,6 +37,7 @@ mod explain;
 mod findings;
 mod graph;
 mod history;
+mod joined;
 mod list_append;
 mod polygraph;
 mod real_time;
@@ -55,7 +56,7 @@ use consistency::{Level, Levels};
 pub use counterexample::Counterexample;
 use explain::VersionOrder;
 use findings::Findings;
-use graph::{Dependency, Edges};
+use graph::{Dependency, Edges, Graph};
 use history::{Action, Transactions};
 use list_append::Lists;
 pub use rw_register::Assumption;
@@ -66,7 +67,7 @@ use crate::builtin::models::{ModelChoiceError, wrong_initial};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::Initial;
 use crate::types::model::ModelError;
-use crate::types::verdict::{Anomaly, CheckVerdict};
+use crate::types::verdict::{Anomaly, CheckVerdict, Validity};
 
 impl DataModel {
     /// All data models.
@@ -247,21 +248,46 @@ impl Isolation {
         }
         let mut account = Account::open(meter);
         account.set(transactions.bytes() + edges.bytes())?;
-        let found = cycles::find(&edges.into_graph(), &orders, findings.violated(), meter);
+        let graph = edges.into_graph();
+        let found = cycles::find(&graph, &orders, findings.violated(), meter);
         for cycle in &found.cycles {
             findings.add_evidence(cycle.anomaly, || explain::cycle(transactions, order, cycle));
-            let read_only = cycle.links.iter().filter(|link| {
-                transactions.steps(link.transaction).iter().all(|step| step.action == Action::Read)
-            });
-            if matches!(cycle.anomaly, Phenomenon::Cycle(_, Order::Data)) && read_only.count() <= 1 {
-                findings.among_updates.get_or_insert_with(|| explain::cycle(transactions, order, cycle));
-            }
         }
         if let Some((anomaly, exhausted)) = found.given_up {
             let anomaly = Anomaly::from(anomaly);
             findings.give_up(found.undecided, format!("{exhausted} while looking for {anomaly}: {ADVICE}"));
         }
+        // Update serializability forbids all cycles of the other shapes, and some of these.
+        let may_be_allowed = |cycle: &cycles::Cycle| {
+            matches!(cycle.anomaly, Phenomenon::Cycle(Shape::GNonadjacent | Shape::G2, Order::Data))
+        };
+        if self.level.included().contains(Level::expect_named("update-serializable"))
+            && findings.among_updates.is_none()
+            && found.cycles.iter().any(may_be_allowed)
+        {
+            find_among_updates(transactions, order, &graph, findings, meter);
+        }
         Ok(())
+    }
+}
+
+/// Looks for a cycle that violates update serializability.
+fn find_among_updates(
+    transactions: &Transactions<'_>,
+    order: &dyn VersionOrder,
+    graph: &Graph,
+    findings: &mut Findings,
+    meter: &Meter<'_>,
+) {
+    let only_reads =
+        |transaction| transactions.steps(transaction).iter().all(|step| step.action == Action::Read);
+    let is_read_only = Vec::from_iter((0..graph.transactions).map(only_reads));
+    match cycles::among_updates(graph, &is_read_only, meter) {
+        Ok(cycle) => findings.among_updates = cycle.map(|cycle| explain::cycle(transactions, order, &cycle)),
+        Err(exhausted) => findings.give_up(
+            Levels::of([Level::expect_named("update-serializable")]),
+            format!("{exhausted} while looking for a cycle among the updates: {ADVICE}"),
+        ),
     }
 }
 
@@ -278,21 +304,44 @@ impl Checker for Isolation {
 }
 
 impl Isolation {
-    /// Checks each independent key as a separate database.
+    /// Checks each independent key as a separate database. Sessions connect these databases, and session order, unlike real-time order,
+    /// can hold in each of them but not in all together (Herlihy and Wing 1990, section 3.3).
     fn decide(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let meter = Meter::new(context.budget);
         let mut findings = Findings::default();
-        for (key, operations) in history.by_key() {
-            let mut transactions = Transactions::read(self.data, operations, &self.initial_of(key)?)?;
-            let found = self.find_anomalies(&mut transactions, &mut findings, &meter);
-            let decided = found.and_then(|lists| {
-                decider::decide(self, &mut transactions, lists.as_ref(), &mut findings, &meter)
-            });
-            if let Err(exhausted) = decided {
-                findings.give_up(Levels::of(Level::all()), format!("{exhausted}: {ADVICE}"));
-            }
+        let databases = history.by_key();
+        let are_connected =
+            databases.len() > 1 && self.level.orders_sessions() && !self.level.orders_by_real_time();
+        for (key, operations) in databases {
+            let transactions = Transactions::read(self.data, operations, &self.initial_of(key)?)?;
+            self.decide_database(transactions, &mut findings, &meter);
         }
+        let apart = findings.verdict(self.level);
+        if !are_connected || apart.validity == Validity::Invalid {
+            return Ok(apart);
+        }
+        let (joined, initial) = joined::as_one_database(history, &self.initial);
+        let mut findings = Findings::default();
+        self.decide_database(
+            Transactions::read(self.data, joined.operations(), &initial)?,
+            &mut findings,
+            &meter,
+        );
         Ok(findings.verdict(self.level))
+    }
+
+    fn decide_database(
+        &self,
+        mut transactions: Transactions<'_>,
+        findings: &mut Findings,
+        meter: &Meter<'_>,
+    ) {
+        let found = self.find_anomalies(&mut transactions, findings, meter);
+        let decided =
+            found.and_then(|lists| decider::decide(self, &mut transactions, lists.as_ref(), findings, meter));
+        if let Err(exhausted) = decided {
+            findings.give_up(Levels::of(Level::all()), format!("{exhausted}: {ADVICE}"));
+        }
     }
 }
 

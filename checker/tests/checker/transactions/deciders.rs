@@ -77,8 +77,9 @@ fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
     assert_levels(REGISTERS, skew, &["snapshot-isolation"], &["serializable", "update-serializable"], &[]);
     let weak = ["snapshot-isolation", "read-atomic", "cursor-stability"];
     assert_levels(LISTS, "ax1 ry, ay1 rx", &weak, &["serializable", "update-serializable"], &[]);
+    assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &["update-serializable"], &["serializable"], &[]);
     // A level without a decider is unknown if all stronger levels are violated, but no weaker one is.
-    assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &[], &["serializable"], &["update-serializable"]);
+    assert_levels(REGISTERS, "wx1, wy1, rx1 ry, ry1 rx", &[], &["serializable"], &["update-serializable"]);
     assert_levels(REGISTERS, "0: wx1; 0: wx2; 1: rx1", &["serializable"], &[], &[]);
     assert_levels(REGISTERS, "wx1, rx1 wx2, rx2", &["cursor-stability", "update-serializable"], &[], &[]);
 }
@@ -444,5 +445,86 @@ fn a_level_holds_if_and_only_if_some_order_of_commits_satisfies_its_axiom() {
         let is_tried =
             |count: &u64| (number_of_histories / 50..number_of_histories * 49 / 50).contains(count);
         assert!(violated.iter().all(is_tried), "{data:?}: {violated:?}");
+    }
+}
+
+/// Returns whether some version order leaves no cycle among the updates and any one transaction (PL-3U, in Adya 1999). That is so if
+/// each transaction has a serial order with the updates, and these orders agree on the writers of each key.
+fn is_update_serializable(case: &Case) -> bool {
+    let txns = &case.txns;
+    let (queries, updates): (Vec<usize>, Vec<usize>) =
+        (0..txns.len()).partition(|txn| txns[*txn].writes.is_empty());
+    let writers = |order: &[usize], key: usize| {
+        Vec::from_iter(order.iter().copied().filter(|txn| txns[*txn].writes.contains(&key)))
+    };
+    let can_follow = |txn: usize, earlier: &[usize]| {
+        txns[txn].reads.iter().all(|(key, shown)| match case.data {
+            DataModel::ListAppend => *shown == writers(earlier, *key),
+            DataModel::RwRegister => shown.last() == writers(earlier, *key).last(),
+        })
+    };
+    let mut orders: Vec<Vec<usize>> = vec![Vec::new()];
+    for _ in &updates {
+        for order in std::mem::take(&mut orders) {
+            let next = updates.iter().filter(|txn| !order.contains(txn) && can_follow(**txn, &order));
+            orders.extend(next.map(|txn| [&order[..], &[*txn]].concat()));
+        }
+    }
+    let agree = |one: &[usize], other: &[usize]| {
+        txns.iter().flat_map(|txn| &txn.writes).all(|key| writers(one, *key) == writers(other, *key))
+    };
+    let has_place =
+        |query: usize, order: &[usize]| (0..=order.len()).any(|at| can_follow(query, &order[..at]));
+    orders.iter().any(|versions| {
+        queries
+            .iter()
+            .all(|query| orders.iter().any(|order| agree(order, versions) && has_place(*query, order)))
+    })
+}
+
+/// Returns four updates of one key each, and three queries. Long forks and write skews are common among them.
+fn updates_and_queries(data: DataModel, rng: &mut Rng) -> Case {
+    let written = [0, 1, 2, rng.random_range(2..4)];
+    let writers = Vec::from_iter((0..4).map(|key| Vec::from_iter((0..4).filter(|txn| written[*txn] == key))));
+    let txns = Vec::from_iter((0..7).map(|txn| {
+        let writes = Vec::from_iter(written.get(txn).copied());
+        let keys =
+            Vec::from_iter((0..4).filter(|_| rng.random_bool(if writes.is_empty() { 0.7 } else { 0.2 })));
+        let reads = keys.into_iter().map(|key| (key, shown(data, &writers[key], txn, rng))).collect();
+        Txn { session: txn as u64, is_long: false, reads, writes }
+    }));
+    Case { data, txns, appends: Vec::new() }
+}
+
+#[test]
+fn update_serializability_is_that_of_adya() {
+    let number_of_histories = histories(3_000);
+    for data in DataModel::ALL {
+        let (mut only_this_holds, mut behind_a_fork) = (0, 0);
+        for number in 0..number_of_histories {
+            let generate = if number % 3 == 0 { random } else { updates_and_queries };
+            let case = generate(data, &mut Seed(0xad1a).fork_index(number).rng());
+            let verdict = check_level(data, &history_of(&case), level("update-serializable"));
+            let is_satisfied = is_update_serializable(&case);
+            let writes = Vec::from_iter(case.txns.iter().flat_map(|txn| &txn.writes));
+            let is_decidable = match data {
+                DataModel::ListAppend => verdict.levels.as_ref().unwrap().unordered_values == 0,
+                DataModel::RwRegister => !is_satisfied && writes.is_sorted_by(|a, b| a < b),
+            };
+            let is_right = match verdict.validity {
+                Validity::Valid => is_satisfied,
+                Validity::Invalid => !is_satisfied,
+                Validity::Unknown => !is_decidable || verdict.reason.starts_with("nothing was checked"),
+            };
+            assert!(is_right, "{data:?} {number} is {is_satisfied}: {verdict:#?}");
+            if super::anomalies(&verdict).iter().eq(["G-nonadjacent-item"]) {
+                only_this_holds += u64::from(is_satisfied);
+                behind_a_fork += u64::from(verdict.validity == Validity::Invalid);
+            }
+        }
+        assert!(
+            only_this_holds.min(behind_a_fork) > number_of_histories / 200,
+            "{data:?}: {only_this_holds}, {behind_a_fork}"
+        );
     }
 }
