@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use labrys_checker::declaration::Mode;
 use labrys_checker::spec::{CheckSpec, NilRead};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Context, ModelId};
@@ -66,15 +67,73 @@ fn draw(subject: &Subject, start: Start, is_valid: bool, seed: Seed) -> Draw {
     draw
 }
 
-/// Returns whether each function succeeded at least once and something looks at the state, as Labrys requires.
-fn is_complete(history: &History) -> bool {
+/// Returns whether each function succeeded at least once and some result can show an update, as Labrys requires. Labrys also counts
+/// rejections and versions as results.
+fn is_complete(history: &History, model: ModelId) -> bool {
     let operations = &history.operations;
     let has_succeeded =
         |f| operations.iter().any(|operation| operation.call.f == f && operation.outcome.is_ok());
-    let only_updates =
-        |f| matches!(f, "add" | "append" | "decrement" | "enqueue" | "increment" | "push" | "put" | "write");
+    let accesses: Vec<Access> =
+        operations.iter().flat_map(|operation| Access::all_of(operation, model)).collect();
     operations.iter().all(|operation| has_succeeded(operation.call.f))
-        && !operations.iter().all(|operation| only_updates(operation.call.f))
+        && accesses.iter().any(|result| accesses.iter().any(|update| result.can_show(update)))
+}
+
+/// What an operation, or a step of it, does with one key.
+struct Access<'h> {
+    operation: &'h Operation,
+    key: Option<&'h Data>,
+    /// The element of a set, unless it reads them all.
+    element: Option<&'h Data>,
+    updates: bool,
+    observes: bool,
+}
+
+impl<'h> Access<'h> {
+    fn all_of(operation: &'h Operation, model: ModelId) -> Vec<Access<'h>> {
+        let Operation { call, outcome, .. } = operation;
+        let element = (model == ModelId::Set && call.f != "read").then_some(&call.argument);
+        let access = |key, updates: bool, observes: bool| Access {
+            operation,
+            key,
+            element,
+            updates: updates && matches!(outcome, Outcome::Ok(..) | Outcome::Unknown),
+            observes: observes && outcome.is_ok(),
+        };
+        if matches!(call.f, "txn" | "batch") {
+            let of_step = |step: &'h Data| {
+                let is_read = matches!(step.items()[0], Data::Name("r" | "get"));
+                access(step.items().get(1), !is_read, is_read)
+            };
+            return call.argument.items().iter().map(of_step).collect();
+        }
+        let (updates, observes) = match model.declaration().function(call.f).unwrap().mode {
+            Mode::Read => (false, true),
+            Mode::Write => (true, outcome.result().is_some_and(|it| !it.is_nil() && *it != call.argument)),
+            Mode::ReadWrite => (outcome.result() != Some(&Data::Nil), true),
+        };
+        vec![access(call.key.as_ref(), updates, observes)]
+    }
+
+    fn can_show(&self, update: &Access) -> bool {
+        let Operation { call, outcome, .. } = self.operation;
+        let is_range = call.f == "list" || call.field("prefix").or(call.field("range_end")).is_some();
+        let has_found_keys = is_range && outcome.result().is_some_and(|found| !found.items().is_empty());
+        self.observes
+            && update.updates
+            && (self.key == update.key || has_found_keys)
+            && (self.element.is_none() || self.element == update.element)
+            && !self.operation.precedes(update.operation)
+    }
+}
+
+/// Returns whether two keys use one lease, as they may with that of the initial state. Labrys refuses such a history.
+fn has_shared_lease(history: &History) -> bool {
+    let calls = history.operations.iter().map(|operation| &operation.call);
+    let uses = calls.filter(|call| !matches!(call.f, "grant" | "read"));
+    let uses =
+        Vec::from_iter(uses.map(|call| (call.argument.items().first().unwrap_or(&call.argument), &call.key)));
+    uses.iter().any(|(lease, key)| uses.iter().any(|(same, other)| lease == same && key != other))
 }
 
 /// Makes each read of an absent key fail with `not-found`, which means the same.
@@ -114,7 +173,8 @@ impl<'s> Case<'s> {
             draw.rng = seed.fork("history").fork_index(attempt as u64).rng();
             let Some(mut history) = (subject.generate)(&mut draw) else { continue };
             if history.is_valid == is_valid
-                && is_complete(&history)
+                && is_complete(&history, subject.model)
+                && !(subject.model == ModelId::Lease && has_shared_lease(&history))
                 && (history.is_telling || attempt > ATTEMPTS / 10)
             {
                 if draw.chance(0.3) {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{EventKind, History, Operation, Step, Value, is_read};
+use labrys_history::{Event, EventKind, History, Operation, Step, Value};
 
 use crate::builtin::catalog::{ModelId, declarations};
-use crate::builtin::declaration::{DataModel, Declaration, Detection, Levels, Property};
+use crate::builtin::declaration::{Argument, Declaration, Detection, Keys, Levels, Property};
 use crate::types::checker::CheckError;
-use crate::types::model::{ModelChoiceError, ModelError};
+use crate::types::model::{ModelChoiceError, ModelError, elements};
 
 /// The number of operations per function that a model must be able to interpret.
 const SAMPLED: usize = 1_000;
@@ -49,32 +49,105 @@ pub(super) fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaratio
     }
 }
 
-/// Fails if `model` has registers, although only single values are written and only collections are read.
-pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Result<(), CheckError> {
-    if model.levels() == Levels::None && model != DataModel::RwRegister.declaration() {
-        return Ok(());
-    }
-    let (mut written, mut read) = (None, None);
-    for event in history.events().iter().filter(|event| event.process.is_client()) {
-        let steps = Step::all_in(&event.value).map(|step| (step.f, step.value));
-        for (f, value) in steps.chain((&*event.f != "txn").then_some((&*event.f, &event.value))) {
-            let value = if let ("cas", Some([_, new])) = (f, value.as_sequence()) { new } else { value };
-            let is_collection =
-                matches!(value, Value::Vector(_) | Value::List(_) | Value::Set(_) | Value::Map(_));
-            match (is_read(f), is_collection) {
-                _ if value.is_nil() || is_read(f) && event.kind != EventKind::Ok => {}
-                (true, true) => read = read.or(Some(value)),
-                (false, false) if f != "append" => written = written.or(Some(value)),
-                _ => return Ok(()),
-            }
+/// The type of a value, as far as all formats agree on it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Type {
+    Boolean,
+    Number,
+    Text,
+    Map,
+    Collection,
+    CollectionOfCollections,
+}
+
+impl Type {
+    /// Returns the types that `value` may have been meant to have.
+    fn all_of(value: &Value) -> &'static [Type] {
+        let is_collection = |value: &Value| !value.is_nil() && elements(value).is_some();
+        match (value, value.as_text(), elements(value)) {
+            (Value::Nil, ..) => &[],
+            (Value::Bool(_), ..) => &[Type::Boolean],
+            (Value::Int(_) | Value::BigInt(_) | Value::Float(_) | Value::Decimal(_), ..) => &[Type::Number],
+            (Value::Map(_), ..) => &[Type::Map],
+            (_, Some("true" | "false"), _) => &[Type::Text, Type::Boolean],
+            (_, Some(text), _) if text.parse::<f64>().is_ok() => &[Type::Text, Type::Number],
+            (.., Some([])) => &[Type::Collection, Type::CollectionOfCollections],
+            (.., Some(items)) if items.iter().all(is_collection) => &[Type::CollectionOfCollections],
+            (.., Some(_)) => &[Type::Collection],
+            (.., None) => &[Type::Text],
         }
     }
-    let (Some(written), Some(read)) = (written, read) else { return Ok(()) };
+}
+
+/// Fails if `model` returns values as they were stored, although no result has the type of any stored value.
+pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Result<(), CheckError> {
+    use ModelId::{
+        Bag, List, ListAppend, PriorityQueue, Queue, RwRegister, Set, SetFull, Stack, VersionedRegister,
+    };
+    let is_among = |models: &[ModelId]| models.iter().any(|other| other.declaration() == model);
+    let reads_elements = is_among(&[List, ListAppend, Set, SetFull]);
+    let reads_values = model.levels() != Levels::None
+        || is_among(&[Bag, PriorityQueue, Queue, RwRegister, Stack, VersionedRegister]);
+    if !reads_elements && !reads_values {
+        return Ok(());
+    }
+    // The first value of each type.
+    let (mut written, mut read) = (BTreeMap::new(), BTreeMap::new());
+    let mut has_several_results = false;
+    for (f, value) in history.events().iter().flat_map(|event| values_in(event, model)) {
+        let (examples, values) = match f {
+            "append" if reads_values => return Ok(()),
+            "r" if reads_elements => (&mut read, elements(value).unwrap_or_default()),
+            "r" => (&mut read, std::slice::from_ref(value)),
+            _ => (&mut written, std::slice::from_ref(value)),
+        };
+        for value in values {
+            for kind in Type::all_of(value) {
+                has_several_results |= *examples.entry(*kind).or_insert(value) != value && f == "r";
+            }
+        }
+        if read.keys().any(|kind| written.contains_key(kind)) {
+            return Ok(());
+        }
+    }
+    let (Some((_, written)), Some((kind, read))) = (written.pop_first(), read.pop_last()) else {
+        return Ok(());
+    };
+    // One plain value may be the initial one, or stand for absence. `readings` deals with those.
+    if matches!(kind, Type::Boolean | Type::Number | Type::Text) && !has_several_results {
+        return Ok(());
+    }
     super::usage(format!(
-        "cannot detect the model: writes have single values such as {written}, but reads return collections such as {read}. \
-         If a write adds to a collection, call it `add` or `append`. If it replaces the value, add --model {}",
+        "cannot detect the model: values such as {written} are written, but all that are read have another type, such as {read}. Record \
+         both in the same form, and call a write that adds to a collection `add` or `append`. To check them as they are, add --model {}",
         model.name
     ))
+}
+
+/// Returns the values that an event stores or returns, each with `w`, `append` or `r`.
+fn values_in<'h>(event: &'h Event, model: &Declaration) -> Vec<(&'static str, &'h Value)> {
+    let (true, Some(function)) = (event.process.is_client(), model.function(&event.f)) else {
+        return Vec::new();
+    };
+    let second = |pair: &'h Value| if let Some([_, second]) = pair.as_sequence() { second } else { pair };
+    let has_key_in_value = model.keys == Keys::InArguments && event.key.is_none();
+    let value = if has_key_in_value { second(&event.value) } else { &event.value };
+    match (function.names[0], function.argument, event.kind) {
+        ("txn", ..) => {
+            let steps =
+                Step::all_in(&event.value).filter(|step| step.f != "r" || event.kind == EventKind::Ok);
+            steps.map(|step| (step.f, step.value)).collect()
+        }
+        ("delete", ..) => Vec::new(),
+        ("append", _, EventKind::Invoke) => vec![("append", value)],
+        ("cas", _, EventKind::Invoke) => vec![("w", second(value))],
+        (_, Argument::Value, EventKind::Invoke) => vec![("w", value)],
+        // A result may or may not repeat the key.
+        (_, Argument::None | Argument::Key, EventKind::Ok) if !value.is_nil() => {
+            vec![("r", value), ("r", &event.value)]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The first operations of each function.

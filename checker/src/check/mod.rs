@@ -6,6 +6,7 @@
 //! - `config` runs a list of checkers.
 //! - `question` resolves the model, the consistency level and the initial value, and refuses options that would do nothing.
 //! - `detection` finds the model if none is given.
+//! - `independence` refuses keys that would separate operations on the same data.
 //! - `input` refuses operations with parts that the model would ignore.
 //! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a reading to a history.
 //! - `observed` finds histories in which no result depends on an update.
@@ -15,6 +16,7 @@
 
 mod config;
 mod detection;
+mod independence;
 mod input;
 mod notes;
 mod observed;
@@ -131,6 +133,7 @@ fn judge(
     let question = readings::question(history, spec, sampled)?;
     if let Some(model) = question.model() {
         input::validate(history, spec, model)?;
+        independence::refuse_mixed_keys(history, model)?;
         if spec.model.is_none()
             && !question.is_run
             && matches!(spec.initial.as_deref(), None | Some("nil" | CheckSpec::UNKNOWN))

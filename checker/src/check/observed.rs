@@ -1,36 +1,70 @@
 //! Finds out whether any result concerns an object that the history updates. If none does, a store that drops everything would pass. O(n).
 
 use labrys_history::{Completion, History, Operation, Outcome, Step, Value, is_read};
-use rustc_hash::FxHashSet;
+use rustc_hash::FxHashMap;
 
 use super::question::keys_in_argument;
 use super::{CheckSpec, Compare, NilRead};
-use crate::builtin::declaration::{Declaration, Function, Keys, Mode, Returns};
+use crate::builtin::declaration::{Argument, Declaration, Function, Keys, Mode, Returns};
 use crate::builtin::models::field_in;
 use crate::types::model::elements;
 
-/// The key field of an operation, and a key in its argument.
+/// The key field of an operation, and a key or an element in its argument.
 type Object = Vec<Value>;
 
-#[derive(Default)]
-struct Objects {
-    named: FxHashSet<Object>,
-    /// Whether a range is among them, whose keys only the model knows.
-    has_unnamed: bool,
+/// When an object was first updated and last observed.
+#[derive(Clone, Copy, Default)]
+struct Uses {
+    /// The earliest invocation of an update.
+    updated_at: Option<u64>,
+    /// The latest completion with a result.
+    observed_at: Option<u64>,
 }
 
-impl Objects {
-    /// Adds an object, or `None` for unnamed ones. Returns whether `others` may have it too.
-    fn add(&mut self, object: Option<Object>, others: &Objects) -> bool {
-        let is_shared = object.as_ref().map_or(!others.named.is_empty(), |it| others.named.contains(it));
-        self.has_unnamed |= object.is_none();
-        self.named.extend(object);
-        is_shared || others.has_unnamed
+impl Uses {
+    fn add(&mut self, other: Uses) {
+        self.updated_at = self.updated_at.into_iter().chain(other.updated_at).min();
+        self.observed_at = self.observed_at.max(other.observed_at);
+    }
+
+    /// Returns whether a result of either may show an update of the other.
+    fn meets(self, other: Uses) -> bool {
+        let shows = |a: Uses, b: Uses| b.updated_at.is_some() && b.updated_at <= a.observed_at;
+        shows(self, other) || shows(other, self)
     }
 }
 
-pub(super) fn is_any_update_observed(history: &History, spec: &CheckSpec, model: &Declaration) -> bool {
-    let (mut updated, mut observed) = (Objects::default(), Objects::default());
+#[derive(Default)]
+struct Objects {
+    named: FxHashMap<Object, Uses>,
+    /// The ranges, whose keys only the model knows.
+    unnamed: Uses,
+    all: Uses,
+}
+
+impl Objects {
+    /// Adds the uses of an object, or of unnamed ones. Returns whether a result may now show an update.
+    fn add(&mut self, object: Option<Object>, uses: Uses) -> bool {
+        self.all.add(uses);
+        let Some(object) = object else {
+            self.unnamed.add(uses);
+            return uses.meets(self.all);
+        };
+        let named = self.named.entry(object).or_default();
+        named.add(uses);
+        uses.meets(*named) || uses.meets(self.unnamed)
+    }
+}
+
+/// If `in_real_time`, a result counts only for the updates that had begun by then.
+pub(super) fn is_any_update_observed(
+    history: &History,
+    spec: &CheckSpec,
+    model: &Declaration,
+    in_real_time: bool,
+) -> bool {
+    let mut objects = Objects::default();
+    let has_elements = model.function("contains").is_some();
     let comparable = |key: &Value| match key.as_text() {
         _ if spec.compare != Some(Compare::Loose) => key.clone(),
         Some(text) => Value::keyword(text),
@@ -39,10 +73,25 @@ pub(super) fn is_any_update_observed(history: &History, spec: &CheckSpec, model:
     for operation in history.operations() {
         let Some(function) = model.function(operation.f()) else { continue };
         for (keys, mode) in parts(&operation, function, model) {
-            let object: Option<Object> = keys.map(|keys| keys.into_iter().map(comparable).collect());
-            if may_update(&operation, function, mode) && updated.add(object.clone(), &observed)
-                || has_result(&operation, function, mode, spec, model) && observed.add(object, &updated)
+            let mut object: Option<Object> = keys.map(|keys| keys.into_iter().map(comparable).collect());
+            let mut uses = Uses::default();
+            if may_update(&operation, function, mode) {
+                uses.updated_at = Some(if in_real_time { operation.invoked_at() } else { 0 });
+            }
+            if has_result(&operation, function, mode, spec, model) {
+                uses.observed_at = operation.completed_at();
+            }
+            // An operation on an element updates the whole set, but its result concerns only that element.
+            if has_elements
+                && function.argument == Argument::Value
+                && let Some(set) = &mut object
             {
+                if objects.add(Some(set.clone()), Uses { observed_at: None, ..uses }) {
+                    return true;
+                }
+                set.push(comparable(operation.value()));
+            }
+            if objects.add(object, uses) {
                 return true;
             }
         }

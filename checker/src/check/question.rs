@@ -185,7 +185,11 @@ impl Question {
         entries: &[(Value, Value)],
     ) -> Result<Initial, CheckError> {
         let operations = history.operations();
-        if let Some(by_key) = matching(entries, operations.iter().filter_map(Operation::key)) {
+        // `Initial::ByKey` would check an operation without a key field apart from those that name the same key in theirs.
+        let has_keys_in_arguments =
+            model.keys == Keys::InArguments && operations.iter().any(|operation| operation.key().is_none());
+        let in_fields = || operations.iter().filter_map(Operation::key);
+        if !has_keys_in_arguments && let Some(by_key) = matching(entries, in_fields()) {
             let holds_maps = entries.iter().any(|(_, value)| matches!(value, Value::Map(_)));
             let is_one_map = match model.keys {
                 Keys::Independent => false,
@@ -195,7 +199,8 @@ impl Question {
             return Ok(if is_one_map { Initial::Value(map_of(by_key)) } else { Initial::ByKey(by_key) });
         }
         if self.is_map()
-            && let Some(by_key) = matching(entries, operations.iter().flat_map(keys_in_argument))
+            && let Some(by_key) =
+                matching(entries, operations.iter().flat_map(keys_in_argument).chain(in_fields()))
         {
             return Ok(Initial::Value(map_of(by_key)));
         }

@@ -18,16 +18,19 @@ use crate::types::verdict::{Validity, Verdict};
 /// Maximum number of keys or errors that a sentence lists.
 const LISTED: usize = 3;
 
-/// Returns why the history cannot be called valid even if no violation is found.
-pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
-    let needs_real_time = match question.judge {
+fn needs_real_time(question: &Question) -> bool {
+    match question.judge {
         Judge::BuiltIn(_, Property::Isolation(_, level, _)) => level.orders_by_real_time(),
         Judge::BuiltIn(_, Property::Sessions(_)) => false,
         Judge::BuiltIn(model, Property::Linearizable | Property::Workload) => {
             !matches!(model.time, Time::Ignored)
         }
         Judge::Own(..) => true,
-    };
+    }
+}
+
+/// Returns why the history cannot be called valid even if no violation is found.
+pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
     let source = history.source();
     let level = match (question.are_transactions, source.lacks_clients) {
         (true, true) => "serializable",
@@ -35,7 +38,7 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
         (false, _) => "sequential",
     };
     source.omissions.first().cloned().or_else(|| {
-        (source.lacks_real_time && needs_real_time).then(|| {
+        (source.lacks_real_time && needs_real_time(question)).then(|| {
             format!("no violation was found, but the file has no real-time order. Check a level that needs none, e.g. --consistency {level}")
         })
     })
@@ -45,10 +48,15 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
 pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) -> Option<String> {
     let is_exempt =
         spec.allow_vacuous || question.is_run || matches!(question.property()?, Property::Isolation(..));
-    (!is_exempt && !is_any_update_observed(history, spec, question.model()?)).then(|| {
-"no result concerns an object that the history updates, so a store that drops everything would pass. Record reads of the same keys \
-         with their results, or add --allow-vacuous".to_owned()
-})
+    let model = question.model()?;
+    let is_observed =
+        |history: &History| is_any_update_observed(history, spec, model, needs_real_time(question));
+    if is_exempt || is_observed(history) || history.ordered_by_time().as_ref().is_some_and(is_observed) {
+        return None;
+    }
+    let reason = "no result concerns an object that the history updates, so a store that drops everything would pass. Record reads of \
+                  the same keys after the updates, with their results, or add --allow-vacuous";
+    Some(reason.to_owned())
 }
 
 pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verdict) -> Vec<String> {

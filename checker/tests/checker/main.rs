@@ -14,6 +14,7 @@ mod minimal;
 mod nodes;
 mod online;
 mod planted;
+mod preconditions;
 mod registers;
 mod replay;
 mod statistics;

@@ -48,7 +48,9 @@ pub(crate) static SESSION_REGISTER: Declaration = Declaration {
         start: |initial| Ok(Linearizable::new(SessionRegister::new(initial.clone()))),
         levels: Levels::OfSessions,
     },
-    not_checked: &[],
+    not_checked: &[
+        "the order in which a process sees the writes of different keys (--consistency sequential)",
+    ],
 };
 
 const NAME: &str = "session-register";

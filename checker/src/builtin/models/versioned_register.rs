@@ -14,6 +14,8 @@
 //! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. Such a
 //! rejection counts as an observation of the state, and so does the error `not-found`. If a write with an unknown outcome takes
 //! effect, the key's ETag and revision are unknown until a later operation returns them. So is the version of an initial value.
+//!
+//! The revisions of different keys are not compared, because only some stores draw them from one counter.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
