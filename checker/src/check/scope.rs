@@ -101,6 +101,15 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
     let names = read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
     let mappings: Vec<String> = names.chain(outcomes).collect();
     assumptions.extend((!mappings.is_empty()).then(|| mappings.join(", ")));
+    if history.order_by() == labrys_history::OrderBy::Time
+        && history.has_keys()
+        && matches!(question.property(), Some(Property::Linearizable))
+    {
+        assumptions.push(
+            "operations on different keys that touch in time are concurrent, even those of one client"
+                .to_owned(),
+        );
+    }
     assumptions.extend(history.source().assumptions.iter().cloned());
     assumptions
 }
