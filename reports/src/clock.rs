@@ -6,7 +6,7 @@ use plotters::coord::types::RangedCoordf64;
 
 use crate::describe::shortened;
 use crate::facts::Facts;
-use crate::plots::{LINES, Line, Panel, chart, draw_lines, picture, seconds};
+use crate::plots::{LINES, Line, Panel, WIDTH_PX, chart, draw_lines, picture, seconds};
 use crate::report::ReportError;
 
 pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
@@ -26,7 +26,10 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
         name: shortened(node, 6),
         colour: LINES[position % LINES.len()],
         dash: None,
-        points: offsets.iter().map(|(time, offset_us)| (seconds(*time), *offset_us as f64 / 1e6)).collect(),
+        points: extremes(offsets)
+            .iter()
+            .map(|(time, offset_us)| (seconds(*time), *offset_us as f64 / 1e6))
+            .collect(),
     };
     let description = "one line per node, in seconds ahead of the host clock, faults shaded";
     let picture = picture("clock", 280, "Offsets of the nodes' clocks over time", description, |area| {
@@ -35,4 +38,16 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
         draw_lines(area, &mut chart, facts.clocks.iter().enumerate().map(line).collect(), 70)
     });
     picture.map(Some)
+}
+
+/// Reduces a series to the lowest and the highest offset in each of about as many parts as the plot has pixels.
+fn extremes(offsets: &[(u64, i64)]) -> Vec<(u64, i64)> {
+    let mut kept = Vec::new();
+    for part in offsets.chunks(offsets.len() / WIDTH_PX as usize + 1) {
+        kept.extend(part.iter().min_by_key(|(_, offset_us)| offset_us));
+        kept.extend(part.iter().max_by_key(|(_, offset_us)| offset_us));
+    }
+    kept.sort_unstable();
+    kept.dedup();
+    kept
 }

@@ -1,28 +1,37 @@
 //! Encodes the history for the timeline script, with one array (column) per field of an operation. Times and event indices are
-//! delta-coded, and strings are replaced by indices into one string table. This takes about 45 bytes per operation.
+//! delta-coded, and strings are replaced by indices into one string table. This takes about 45 bytes per operation. Of a long history,
+//! only the operations that [`crate::excerpt`] ranks first are encoded.
 //!
 //! The result is embedded in `<script type="application/json">`, which a `</script>` in a value would close. Every `<` is therefore written
 //! as `\u003c`. That escape is valid only in JSON strings, which is also the only place where `<` can occur.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_history::Completion;
+use labrys_history::{Completion, Operation, OrderBy};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::describe::{self, display_key, display_name, shortened};
+use crate::excerpt::{self, FAULTS_LIMIT, Focus, Interval};
 use crate::facts::{Facts, REASON_LIMIT, outcome};
 use crate::faults::Fault;
 use crate::logs::Logs;
-use crate::nodes::Node;
 use crate::proof::{Proof, Statement};
 use crate::violations::{Violation, find};
 
-/// Size budget of the string table. It bounds the size of the page when values keep growing during a run, as the lists of an append
-/// workload do.
-const STRINGS_BYTES: usize = 3_000_000;
-/// String length limits in characters, tried in order until the table fits its budget.
-const LENGTH_LIMITS: [usize; 4] = [400, 160, 60, 24];
+/// Size budget of the operations with their strings: a third of the 5 MB that a page should stay below.
+const OPERATIONS_BYTES: usize = 1_700_000;
+/// Typical size of one operation in the columns.
+const ROW_BYTES: usize = 50;
+/// String length limits in characters, tried in order until all operations fit the budget. Values can keep growing during a run, as the
+/// lists of an append workload do.
+const LENGTH_LIMITS: [usize; 3] = [400, 160, 60];
+/// This many of the most important operations always have the longest limit.
+const UNCUT_OPERATIONS: usize = 500;
+/// Maximum number of intervals in the states of all nodes. Each takes about 60 bytes.
+const SPANS_LIMIT: usize = 2_000;
+/// Number of linearization steps, and of operations in flight, that the violations after the first one share.
+const SHARED_STEPS: usize = 4_000;
 /// Maximum number of violations that the timeline can select.
 pub(crate) const VIOLATIONS_LIMIT: usize = 200;
 
@@ -32,10 +41,16 @@ struct Page<'a> {
     end: u64,
     /// Whether times are nanoseconds rather than event positions.
     measured: bool,
-    lanes: Vec<String>,
+    /// Whether times order the operations, rather than event indices.
+    by_time: bool,
+    /// The number of operations in the history.
+    total: usize,
+    /// The times at which faults or states of nodes are left out.
+    header_gaps: Vec<Interval>,
+    lanes: &'a [String],
     functions: Vec<String>,
     keys: Vec<&'a str>,
-    strings: Vec<String>,
+    strings: &'a [String],
     operations: Columns,
     faults: Vec<Value>,
     kinds: Vec<String>,
@@ -66,6 +81,8 @@ struct Columns {
     outcome: Vec<u8>,
     /// Index into `keys`; -1 if the operation has no key.
     key: Vec<i64>,
+    /// Bits for the neighbours that are left out: 1 for the previous operation and 2 for the next, 4 and 8 for those with the same key.
+    omitted: Vec<u8>,
     /// This and the following columns hold indices into `strings`.
     label: Vec<u32>,
     value: Vec<u32>,
@@ -101,29 +118,84 @@ impl Strings {
     }
 }
 
-/// Returns the timeline's data as JSON that is safe inside a script element.
-pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>) -> String {
-    let functions: Vec<&str> = facts.functions.keys().map(String::as_str).collect();
-    let keys: Vec<&str> = facts.keys.iter().map(|key| key.text.as_str()).collect();
-    let key_positions: BTreeMap<&str, i64> = keys.iter().copied().zip(0..).collect();
-    let (mut operations, strings) = columns(facts, &functions, &key_positions);
-    if facts.nodes.of_operation.iter().any(Option::is_some) {
-        operations.node =
-            facts.nodes.of_operation.iter().map(|node| node.map_or(0, |node| node + 1)).collect();
+/// The operations that the page holds.
+pub(crate) struct Held {
+    /// For each operation, its position in the history, and its label, argument, result and error as indices into `strings`. Sorted.
+    rows: Vec<(usize, [u32; 4])>,
+    strings: Strings,
+    pub keys: BTreeSet<String>,
+}
+
+impl Held {
+    pub fn of(facts: &Facts<'_>) -> Held {
+        let (ranked, required) = excerpt::ranked_operations(facts);
+        let [longer @ .., shortest] = LENGTH_LIMITS;
+        let with_limit = |limit| Held::within_budget(facts, &ranked, required, limit);
+        let complete = longer.into_iter().map(with_limit).find(|held| held.count() == ranked.len());
+        complete.unwrap_or_else(|| with_limit(shortest))
     }
+
+    /// Takes the first `required` operations of `ranked`, and as many more as fit.
+    fn within_budget(facts: &Facts<'_>, ranked: &[usize], required: usize, limit: usize) -> Held {
+        let mut held =
+            Held { rows: Vec::new(), strings: Strings::new(LENGTH_LIMITS[0]), keys: BTreeSet::new() };
+        let mut bytes = 0;
+        for (rank, &position) in ranked.iter().enumerate() {
+            if rank >= required && bytes + held.strings.bytes > OPERATIONS_BYTES {
+                break;
+            }
+            if rank == UNCUT_OPERATIONS {
+                held.strings.limit = limit;
+            }
+            let operation = &facts.operations[position];
+            held.rows.push((position, texts(operation).map(|text| held.strings.intern(text))));
+            bytes += ROW_BYTES + display_name(operation.process()).len();
+            if let Some(key) = operation.key().map(display_key)
+                && !held.keys.contains(&key)
+            {
+                bytes += key.len() + 3;
+                held.keys.insert(key);
+            }
+        }
+        held.rows.sort_unstable();
+        held
+    }
+
+    pub fn count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Returns where the columns have the operation at `position` of the history. The script identifies operations by that number.
+    fn row(&self, position: usize) -> Option<usize> {
+        self.rows.binary_search_by_key(&position, |(position, _)| *position).ok()
+    }
+}
+
+/// Returns the timeline's data as JSON that is safe inside a script element.
+pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>, held: &Held) -> String {
+    let functions: Vec<&str> = facts.functions.keys().map(String::as_str).collect();
+    let keys = facts.keys.iter().map(|key| key.text.as_str());
+    let keys: Vec<&str> = keys.filter(|key| held.keys.contains(*key)).collect();
+    let key_positions: BTreeMap<&str, i64> = keys.iter().copied().zip(0..).collect();
     let violations = facts.violations.iter().take(VIOLATIONS_LIMIT);
-    let violations = violations.map(|violation| violation_row(facts, &key_positions, violation));
-    let statements = facts.statements.iter().map(|statement| statement_row(facts, &key_positions, statement));
+    let violations = violations.map(|violation| violation_row(facts, held, &key_positions, violation));
+    let statements =
+        facts.statements.iter().map(|statement| statement_row(facts, held, &key_positions, statement));
+    let faults = excerpt::faults(facts, FAULTS_LIMIT);
+    let (nodes, node_gaps) = node_rows(facts);
     let page = Page {
         end: facts.end_ns,
         measured: facts.times == describe::Times::Measured,
-        lanes: (0..facts.lanes.processes.len()).map(|lane| facts.lanes.name(lane)).collect(),
+        by_time: facts.inputs.history.order_by() == OrderBy::Time,
+        total: facts.operations.len(),
+        header_gaps: [faults.gaps, node_gaps].concat(),
+        lanes: &facts.lanes.names,
         functions: functions.iter().map(display_name).collect(),
-        strings: strings.list,
-        operations,
-        faults: facts.faults.iter().map(|fault| fault_row(facts, fault)).collect(),
+        strings: &held.strings.list,
+        operations: columns(facts, held, &functions, &key_positions),
+        faults: faults.kept.iter().map(|at| fault_row(facts, &facts.faults[*at])).collect(),
         kinds: facts.fault_kinds.iter().map(display_name).collect(),
-        nodes: facts.nodes.list.iter().map(node_row).collect(),
+        nodes,
         violations: violations.chain(statements).collect(),
         logs: logs.lines.iter().map(|line| (line.time_ns, &*line.source, &*line.text)).collect(),
         keys,
@@ -138,23 +210,12 @@ pub(crate) fn script_safe(json: &str) -> String {
     labrys_sanitize::text::json(json).replace('<', "\\u003c")
 }
 
-fn columns(facts: &Facts<'_>, functions: &[&str], keys: &BTreeMap<&str, i64>) -> (Columns, Strings) {
-    let [longer @ .., shortest] = LENGTH_LIMITS;
-    let with_limit = |limit| columns_with(facts, functions, keys, limit);
-    let fitting = longer.into_iter().map(with_limit).find(|(_, strings)| strings.bytes <= STRINGS_BYTES);
-    fitting.unwrap_or_else(|| with_limit(shortest))
-}
-
-fn columns_with(
-    facts: &Facts<'_>,
-    functions: &[&str],
-    keys: &BTreeMap<&str, i64>,
-    limit: usize,
-) -> (Columns, Strings) {
-    let mut strings = Strings::new(limit);
-    let mut columns = Columns::default();
+fn columns(facts: &Facts<'_>, held: &Held, functions: &[&str], keys: &BTreeMap<&str, i64>) -> Columns {
+    let mut columns = Columns { omitted: omitted_neighbours(facts, held), ..Columns::default() };
+    let has_nodes = facts.nodes.of_operation.iter().any(Option::is_some);
     let (mut last_index, mut last_time) = (0, 0);
-    for (operation, lane) in facts.operations.iter().zip(&facts.lanes.of_operation) {
+    for &(position, [label, value, result, error]) in &held.rows {
+        let operation = &facts.operations[position];
         let (index, time) = (operation.invoke_index(), operation.invoke_time_ns());
         columns.index.push(index.wrapping_sub(last_index));
         columns.time.push(time.saturating_sub(last_time));
@@ -166,24 +227,56 @@ fn columns_with(
         let process = operation.process();
         let named = || display_name(process).into();
         columns.process.push(process.number().map_or_else(named, Into::into));
-        columns.lane.push(*lane);
+        columns.lane.push(facts.lanes.of_operation[position]);
+        if has_nodes {
+            columns.node.push(facts.nodes.of_operation[position].map_or(0, |node| node + 1));
+        }
         let f = functions.binary_search(&operation.f()).unwrap_or(0);
         columns.f.push(u32::try_from(f).unwrap_or(0));
         columns.outcome.push(outcome(operation.completion()) as u8);
         let key = operation.key().and_then(|key| keys.get(display_key(key).as_str()).copied());
         columns.key.push(key.unwrap_or(-1));
-        columns.label.push(strings.intern(describe::label(operation)));
-        columns.value.push(strings.intern(text_or_empty(operation.value())));
-        let (result, error) = match operation.completion() {
-            Completion::Ok { value, .. } => (value.to_string(), None),
-            Completion::Fail { value, error, .. } | Completion::Info { value, error, .. } => {
-                (text_or_empty(value), error)
-            }
-        };
-        columns.result.push(strings.intern(result));
-        columns.error.push(strings.intern(error.map_or_else(String::new, text_or_empty)));
+        columns.label.push(label);
+        columns.value.push(value);
+        columns.result.push(result);
+        columns.error.push(error);
     }
-    (columns, strings)
+    columns
+}
+
+/// Returns the column [`Columns::omitted`].
+fn omitted_neighbours(facts: &Facts<'_>, held: &Held) -> Vec<u8> {
+    let mut bits = vec![0; held.count()];
+    let mut previous = None;
+    let mut previous_of_key = BTreeMap::new();
+    for (position, operation) in facts.operations.iter().enumerate() {
+        let row = held.row(position);
+        for (before, shift) in [(previous.replace(row), 0), (previous_of_key.insert(operation.key(), row), 2)]
+        {
+            match (before, row) {
+                (Some(None), Some(row)) => bits[row] |= 1 << shift,
+                (Some(Some(before)), None) => bits[before] |= 2 << shift,
+                _ => {}
+            }
+        }
+    }
+    bits
+}
+
+/// Returns an operation's label, argument, result and error.
+fn texts(operation: &Operation) -> [String; 4] {
+    let (result, error) = match operation.completion() {
+        Completion::Ok { value, .. } => (value.to_string(), None),
+        Completion::Fail { value, error, .. } | Completion::Info { value, error, .. } => {
+            (text_or_empty(value), error)
+        }
+    };
+    [
+        describe::label(operation),
+        text_or_empty(operation.value()),
+        result,
+        error.map_or_else(String::new, text_or_empty),
+    ]
 }
 
 fn text_or_empty(value: &labrys_history::Value) -> String {
@@ -207,17 +300,27 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
     })
 }
 
-fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Violation<'_>) -> Value {
-    // The script identifies an operation by its position in the columns, or by -1 if the history lacks it.
-    let position =
-        |index: u64| find(&facts.operations, index).and_then(|at| i64::try_from(at).ok()).unwrap_or(-1);
+fn violation_row(
+    facts: &Facts<'_>,
+    held: &Held,
+    keys: &BTreeMap<&str, i64>,
+    violation: &Violation<'_>,
+) -> Value {
+    let row = |index: u64| held.row(find(&facts.operations, index)?);
     let proof = violation.proof;
     let key = violation.key.as_deref();
-    let steps = proof.longest_linearization.iter();
-    let steps: Vec<_> = steps.map(|step| (position(step.operation), shortened(&step.state, 60))).collect();
-    let candidates = proof.candidates.iter();
+    let leads = facts.leading_violation().is_some_and(|first| std::ptr::eq(first, violation));
+    let limit =
+        if leads { SHARED_STEPS } else { SHARED_STEPS / facts.violations.len().min(VIOLATIONS_LIMIT) };
+    let steps = proof.longest_linearization.iter().rev().take(limit);
+    let mut steps: Vec<_> =
+        steps.map_while(|step| Some((row(step.operation)?, shortened(&step.state, 60)))).collect();
+    steps.reverse();
+    let omitted =
+        proof.omitted_steps.saturating_add((proof.longest_linearization.len() - steps.len()) as u64);
+    let candidates = proof.candidates.iter().take(limit);
     let candidates: Vec<_> = candidates
-        .map(|candidate| (position(candidate.operation), shortened(&candidate.reason, 300)))
+        .filter_map(|candidate| Some((row(candidate.operation)?, shortened(&candidate.reason, 300))))
         .collect();
     json!({
         "key": key.and_then(|key| keys.get(key).copied()).unwrap_or(-1),
@@ -226,20 +329,25 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
         "end": violation.prefix_end_ns,
         "flag": "not linearizable from here on",
         "violates": true,
-        "leads": facts.leading_violation().is_some_and(|first| std::ptr::eq(first, violation)),
-        "proof": proof_rows(&violation.shown),
-        "operation": position(proof.operation),
+        "leads": leads,
+        "proof": proof_rows(held, &violation.shown),
+        "operation": row(proof.operation).map_or(-1, usize::cast_signed),
         "window": violation.window_ns,
         "state": shortened(&proof.state, 200),
         // `steps` lists the end of the linearization, as (operation, resulting state). `omitted` counts the steps before it.
-        "omitted": proof.omitted_steps,
+        "omitted": omitted,
         "steps": steps,
         "candidates": candidates,
     })
 }
 
 /// Encodes a violated invariant or an anomaly in the same shape as `violation_row`, with no steps and no candidates.
-fn statement_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, statement: &Statement<'_>) -> Value {
+fn statement_row(
+    facts: &Facts<'_>,
+    held: &Held,
+    keys: &BTreeMap<&str, i64>,
+    statement: &Statement<'_>,
+) -> Value {
     let proof = &statement.proof;
     let mut operation_keys = proof.operations.iter().map(|shown| facts.operations[shown.position].key());
     let shared =
@@ -253,7 +361,7 @@ fn statement_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, statement: &Stat
         "flag": title,
         "violates": statement.is_violation,
         "leads": facts.leading_statement().is_some_and(|first| std::ptr::eq(first, statement)),
-        "proof": proof_rows(proof),
+        "proof": proof_rows(held, proof),
         "operation": -1,
         "window": proof.window_ns(facts.end_ns),
         "steps": [],
@@ -261,17 +369,27 @@ fn statement_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, statement: &Stat
     })
 }
 
-/// Encodes a proof as (position, description) of each operation.
-fn proof_rows(proof: &Proof) -> Vec<(usize, &str)> {
-    proof.operations.iter().map(|shown| (shown.position, shown.description.as_str())).collect()
+/// Encodes a proof as (row, description) of each operation.
+fn proof_rows<'p>(held: &Held, proof: &'p Proof) -> Vec<(usize, &'p str)> {
+    proof
+        .operations
+        .iter()
+        .filter_map(|shown| Some((held.row(shown.position)?, &*shown.description)))
+        .collect()
 }
 
-fn node_row(node: &Node) -> Value {
-    let spans = node
-        .spans
-        .iter()
-        .map(|span| (span.state.class(), span.from_ns, span.to_ns, shortened(&span.label, 200)));
-    json!({ "name": node.name, "role": node.role, "spans": spans.collect::<Vec<_>>() })
+/// Encodes the nodes, and returns the times at which their states are left out.
+fn node_rows(facts: &Facts<'_>) -> (Vec<Value>, Vec<Interval>) {
+    let nodes = facts.nodes.list.iter().enumerate();
+    let spans = nodes.clone().flat_map(|(number, node)| node.spans.iter().map(move |span| (number, span)));
+    let excerpt = Focus::of(facts).closest(spans, SPANS_LIMIT, |(_, span)| (span.from_ns, span.to_ns));
+    let mut spans = vec![Vec::new(); facts.nodes.list.len()];
+    for (number, span) in excerpt.kept {
+        spans[number].push((span.state.class(), span.from_ns, span.to_ns, shortened(&span.label, 200)));
+    }
+    let rows =
+        nodes.map(|(number, node)| json!({ "name": node.name, "role": node.role, "spans": spans[number] }));
+    (rows.collect(), excerpt.gaps)
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub(crate) struct Facts<'a> {
     pub inputs: Inputs<'a>,
     /// In order of invocation.
     pub operations: Vec<Operation<'a>>,
-    pub lanes: Lanes<'a>,
+    pub lanes: Lanes,
     pub faults: Vec<Fault>,
     /// Fault kinds, sorted by name. The timeline's data refers to a kind by its index in this list.
     pub fault_kinds: Vec<String>,

@@ -49,8 +49,8 @@ pub struct RunDescription {
     pub seed: Option<u64>,
     /// The command line that repeats the run. Empty if unknown.
     pub command: String,
-    /// The number of client threads. Process `p` ran on thread `p mod concurrency` and is drawn in that thread's lane. If `None`, processes
-    /// share a lane when their lifetimes do not overlap.
+    /// The number of client threads. Process `p` ran on thread `p mod concurrency` and is drawn in that thread's lane. If `None`, the lanes
+    /// are derived from the history.
     pub concurrency: Option<u64>,
     /// The resolved configuration as (name, value), in display order.
     pub configuration: Vec<(String, String)>,

@@ -1,63 +1,88 @@
-//! Assigns operations to lanes, the rows of the timeline.
+//! Assigns operations to lanes, the rows of the timeline. Each client has one.
 //!
-//! A process is retired after an `info` completion, so a long run has many more processes than threads. If the number of threads is
-//! known, process `p` gets lane `p mod concurrency`. If it is unknown, or if processes have names instead of numbers, processes share a
-//! lane when their lifetimes do not overlap. They are assigned greedily in order of start time (interval partitioning), which uses the
-//! fewest possible lanes. O(n log n).
+//! In Labrys and Jepsen, a client continues as a new process after an `info` completion, and process `p` belongs to client
+//! `p mod concurrency`. In other histories, each process is a client. If there are too many of those, they share a lane when their
+//! lifetimes do not overlap. They are assigned greedily in order of start time (interval partitioning), which uses the fewest possible
+//! lanes. O(n log n).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use labrys_history::{Operation, Process};
+use labrys_history::{Completion, Operation, Process};
 
 use crate::describe::display_name;
 
+/// Maximum number of clients that get a lane each, if their number is not configured.
+const CLIENTS_LIMIT: usize = 200;
+/// This many processes are too few to tell Jepsen's numbering from chance. It is Jepsen's default number of clients.
+const FEW_PROCESSES: usize = 5;
+
 /// The lane assignment of all client operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lanes<'h> {
+pub(crate) struct Lanes {
     pub of_operation: Vec<u32>,
-    /// The processes of each lane, in order of appearance.
-    pub processes: Vec<Vec<&'h Process>>,
+    /// The label of each lane: `client 3`, `alice`.
+    pub names: Vec<String>,
 }
 
-impl<'h> Lanes<'h> {
+impl Lanes {
     /// Assigns lanes to `operations`, which must be in order of invocation.
-    pub fn new(operations: &[Operation<'h>], concurrency: Option<u64>) -> Lanes<'h> {
-        let by_thread =
-            concurrency.filter(|&threads| threads > 0).and_then(|threads| by_thread(operations, threads));
-        let of_process = by_thread.unwrap_or_else(|| packed(operations));
-        let mut lanes = Lanes::default();
-        let mut seen = BTreeSet::new();
-        for operation in operations {
-            let lane = of_process[operation.process()];
-            lanes.of_operation.push(lane);
-            if lanes.processes.len() <= lane as usize {
-                lanes.processes.resize(lane as usize + 1, Vec::new());
-            }
-            if seen.insert(operation.process()) {
-                lanes.processes[lane as usize].push(operation.process());
-            }
+    pub fn new(operations: &[Operation], concurrency: Option<u64>) -> Lanes {
+        let concurrency =
+            concurrency.filter(|&clients| clients > 0).or_else(|| infer_concurrency(operations));
+        let client = |operation: &Operation| match (operation.process().number(), concurrency) {
+            (Some(number), Some(clients)) => Process::Client(number % clients),
+            _ => operation.process().clone(),
+        };
+        let mut clients = BTreeSet::new();
+        clients.extend(operations.iter().map(client));
+        if concurrency.is_none() && clients.len() > CLIENTS_LIMIT {
+            return Lanes::shared(operations);
         }
-        lanes
+        let lane_of: BTreeMap<&Process, u32> = clients.iter().zip(0..).collect();
+        Lanes {
+            of_operation: operations.iter().map(|operation| lane_of[&client(operation)]).collect(),
+            names: clients.iter().map(name).collect(),
+        }
     }
 
-    /// Returns a lane's label: its first three processes.
-    pub fn name(&self, lane: usize) -> String {
-        let shown: Vec<String> = self.processes[lane].iter().take(3).map(display_name).collect();
-        let more = if self.processes[lane].len() > 3 { " …" } else { "" };
-        format!("{}{more}", shown.join(" "))
+    fn shared(operations: &[Operation]) -> Lanes {
+        let lane_of = packed(operations);
+        let mut members: BTreeMap<u32, Vec<&Process>> = BTreeMap::new();
+        for (process, lane) in &lane_of {
+            members.entry(*lane).or_default().push(process);
+        }
+        let label = |clients: &Vec<&Process>| match clients[..] {
+            [only] => name(only),
+            _ => format!("{} clients", clients.len()),
+        };
+        Lanes {
+            of_operation: operations.iter().map(|operation| lane_of[operation.process()]).collect(),
+            names: members.values().map(label).collect(),
+        }
     }
 }
 
-/// Assigns one lane per thread, numbered consecutively. Returns `None` if any process has a name instead of a number.
-fn by_thread<'h>(operations: &[Operation<'h>], threads: u64) -> Option<BTreeMap<&'h Process, u32>> {
-    let thread = |operation: &Operation| operation.process().number().map(|number| number % threads);
-    let used: BTreeSet<u64> = operations.iter().map(thread).collect::<Option<_>>()?;
-    let lane_of_thread: BTreeMap<u64, u32> = used.into_iter().zip(0..).collect();
-    operations
-        .iter()
-        .map(|operation| Some((operation.process(), lane_of_thread[&thread(operation)?])))
-        .collect()
+fn name(client: &Process) -> String {
+    client.number().map_or_else(|| display_name(client), |number| format!("client {number}"))
+}
+
+/// Returns the smallest `n` such that every process `p ≥ n` begins after process `p − n` has ended with `info`, as in Jepsen.
+fn infer_concurrency(operations: &[Operation]) -> Option<u64> {
+    // For each process, the index of its first event, and that of its last if it is `info`.
+    let mut lives: BTreeMap<u64, (u64, Option<u64>)> = BTreeMap::new();
+    for operation in operations {
+        let life = lives.entry(operation.process().number()?).or_insert((operation.invoke_index(), None));
+        life.1 = if let Completion::Info { index, .. } = operation.completion() { index } else { None };
+    }
+    if lives.len() <= FEW_PROCESSES {
+        return None;
+    }
+    (1..=CLIENTS_LIMIT as u64).find(|&clients| {
+        lives.range(clients..).all(|(process, (began, _))| {
+            matches!(lives.get(&(process - clients)), Some((_, Some(ended))) if ended < began)
+        })
+    })
 }
 
 fn packed<'h>(operations: &[Operation<'h>]) -> BTreeMap<&'h Process, u32> {
@@ -101,8 +126,9 @@ mod tests {
     fn history(operations: &[(u64, u64, Option<u64>)]) -> History {
         let mut events: Vec<Event> = Vec::new();
         for &(process, from_ns, to_ns) in operations {
-            let event =
-                |time_ns, kind| Event::new(0, time_ns, Process::Client(process), kind, "read", Value::Nil);
+            let event = |time_ns, kind| {
+                Event::new(time_ns, time_ns, Process::Client(process), kind, "read", Value::Nil)
+            };
             events.push(event(from_ns, EventKind::Invoke));
             events.extend(to_ns.map(|to_ns| event(to_ns, EventKind::Info)));
         }
@@ -114,12 +140,21 @@ mod tests {
         let history = history(&[(0, 1, Some(2)), (1, 2, Some(4)), (10, 3, None)]);
         let lanes = Lanes::new(&history.operations(), Some(10));
         assert_eq!(lanes.of_operation, [0, 1, 0]);
-        assert_eq!((lanes.name(0), lanes.name(1)), ("0 10".to_owned(), "1".to_owned()));
+        assert_eq!(lanes.names, ["client 0", "client 1"]);
     }
 
     #[test]
-    fn without_a_thread_count_lanes_are_reused() {
+    fn the_number_of_clients_is_inferred_from_the_numbering_of_processes() {
+        let history = history(&Vec::from_iter((0..20).map(|p| (p, 10 * p, Some(10 * p + 25)))));
+        assert_eq!(Lanes::new(&history.operations(), None).names, ["client 0", "client 1", "client 2"]);
+    }
+
+    #[test]
+    fn only_shared_lanes_are_reused() {
         let history = history(&[(7, 1, Some(2)), (8, 2, None), (9, 3, Some(5)), (11, 5, None)]);
-        assert_eq!(Lanes::new(&history.operations(), None).of_operation, [0, 1, 0, 2]);
+        assert_eq!(Lanes::new(&history.operations(), None).of_operation, [0, 1, 2, 3]);
+        let shared = Lanes::shared(&history.operations());
+        assert_eq!(shared.of_operation, [0, 1, 0, 2]);
+        assert_eq!(shared.names, ["2 clients", "client 8", "client 11"]);
     }
 }

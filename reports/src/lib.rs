@@ -12,7 +12,7 @@
 //! - Output is deterministic: it depends on no clock, randomness or hash order.
 //! - Inputs are untrusted. The `describe` module cleans and shortens every string, maud escapes HTML and SVG, and `columns` escapes the
 //!   embedded JSON. Arithmetic on numbers from a verdict saturates.
-//! - Time and size are linear in the history, apart from sorting. A page with 100,000 operations stays below 10 MB.
+//! - Time is linear in the history, apart from sorting. The size of a page is bounded: `excerpt` chooses what it holds of a long run.
 
 #![warn(missing_docs)]
 
@@ -24,6 +24,7 @@ pub mod counterexample;
 mod coverage;
 mod cycle;
 mod describe;
+mod excerpt;
 mod facts;
 mod faults;
 mod inputs;

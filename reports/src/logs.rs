@@ -1,7 +1,7 @@
 //! Merges the nodes' logs with the events of the nemesis and the observer into one list, ordered by the history's time.
 //!
 //! A line is placed by the first timestamp in it, and a line without one follows the previous line. The `run-started` event relates
-//! wall-clock time to the history. Large logs are reduced to the lines closest to the first violation and to the faults.
+//! wall-clock time to the history. Large logs are reduced to the lines closest to the violations and to the faults.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,12 +12,19 @@ use labrys_history::{Event, History, Process};
 use labrys_sanitize::secrets;
 
 use crate::describe::{display_name, shortened};
+use crate::excerpt;
 use crate::facts::Facts;
 use crate::faults::unquoted;
 use crate::inputs::NodeLog;
 
-/// Maximum number of lines from each of three sources: all log files together, the nemesis, and the observer.
+/// Maximum number of lines from all log files together.
 const LINES_LIMIT: usize = 6_000;
+/// Approximate size budget of those lines, which makes for fewer if they are long.
+const LINES_BYTES: usize = 600_000;
+/// Maximum number of lines from the nemesis, and from the observer.
+const EVENTS_LIMIT: usize = 1_000;
+/// Number of violations whose lines are kept, so that each has some hundreds.
+const VIOLATIONS_LIMIT: usize = 10;
 /// Maximum length of a line, in characters.
 const LINE_LIMIT: usize = 400;
 /// A timestamp must start within this many bytes of the start of its line.
@@ -52,6 +59,8 @@ pub(crate) struct Logs<'a> {
     /// Sorted by time.
     pub lines: Vec<Line>,
     pub files: Vec<File<'a>>,
+    /// The number of events of the nemesis and the observer that are left out.
+    pub omitted_events: usize,
 }
 
 impl<'a> Logs<'a> {
@@ -64,11 +73,14 @@ impl<'a> Logs<'a> {
                 source: source.to_owned(),
                 text: shortened(&text, LINE_LIMIT),
             };
-            logs.lines.extend(anchors.closest(events, LINES_LIMIT).into_iter().map(line));
+            logs.omitted_events += events.len().saturating_sub(EVENTS_LIMIT);
+            logs.lines.extend(anchors.closest(events, EVENTS_LIMIT).into_iter().map(line));
         }
         let (origin_ns, files) = (origin_ns(facts.inputs.history), &facts.inputs.run.logs);
         for log in files {
-            let (timed, limit) = (timed(&log.text, origin_ns, facts.end_ns), LINES_LIMIT / files.len());
+            let timed = timed(&log.text, origin_ns, facts.end_ns);
+            let line_bytes = (log.text.len() / timed.len().max(1)).clamp(1, LINE_LIMIT);
+            let limit = LINES_LIMIT.min(LINES_BYTES / line_bytes) / files.len();
             let is_truncated = timed.len() > limit;
             let kept = anchors.closest(timed, limit);
             let lines = log.text.lines().count();
@@ -229,7 +241,8 @@ fn readable(line: &str) -> String {
 
 /// The times around which lines are kept.
 struct Anchors {
-    violation_ns: Option<i64>,
+    /// Sorted.
+    violations_ns: Vec<i64>,
     /// The start of the run, and the starts and ends of faults. Sorted.
     faults_ns: Vec<i64>,
 }
@@ -238,11 +251,15 @@ impl Anchors {
     fn of(facts: &Facts<'_>) -> Anchors {
         let ends = facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
         let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
-        let violation_ns = facts.first_proof().map(|proof| signed(proof.at_ns));
-        Anchors { violation_ns, faults_ns: faults_ns.into_iter().collect() }
+        let violations_ns: BTreeSet<i64> =
+            excerpt::proofs(facts).take(VIOLATIONS_LIMIT).map(|proof| signed(proof.at_ns)).collect();
+        Anchors {
+            violations_ns: violations_ns.into_iter().collect(),
+            faults_ns: faults_ns.into_iter().collect(),
+        }
     }
 
-    /// Keeps at most `limit` lines, in their original order. If there is a violation, half of the limit goes to the lines closest to it.
+    /// Keeps at most `limit` lines, in their original order. If there are violations, half of the limit goes to the lines closest to them.
     /// The rest goes to the lines closest to the start of the run, or to the start or end of a fault.
     fn closest<T>(&self, lines: Vec<(i64, T)>, limit: usize) -> Vec<(i64, T)> {
         if lines.len() <= limit {
@@ -250,20 +267,21 @@ impl Anchors {
         }
         let mut order: Vec<usize> = (0..lines.len()).collect();
         let mut reserved = 0;
-        if let Some(violation_ns) = self.violation_ns {
-            order.sort_by_key(|&at| lines[at].0.abs_diff(violation_ns));
+        if !self.violations_ns.is_empty() {
+            order.sort_by_cached_key(|&at| distance(&self.violations_ns, lines[at].0));
             reserved = limit / 2;
         }
-        order[reserved..].sort_by_cached_key(|&at| self.distance_to_fault(lines[at].0));
+        order[reserved..].sort_by_cached_key(|&at| distance(&self.faults_ns, lines[at].0));
         let kept: BTreeSet<usize> = order[..limit].iter().copied().collect();
         lines.into_iter().enumerate().filter(|(at, _)| kept.contains(at)).map(|(_, line)| line).collect()
     }
+}
 
-    fn distance_to_fault(&self, time_ns: i64) -> u64 {
-        let next = self.faults_ns.partition_point(|at_ns| *at_ns < time_ns);
-        let neighbours = self.faults_ns[next.saturating_sub(1)..].iter().take(2);
-        neighbours.map(|at_ns| at_ns.abs_diff(time_ns)).min().unwrap_or(0)
-    }
+/// Returns the distance from `time_ns` to the closest of the sorted `times_ns`.
+fn distance(times_ns: &[i64], time_ns: i64) -> u64 {
+    let next = times_ns.partition_point(|at_ns| *at_ns < time_ns);
+    let neighbours = times_ns[next.saturating_sub(1)..].iter().take(2);
+    neighbours.map(|at_ns| at_ns.abs_diff(time_ns)).min().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -306,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_long_log_is_cut_around_the_violation_and_the_faults() {
-        let anchors = Anchors { violation_ns: Some(900), faults_ns: vec![0, 300] };
+        let anchors = Anchors { violations_ns: vec![900], faults_ns: vec![0, 300] };
         let kept = anchors.closest((100..1000).map(|time| (time, ())).collect(), 6);
         assert_eq!(kept.iter().map(|(time, ())| *time).collect::<Vec<_>>(), [299, 300, 301, 899, 900, 901]);
     }

@@ -11,6 +11,7 @@ use labrys_history::{Completion, Operation};
 use maud::{Markup, PreEscaped, html};
 
 use crate::describe::{self, Times, clean, display_key, display_name, shortened, wrapped};
+use crate::excerpt::{self, FAULTS_LIMIT};
 use crate::facts::{Facts, outcome};
 use crate::faults::Fault;
 use crate::plots::{hex, px, shade, step};
@@ -126,9 +127,19 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
             lanes.entry(facts.lanes.of_operation[position]).or_default().push((position, role));
         }
     }
+    if let Some(violation) = violation
+        && lanes.values().map(Vec::len).sum::<usize>() > 4 * OPERATIONS_SHOWN
+    {
+        let proof = &violation.shown.operations;
+        for lane in lanes.values_mut() {
+            lane.retain(|(position, _)| proof.iter().any(|shown| shown.position == *position));
+        }
+        lanes.retain(|_, lane| !lane.is_empty());
+    }
     let overlaps =
         |fault: &&Fault| fault.apply_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns;
-    let faults = facts.faults.iter().filter(overlaps).collect();
+    let faults = excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().map(|at| &facts.faults[at]);
+    let faults = faults.filter(overlaps).collect();
     Scene { facts, scale, violation, statement, lanes, faults }.draw()
 }
 
@@ -337,7 +348,7 @@ impl Scene<'_> {
     /// Returns the last process visible in a lane, which is the one closest to the violation.
     fn processes(&self, lane: u32, operations: &[(usize, Role)]) -> String {
         let last = operations.last().map(|(position, _)| self.facts.operations[*position].process());
-        last.map_or_else(|| self.facts.lanes.name(lane as usize), display_name)
+        last.map_or_else(|| self.facts.lanes.names[lane as usize].clone(), display_name)
     }
 
     /// Lays out a lane's bars. An operation with an unknown outcome extends to the next operation, or to the right edge.

@@ -8,7 +8,7 @@ use plotters::coord::ranged1d::ValueFormatter;
 use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 
-use crate::describe::shortened;
+use crate::describe::{count, shortened};
 use crate::facts::Facts;
 use crate::faults::Fault;
 use crate::report::ReportError;
@@ -22,6 +22,8 @@ const LABELS_PX: i32 = 64;
 const TITLE_PX: i32 = 24;
 /// Maximum number of series that a legend names.
 const LEGEND_LIMIT: usize = 8;
+/// Maximum number of faults that are shaded. More would be about two pixels wide each, and tint the whole plot.
+const SHADES_LIMIT: usize = 500;
 
 const BACKGROUND: RGBColor = RGBColor(255, 255, 255);
 const FOREGROUND: RGBColor = RGBColor(31, 35, 40);
@@ -139,7 +141,8 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
         .y_label_area_size(LABELS_PX)
         .build_cartesian_2d(seconds_range(facts), scale)?;
     let range = chart.y_range();
-    chart.draw_series(facts.faults.iter().map(|fault| {
+    let shaded = if facts.faults.len() > SHADES_LIMIT { &[] } else { &facts.faults[..] };
+    chart.draw_series(shaded.iter().map(|fault| {
         let (from, to) = (seconds(fault.apply_ns), seconds(fault.end_ns(facts.end_ns)));
         Rectangle::new([(from, range.start), (to, range.end)], shade(facts, fault).mix(0.13).filled())
     }))?;
@@ -172,6 +175,10 @@ pub(crate) fn mesh<Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
 /// Draws the legend of fault kinds below the axes.
 fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let (mut x, y) = (MARGIN_PX + LABELS_PX, area.dim_in_pixel().1 as i32 - 14);
+    if facts.faults.len() > SHADES_LIMIT {
+        let note = format!("The {} faults are too many to shade.", count(facts.faults.len() as u64));
+        return area.draw(&Text::new(note, (x, y - 6), text(12)));
+    }
     for kind in facts.fault_kinds.iter().take(2 * SHADES.len()) {
         let colour = SHADES[facts.colour_of(kind)];
         area.draw(&Rectangle::new([(x, y - 5), (x + 16, y + 6)], colour.mix(0.35).filled()))?;

@@ -9,7 +9,7 @@ use labrys_prerequisites::requires;
 use labrys_reports::runs::{Links, RunSummary, index};
 use serde_json::json;
 
-use crate::support::{HOSTILE, hostile, large_run, run, split_brain, valid_run};
+use crate::support::{CLIENTS, HOSTILE, busy_run, hostile, run, split_brain, valid_run};
 
 const READY: &str = "document.body.dataset.timeline == 'ready'";
 
@@ -40,6 +40,22 @@ impl Opened {
 
     fn wait_for_text(&mut self, selector: &str, text: &str) {
         self.browser.wait_for(&format!("$({}).innerText.includes({})", json!(selector), json!(text)));
+    }
+
+    /// Redraws the timeline, and returns the text on its canvas and the pairs that overlap, as `canvas_text.js` sees them.
+    fn labels(&mut self) -> (Vec<String>, Vec<String>) {
+        self.browser.wait_for(READY);
+        self.browser.evaluate(include_str!("canvas_text.js"));
+        self.browser.wait_for("canvasText.boxes.length > 0");
+        serde_json::from_value(self.browser.evaluate("canvasText.result()")).unwrap()
+    }
+
+    /// Asserts that the timeline has a label that ends in each of `wanted`.
+    fn assert_labels(&mut self, wanted: &[impl AsRef<str>]) {
+        let (labels, _) = self.labels();
+        for text in wanted.iter().map(AsRef::as_ref) {
+            assert!(labels.iter().any(|label| label.ends_with(text)), "no {text} in {labels:?}");
+        }
     }
 
     /// Asserts that the page logged no error and requested nothing but itself.
@@ -144,10 +160,76 @@ fn the_address_restores_the_view() {
 
 #[requires("a browser")]
 #[test]
-fn a_hundred_thousand_operations_are_shown() {
-    let mut page = Opened::page(&large_run().rendered().index_html, 1400);
-    assert_eq!(page.number("operations"), 100_000);
-    assert!(page.number("drawn") > 0);
+fn no_labels_overlap() {
+    for (run, width) in [(run(), 1400), (run(), 390), (split_brain(), 1400), (busy_run(600, &[500]), 1400)] {
+        let mut page = Opened::page(&run.rendered().index_html, width);
+        // The opening view, zoomed out twice, in real time, zoomed out again, and the whole run.
+        for keys in ["", "-", "--", "vt", "--", "0"] {
+            page.browser.type_into("#interactive canvas", keys);
+            let (labels, overlaps) = page.labels();
+            assert!(labels.len() > 5, "{labels:?}");
+            assert!(overlaps.is_empty(), "at {width} pixels, after {keys:?}: {overlaps:?}");
+        }
+        page.assert_clean();
+    }
+}
+
+#[requires("a browser")]
+#[test]
+fn overlaps_are_found_if_the_timeline_does_not_avoid_them() {
+    let mut page = Opened::page(&busy_run(600, &[500]).rendered().index_html, 1400);
+    page.browser.evaluate("void (Drawing.Painter.prototype.reserve = () => true)");
+    page.browser.type_into("#interactive canvas", "------");
+    assert!(!page.labels().1.is_empty());
+}
+
+/// Returns the ends of the labels of a stale round of [`busy_run`], and of the three before it on the same key.
+fn labels_up_to(stale: u64) -> Vec<String> {
+    let rounds = (stale - 6..=stale).step_by(2);
+    let labels = rounds.flat_map(|round| [format!(" {}", round + 1_000_000), format!("→ {round}")]);
+    labels.chain([format!("read → {}", stale - 4)]).collect()
+}
+
+#[requires("a browser")]
+#[test]
+fn a_violation_opens_in_stretched_time_and_real_time_is_one_click_away() {
+    let mut page = Opened::page(&busy_run(600, &[500]).rendered().index_html, 1400);
+    page.assert_labels(&CLIENTS);
+    page.assert_labels(&labels_up_to(500));
+    let (opening, _) = page.labels();
+    // The key has a thousand operations before the stale round, all of which the linearization has.
+    assert!((990..=1_000).all(|step| opening.contains(&step.to_string())), "{opening:?}");
+    let runs_forward =
+        "canvasText.dots.length > 900 && canvasText.dots.every((x, at, all) => at == 0 || all[at - 1] < x)";
+    assert_eq!(page.browser.evaluate(runs_forward), true);
+    page.browser.click("#axis [aria-pressed=false]");
+    assert!(!page.labels().0.iter().any(|label| label.starts_with("r → ")), "2 µs are a sliver");
+    page.browser.click("#axis [aria-pressed=false]");
+    assert_eq!(page.labels().0, opening);
+    page.assert_clean();
+}
+
+#[requires("a browser")]
+#[test]
+fn a_long_run_has_full_detail_around_each_violation_and_says_what_is_left_out() {
+    let stale = [9_000, 21_001];
+    let html = busy_run(25_000, &stale).rendered().index_html;
+    assert!(html.len() < 4_000_000, "the page has {} bytes", html.len());
+    let mut page = Opened::page(&html, 1400);
+    let held = page.number("operations");
+    let note = format!("holds {},{:03} of the 100,000 operations", held / 1_000, held % 1_000);
+    assert!(held > 20_000 && page.browser.text("#timeline .left-out").contains(&note));
+    assert!(page.browser.text("#faults .left-out").contains("500 of the 2,500 faults"));
+    for (number, round) in stale.into_iter().enumerate() {
+        page.reload(&format!("#violation={number}"));
+        page.assert_labels(&labels_up_to(round));
+        page.assert_labels(&[format!("pause n{}", (round / 10 - 1) % 3 + 1)]);
+        assert!(!page.labels().0.iter().any(|label| label.ends_with("left out")));
+    }
+    page.browser.type_into("#interactive canvas", "0");
+    page.assert_labels(&["operations left out", "faults or states left out"]);
+    page.reload("#op=0");
+    page.wait_for_text(".panel", "Operation #0 is not in this page.");
     page.assert_clean();
 }
 

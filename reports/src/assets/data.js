@@ -33,7 +33,11 @@ const Columns = (() => {
     }
     return {
       count,
+      total: raw.total,
       measured,
+      byTime: raw.by_time,
+      headerGaps: merged(raw.header_gaps),
+      omitted: columns.omitted,
       start,
       end,
       index,
@@ -84,20 +88,61 @@ const Columns = (() => {
    * @param {Data} data @param {Filter} filter @returns {LaneSelection}
    */
   function select(data, filter) {
-    const lanes = (filter.byNode ? lanesOfNodes : lanesOfProcesses)(data, filter);
+    const lanes = (filter.byNode ? lanesOfNodes : lanesOfClients)(data, filter);
     const laneOf = new Int32Array(data.count).fill(-1);
     for (const [lane, { list }] of lanes.entries()) for (const i of list) laneOf[i] = lane;
     const all = lanes.map(({ list }) => Uint32Array.from(list));
     const rare = all.map((list) => list.filter((i) => data.outcome[i] !== 0));
     const count = all.reduce((sum, list) => sum + list.length, 0);
-    return { all, rare, laneOf, count, names: lanes.map(({ name }) => name), stripes: lanes.map(({ group }, lane) => (group ?? lane) % 2) };
+    return {
+      all,
+      rare,
+      laneOf,
+      count,
+      names: lanes.map(({ name }) => name),
+      stripes: lanes.map(({ group }, lane) => (group ?? lane) % 2),
+      gaps: gaps(data, filter.key),
+    };
+  }
+
+  /**
+   * Returns the times at which the page leaves out operations on `key`, or on any key if it is -1.
+   * @param {Data} data @param {number} key
+   */
+  function gaps(data, key) {
+    /** @type {Interval[]} */
+    const found = [];
+    let [previous, bits] = [0, 0];
+    for (let i = 0; i < data.count; i++) {
+      if (key >= 0 && data.key[i] !== key) continue;
+      bits = key < 0 ? data.omitted[i] : data.omitted[i] >> 2;
+      if (bits & 1) found.push([previous, data.start[i]]);
+      previous = data.start[i];
+    }
+    if (bits & 2) found.push([previous, data.duration]);
+    return merged(found);
+  }
+
+  /**
+   * Joins the intervals that overlap or touch.
+   * @param {Interval[]} intervals
+   */
+  function merged(intervals) {
+    /** @type {Interval[]} */
+    const joined = [];
+    for (const [from, to] of intervals.sort(([a], [b]) => a - b)) {
+      const last = joined[joined.length - 1];
+      if (last && from <= last[1]) last[1] = Math.max(last[1], to);
+      else joined.push([from, to]);
+    }
+    return joined;
   }
 
   /**
    * With a key selected, lanes that do not use it are omitted.
    * @param {Data} data @param {Filter} filter @returns {Lane[]}
    */
-  function lanesOfProcesses(data, filter) {
+  function lanesOfClients(data, filter) {
     const lanes = data.lanes.map((name) => ({ name, list: /** @type {number[]} */ ([]) }));
     for (let i = 0; i < data.count; i++) if (passes(data, filter, i)) lanes[data.lane[i]].list.push(i);
     return lanes.filter(({ list }) => filter.key < 0 || list.length > 0);
@@ -236,12 +281,13 @@ const Columns = (() => {
 
   /**
    * Describes a node during an interval, like src/nodes.rs does: `n2: leader of term 3, cut off from n3 n4 n5`.
-   * @param {ClusterNode} node @param {number} from @param {number} to
+   * @param {Data} data @param {ClusterNode} node @param {number} from @param {number} to
    */
-  function describeNode(node, from, to) {
+  function describeNode(data, node, from, to) {
     const spans = node.spans.filter(([, begin, end]) => begin <= to && end >= from);
     const labels = spans.map(([, , , label]) => label);
-    if (node.role && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift(node.role);
+    if (data.headerGaps.some(([begin, end]) => begin <= to && end >= from)) labels.push("states may be left out here");
+    else if (node.role && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift(node.role);
     return labels.length > 0 ? `${node.name}: ${labels.join(", ")}` : node.name;
   }
 
@@ -255,7 +301,7 @@ const Columns = (() => {
     const rows = [["operation", `#${data.index[i]}  ${text(data.label[i])}`]];
     rows.push(["process", String(data.process[i])]);
     const node = data.nodes[data.node[i] - 1];
-    if (node) rows.push(["node", describeNode(node, data.start[i], data.end[i] < Infinity ? data.end[i] : data.start[i])]);
+    if (node) rows.push(["node", describeNode(data, node, data.start[i], data.end[i] < Infinity ? data.end[i] : data.start[i])]);
     rows.push(["function", data.functions[data.f[i]]]);
     if (data.key[i] >= 0) rows.push(["key", data.keys[data.key[i]]]);
     if (data.value[i]) rows.push(["argument", text(data.value[i])]);

@@ -1,16 +1,18 @@
 // Draws the timeline on its canvas. It only reads the `view` that it is given.
 //
 // A frame draws each lane's visible operations, but at most two per pixel. Where operations are narrower than a pixel, binary search finds
-// the next one to draw.
+// the next one to draw. Text that would cover earlier text is not drawn, so the most important comes first.
 "use strict";
 
 // biome-ignore lint/correctness/noUnusedVariables: the scripts that follow in the page use it.
 const Drawing = (() => {
-  const GUTTER = 92;
+  const GUTTER = 112;
   const AXIS = 24;
   const HEADER_ROW = 20;
   const FONT = '12px system-ui, -apple-system, "Segoe UI", Roboto, "DejaVu Sans", sans-serif';
   const SMALL_FONT = FONT.replace("12px", "10px");
+  // Longer labels lose their middle in stretched time, so that several operations fit on a screen.
+  const LABEL_LIMIT = 48;
   const MAX_NODE_ROWS = 15;
   const FAULT_COLOURS = 11;
 
@@ -32,6 +34,7 @@ const Drawing = (() => {
       "info",
       "info-edge",
       "bad",
+      "good",
       "candidate",
       "select",
       "leader",
@@ -74,19 +77,19 @@ const Drawing = (() => {
     return rows.concat(nodes.slice(0, MAX_NODE_ROWS).map((node) => ({ name: node.name, node })));
   }
 
-  /** @param {number} lanes */
-  function laneHeight(lanes) {
-    return lanes <= 12 ? 36 : lanes <= 20 ? 28 : lanes <= 60 ? 18 : 12;
+  /** @param {number} lanes @param {boolean} stretched */
+  function laneHeight(lanes, stretched) {
+    return lanes <= 12 ? 36 : lanes <= 20 || stretched ? 28 : lanes <= 60 ? 18 : 12;
   }
 
   /**
    * Returns the header rows, and the heights in pixels of the header, of one lane and of the whole timeline.
-   * @param {Data} data @param {number} lanes
+   * @param {Data} data @param {number} lanes @param {boolean} stretched
    */
-  function layout(data, lanes) {
+  function layout(data, lanes, stretched) {
     const rows = headerRows(data);
     const header = AXIS + rows.length * HEADER_ROW + 6;
-    const lane = laneHeight(lanes);
+    const lane = laneHeight(lanes, stretched);
     return { rows, header, lane, lanes, height: header + Math.max(1, lanes) * lane + 6 };
   }
 
@@ -96,26 +99,30 @@ const Drawing = (() => {
       this.canvas = canvas;
       this.context = canvas.getContext("2d");
       this.data = data;
-      this.arrange(data.lanes.length);
+      this.arrange(data.lanes.length, false);
       this.widths = new Map();
       this.run = null;
-      this.labelEnds = new Map();
+      /** @type {Map<number, number[][]>} The boxes of this frame's text, as [left, right, top, bottom], by rows of 16 pixels. */
+      this.taken = new Map();
+      /** @type {(() => void)[]} The labels of this frame's bars, which are drawn last. */
+      this.labels = [];
       this.restyle();
     }
 
     /**
      * Sets the number of lanes.
-     * @param {number} lanes
+     * @param {number} lanes @param {boolean} stretched
      */
-    arrange(lanes) {
-      this.layout = layout(this.data, lanes);
+    arrange(lanes, stretched) {
+      this.layout = layout(this.data, lanes, stretched);
     }
 
     restyle() {
       const { named, faults } = colours();
       this.colours = named;
       this.faultColours = faults;
-      this.hatch = this.makeHatch();
+      this.hatch = this.makeHatch(named.fail, named["fail-edge"]);
+      this.gapHatch = this.makeHatch(named.paper, named.grid);
     }
 
     /** @param {Fault} fault */
@@ -123,13 +130,14 @@ const Drawing = (() => {
       return this.faultColours[fault.colour];
     }
 
-    makeHatch() {
+    /** @param {string} ground @param {string} stripes */
+    makeHatch(ground, stripes) {
       const tile = document.createElement("canvas");
       tile.width = tile.height = 6;
       const context = tile.getContext("2d");
-      context.fillStyle = this.colours.fail;
+      context.fillStyle = ground;
       context.fillRect(0, 0, 6, 6);
-      context.strokeStyle = this.colours["fail-edge"];
+      context.strokeStyle = stripes;
       context.lineWidth = 1.6;
       context.beginPath();
       for (const offset of [-6, 0, 6]) {
@@ -152,13 +160,13 @@ const Drawing = (() => {
       this.context.setTransform(ratio, 0, 0, ratio, 0, 0);
     }
 
-    /** @param {View} view @param {number} time */
-    x(view, time) {
-      return GUTTER + ((time - view.from) / (view.to - view.from)) * (this.width - GUTTER);
+    /** @param {View} view @param {number} position */
+    x(view, position) {
+      return GUTTER + ((position - view.from) / (view.to - view.from)) * (this.width - GUTTER);
     }
 
     /** @param {View} view @param {number} x */
-    timeAt(view, x) {
+    positionAt(view, x) {
       return view.from + ((x - GUTTER) / (this.width - GUTTER)) * (view.to - view.from);
     }
 
@@ -174,30 +182,31 @@ const Drawing = (() => {
     hit(view, x, y) {
       const { header, lane, rows } = this.layout;
       if (x < GUTTER) return null;
-      const time = this.timeAt(view, x);
+      const position = this.positionAt(view, x);
       const slack = (4 / (this.width - GUTTER)) * (view.to - view.from);
       if (y < header) {
         const row = rows[Math.floor((y - AXIS) / HEADER_ROW)];
         if (!row || y < AXIS) return null;
-        if (row.node) return { node: row.node, time, slack };
-        const fault = row.faults.find((f) => f.times[0] <= time + slack && f.times[3] >= time - slack);
+        const [from, to] = [position - slack, position + slack].map(view.axis.time);
+        if (row.node) return { node: row.node, times: [from, to] };
+        const fault = row.faults.find((f) => f.times[0] <= to && f.times[3] >= from);
         return fault ? { fault } : null;
       }
       const number = Math.floor((y - header + view.scroll) / lane);
-      const operation = this.nearest(view, number, time, slack);
+      const operation = this.nearest(view, number, position, slack);
       return operation < 0 ? null : { operation };
     }
 
-    /** @param {View} view @param {number} lane @param {number} time @param {number} slack */
-    nearest(view, lane, time, slack) {
+    /** @param {View} view @param {number} lane @param {number} position @param {number} slack */
+    nearest(view, lane, position, slack) {
       const list = view.selection.all[lane];
       if (!list) return -1;
-      const { start, end, outcome } = this.data;
-      const after = Columns.lowerBound(list, start, time + slack);
+      const { start, end } = view.axis;
+      const after = Columns.lowerBound(list, start, position + slack);
       for (let at = after - 1; at >= 0 && at >= after - 40; at--) {
         const i = list[at];
         // An open operation's tail extends until the next operation starts.
-        if (end[i] + slack >= time || (outcome[i] === 2 && at === after - 1)) return i;
+        if (end[i] + slack >= position || (this.data.outcome[i] === 2 && at === after - 1)) return i;
       }
       return -1;
     }
@@ -206,6 +215,8 @@ const Drawing = (() => {
     draw(view) {
       const { context, colours, width, height } = this;
       this.drawn = 0;
+      this.taken.clear();
+      this.labels = [];
       context.font = FONT;
       context.textBaseline = "middle";
       context.fillStyle = colours.paper;
@@ -213,9 +224,10 @@ const Drawing = (() => {
       this.bands(view);
       this.clip(GUTTER, 0, width - GUTTER, height, () => this.shades(view));
       this.axis(view);
-      if (view.violation) this.line(view, view.violation.end, colours.bad, 2, [6, 3]);
+      if (view.violation) this.line(view, Axes.violationAt(this.data, view), colours.bad, 2, [6, 3]);
       this.clip(0, this.layout.header, width, height - this.layout.header, () => this.lanes(view));
       this.headers(view);
+      this.gapLabels(view);
       this.clip(GUTTER, 0, width - GUTTER, height, () => this.marks(view));
       return this.drawn;
     }
@@ -243,18 +255,50 @@ const Drawing = (() => {
             context.fillStyle = colours.band;
             context.fillRect(0, y, this.width, plan.lane);
           }
-          if (plan.lane >= 12)
-            this.text(
-              view.selection.names[lane],
-              GUTTER - 8,
-              y + plan.lane / 2,
-              colours.soft,
-              "right",
-              plan.lane < 18 ? SMALL_FONT : FONT,
-              GUTTER - 12,
-            );
+          const middle = y + plan.lane / 2;
+          const processes = plan.lane >= 28 ? this.processes(view, lane) : "";
+          const name = this.elided(view.selection.names[lane], FONT);
+          this.text(name, GUTTER - 8, processes ? middle - 6 : middle, colours.ink, "right", plan.lane < 18 ? SMALL_FONT : FONT);
+          this.text(this.elided(processes, SMALL_FONT), GUTTER - 8, middle + 7, colours.soft, "right", SMALL_FONT);
         }
       });
+    }
+
+    /**
+     * Names the first and the last process that are visible in a client's lane. Returns "" if the lane's name says the same.
+     * @param {View} view @param {number} lane
+     */
+    processes(view, lane) {
+      const { axis, selection } = view;
+      const list = selection.all[lane];
+      let [first, end] = [view.from, view.to].map((position) => Columns.lowerBound(list, axis.start, position));
+      if (first > 0 && axis.end[list[first - 1]] >= view.from) first--;
+      if (view.filter.byNode || first === end) return "";
+      const names = [...new Set([first, end - 1].map((at) => this.data.process[list[at]]))].join(" … ");
+      return [names, `client ${names}`].includes(selection.names[lane]) ? "" : `process ${names}`;
+    }
+
+    /**
+     * Shortens text to the width of the gutter.
+     * @param {string} caption @param {string} font
+     */
+    elided(caption, font) {
+      let length = Math.min(caption.length, LABEL_LIMIT);
+      while (this.textWidth(withoutMiddle(caption, length), font) > GUTTER - 10) length--;
+      return withoutMiddle(caption, length);
+    }
+
+    /**
+     * Reserves a box for text, centred on `y`. Returns false if other text is there.
+     * @param {number} left @param {number} y @param {number} width @param {number} height
+     */
+    reserve(left, y, width, height) {
+      const [right, top, bottom] = [left + width + 2, y - height / 2, y + height / 2];
+      const row = Math.floor(y / 16);
+      const near = [row - 1, row, row + 1].flatMap((number) => this.taken.get(number) ?? []);
+      if (near.some((box) => box[0] < right && left < box[1] && box[2] < bottom && top < box[3])) return false;
+      this.taken.set(row, [...(this.taken.get(row) ?? []), [left, right, top, bottom]]);
+      return true;
     }
 
     /** @param {View} view */
@@ -282,34 +326,79 @@ const Drawing = (() => {
       context.fillText(caption, x, y, limit);
     }
 
+    /**
+     * Returns the ticks as [position, time], and the smallest time between two. In stretched time they are at invocations.
+     * @param {View} view
+     */
+    ticks(view) {
+      const { axis, selection } = view;
+      const wanted = (this.width - GUTTER) / 130;
+      const step = roundStep(view.to - view.from, wanted);
+      const ticks = [];
+      for (let tick = Math.ceil(view.from / step) * step; tick <= view.to; tick += step) ticks.push([tick, tick]);
+      if (!axis.stretched) return { ticks, step };
+      const invocations = ticks.flatMap(([tick]) => {
+        const next = selection.all.map((list) => list[Columns.lowerBound(list, axis.start, tick)]);
+        const first = Math.min(...next.filter((i) => axis.start[i] < tick + step));
+        return first < Infinity ? [[axis.start[first], this.data.start[first]]] : [];
+      });
+      const distances = invocations.slice(1).map(([, time], before) => time - invocations[before][1]);
+      return { ticks: invocations, step: Math.min(1e6, ...distances.filter((distance) => distance > 0)) };
+    }
+
     /** @param {View} view */
     axis(view) {
       const { context, colours } = this;
-      const length = view.to - view.from;
-      const step = roundStep(length, (this.width - GUTTER) / 110);
+      const { ticks, step } = this.ticks(view);
       const digits = Math.max(0, Math.min(9, 9 - Math.floor(Math.log10(step))));
       const flag = this.flagSpan(view);
-      for (let tick = Math.ceil(view.from / step) * step; tick <= view.to; tick += step) {
-        const x = this.x(view, tick);
+      this.reserve(flag.left, AXIS / 2, flag.right - flag.left, 12);
+      for (const [position, time] of ticks) {
+        const x = this.x(view, position);
         context.fillStyle = colours.grid;
         context.fillRect(Math.round(x), AXIS - 4, 1, this.height);
-        const half = 34;
-        const isFree = x + half < flag.left || x - half > flag.right;
-        if (isFree && x > GUTTER + half && x < this.width - half)
-          this.text(this.data.measured ? `${(tick / 1e9).toFixed(digits)} s` : String(tick), x, AXIS / 2, colours.soft, "center");
+        const caption = this.data.measured ? `${(time / 1e9).toFixed(digits)} s` : String(time);
+        const half = this.textWidth(caption) / 2 + 4;
+        if (x > GUTTER + half && x < this.width - half && this.reserve(x - half, AXIS / 2, 2 * half, 12))
+          this.text(caption, x, AXIS / 2, colours.soft, "center");
       }
-      this.text(view.filter.byNode ? "by node" : "by process", GUTTER - 8, AXIS / 2, colours.soft, "right");
+      if (view.axis.stretched) this.text("not to scale", GUTTER - 8, AXIS / 2, colours.soft, "right");
     }
 
     /**
-     * Shades faults behind the lanes.
+     * Returns the visible areas in which the page leaves something out.
+     * @param {View} view
+     */
+    gaps(view) {
+      const { header } = this.layout;
+      const parts = [
+        { gaps: this.data.headerGaps, top: AXIS, height: header - AXIS, caption: "faults or states left out" },
+        { gaps: view.selection.gaps, top: header, height: this.height - header, caption: "operations left out" },
+      ];
+      const areas = parts.flatMap((part) => part.gaps.map(([from, to]) => ({ ...part, span: this.during(view, from, to) })));
+      return areas.filter(({ span }) => span[1] > 0);
+    }
+
+    /** @param {View} view */
+    gapLabels(view) {
+      for (const { span, top, height, caption } of this.gaps(view)) {
+        const width = this.textWidth(caption);
+        const [left, y] = [span[0] + (span[1] - width) / 2, top + height / 2];
+        if (width + 12 < span[1] && this.reserve(left, y, width, 12)) this.outlined(caption, left, y, this.colours.ink, FONT);
+      }
+    }
+
+    /**
+     * Hatches what is left out, and shades faults, behind the lanes.
      * @param {View} view
      */
     shades(view) {
       const { context } = this;
+      context.fillStyle = this.gapHatch;
+      for (const { span, top, height } of this.gaps(view)) context.fillRect(span[0], top, span[1], height);
       context.globalAlpha = 0.08;
       for (const fault of this.data.faults) {
-        const [x, width] = this.span(view, fault.times[0], fault.times[3]);
+        const [x, width] = this.during(view, fault.times[0], fault.times[3]);
         if (width <= 0) continue;
         context.fillStyle = this.faultColour(fault);
         context.fillRect(x, AXIS, width, this.height);
@@ -326,6 +415,14 @@ const Drawing = (() => {
       const left = Math.max(GUTTER - 4, this.x(view, from));
       const right = Math.min(this.width + 4, this.x(view, Math.min(to, view.to * 2)));
       return [left, Math.max(1.5, right - left)];
+    }
+
+    /**
+     * Like `span`, for times instead of positions.
+     * @param {View} view @param {number} from @param {number} to
+     */
+    during(view, from, to) {
+      return this.span(view, view.axis.position(from), view.axis.position(to));
     }
 
     /** @param {View} view */
@@ -346,14 +443,14 @@ const Drawing = (() => {
     /** @param {View} view @param {Fault} fault @param {number} y */
     fault(view, fault, y) {
       const { context, colours } = this;
-      const [x, width] = this.span(view, fault.times[0], fault.times[3]);
+      const [x, width] = this.during(view, fault.times[0], fault.times[3]);
       if (width <= 0) return;
       const colour = this.faultColour(fault);
       const missed = fault.effect === "no";
       context.fillStyle = colour;
       context.globalAlpha = missed ? 0.25 : 0.45;
       context.fillRect(x, y + 2, width, HEADER_ROW - 4);
-      const [activeX, activeWidth] = this.span(view, fault.times[1], fault.times[2]);
+      const [activeX, activeWidth] = this.during(view, fault.times[1], fault.times[2]);
       if (!missed && activeWidth > 0) {
         context.globalAlpha = 1;
         context.fillRect(activeX, y + 2, activeWidth, HEADER_ROW - 4);
@@ -367,7 +464,7 @@ const Drawing = (() => {
       }
       const caption = missed ? `${fault.what} (no effect)` : fault.what;
       const left = Math.max(x, GUTTER) + 5;
-      this.text(this.fitted(caption, x + width - left - 4), left, y + HEADER_ROW / 2 + 0.5, missed ? colours.ink : "#fff");
+      this.heading(this.fitted(caption, x + width - left - 4), left, y + HEADER_ROW / 2 + 0.5, missed ? colours.ink : "#fff");
     }
 
     /**
@@ -376,7 +473,7 @@ const Drawing = (() => {
      */
     fitted(caption, room) {
       if (this.textWidth(caption) <= room) return caption;
-      const length = Math.floor((room / this.textWidth(caption)) * caption.length) - 1;
+      const length = Math.floor((room / this.textWidth(caption)) * caption.length) - 2;
       return length < 4 ? "" : `${caption.slice(0, length)}…`;
     }
 
@@ -388,8 +485,10 @@ const Drawing = (() => {
       const { context, colours } = this;
       context.fillStyle = colours.grid;
       context.fillRect(GUTTER, y + HEADER_ROW / 2 - 1, this.width, 2);
+      /** @type {[caption: string, left: number][]} */
+      let captions = [];
       for (const [state, from, to, label] of node.spans) {
-        const [x, width] = this.span(view, from, to);
+        const [x, width] = this.during(view, from, to);
         if (width <= 0) continue;
         context.fillStyle = colours[state];
         if (state === "cut") {
@@ -399,18 +498,27 @@ const Drawing = (() => {
         context.fillRect(x, y + 1, width, HEADER_ROW - 6);
         const left = Math.max(x, GUTTER) + 5;
         const caption = [label, label.replace("leader of ", "")].find((text) => this.textWidth(text) <= x + width - left - 2);
-        if (caption) this.text(caption, left, y + HEADER_ROW / 2 - 1.5, "#fff");
+        // A state covers those that were drawn before it.
+        captions = captions.filter(([text, at]) => at > x + width || at + this.textWidth(text) < x);
+        if (caption) captions.push([caption, left]);
       }
+      for (const [caption, left] of captions) this.heading(caption, left, y + HEADER_ROW / 2 - 1.5, "#fff");
     }
 
-    /** @param {string} caption */
-    textWidth(caption) {
-      let width = this.widths.get(caption);
+    /** @param {string} caption @param {number} left @param {number} y @param {string} colour */
+    heading(caption, left, y, colour) {
+      if (caption && this.reserve(left, y, this.textWidth(caption), 12)) this.text(caption, left, y, colour);
+    }
+
+    /** @param {string} caption @param {string} font */
+    textWidth(caption, font = FONT) {
+      const key = font === FONT ? caption : font + caption;
+      let width = this.widths.get(key);
       if (width === undefined) {
-        this.context.font = FONT;
+        this.context.font = font;
         width = this.context.measureText(caption).width;
-        if (this.widths.size > 20000) this.widths.clear();
-        this.widths.set(caption, width);
+        if (this.widths.size > 50000) this.widths.clear();
+        this.widths.set(key, width);
       }
       return width;
     }
@@ -433,7 +541,7 @@ const Drawing = (() => {
      * @param {View} view @param {Uint32Array} list @param {number} top @param {boolean} onlyNarrow
      */
     lane(view, list, top, onlyNarrow) {
-      const { start, end } = this.data;
+      const { start, end } = view.axis;
       const perPixel = (view.to - view.from) / (this.width - GUTTER);
       let at = Columns.lowerBound(list, start, view.from);
       at = Math.max(0, at - 1);
@@ -464,11 +572,11 @@ const Drawing = (() => {
       const outcome = data.outcome[i];
       const y = top + this.barTop();
       const height = this.barHeight();
-      const x = this.x(view, data.start[i]);
-      const until = outcome === 2 ? this.tailEnd(view, i, next) : this.x(view, data.end[i]);
+      const x = this.x(view, view.axis.start[i]);
+      const until = outcome === 2 ? this.tailEnd(view, i, next) : this.x(view, view.axis.end[i]);
       const left = Math.max(x, GUTTER - 6);
       const width = Math.max(1, Math.min(until, this.width + 6) - left);
-      if (left + width < GUTTER) return;
+      if (until < GUTTER) return;
       this.drawn++;
       const dim = view.roles.size > 0 && view.dim && !view.roles.has(i);
       if (width < 3) {
@@ -477,8 +585,8 @@ const Drawing = (() => {
       }
       this.flushSlivers();
       context.globalAlpha = dim ? 0.55 : 1;
-      this.wideBar(outcome, left, y, width, height, this.x(view, data.end[i]));
-      this.label(data.strings[data.label[i]], left, y, width, height);
+      this.wideBar(outcome, left, y, width, height, this.x(view, view.axis.end[i]));
+      this.labels.push(() => this.label(view, i, left, y + height / 2 + 0.5, width));
       context.globalAlpha = 1;
     }
 
@@ -528,9 +636,9 @@ const Drawing = (() => {
      * @param {View} view @param {number} i @param {number} next
      */
     tailEnd(view, i, next) {
-      const end = this.x(view, Math.min(this.data.end[i], this.data.duration));
+      const end = this.x(view, Math.min(view.axis.end[i], view.axis.length));
       const limit = next === Infinity ? this.width + 6 : this.x(view, next) - 2;
-      return Math.max(Math.min(limit, Math.max(end, this.x(view, this.data.start[i]) + 60) + 160), Math.min(end, limit));
+      return Math.max(Math.min(limit, Math.max(end, this.x(view, view.axis.start[i]) + 60) + 160), Math.min(end, limit));
     }
 
     /**
@@ -575,60 +683,140 @@ const Drawing = (() => {
       context.stroke();
     }
 
-    /** @param {string} caption @param {number} left @param {number} y @param {number} width @param {number} height */
-    label(caption, left, y, width, height) {
-      if (height < 12 || width < 14) return;
-      const inside = Math.max(left, GUTTER);
-      const font = height < 14 ? SMALL_FONT : FONT;
-      if (this.textWidth(caption) + 9 > left + width - inside) return;
-      const { context, colours } = this;
-      context.font = font;
-      context.lineJoin = "round";
-      context.strokeStyle = colours.paper;
-      context.lineWidth = 2.5;
-      const alpha = context.globalAlpha;
-      context.globalAlpha = alpha * 0.55;
-      context.textAlign = "left";
-      context.strokeText(caption, inside + 5, y + height / 2 + 0.5);
-      context.globalAlpha = Math.min(1, alpha * 1.3);
-      this.text(caption, inside + 5, y + height / 2 + 0.5, colours.ink, "left", font);
-      context.globalAlpha = alpha;
-      context.lineWidth = 1;
+    /**
+     * Returns the text in an operation's bar, and its font. In stretched time it includes the number that the explanation uses.
+     * @param {Roles} roles @param {number} i @param {boolean} stretched
+     */
+    caption(roles, i, stretched) {
+      const text = this.data.strings[this.data.label[i]];
+      if (!stretched) return [text, this.barHeight() < 14 ? SMALL_FONT : FONT];
+      const { role = "step", label = "" } = roles.get(i) ?? {};
+      const number = label || role !== "step" ? `${role === "unplaceable" ? "✗ " : ""}#${this.data.index[i]} ` : "";
+      return [number + withoutMiddle(label || text, LABEL_LIMIT), label ? `bold ${FONT}` : FONT];
     }
 
     /**
-     * Highlights the violation's operations, search matches and the selection, on top of everything else.
+     * Returns the width in pixels that an operation's bar needs in stretched time.
+     * @param {Roles} roles @param {number} i
+     */
+    neededWidth(roles, i) {
+      const [caption, font] = this.caption(roles, i, true);
+      return this.textWidth(caption, font) + 12;
+    }
+
+    /** @param {View} view @param {number} i @param {number} left @param {number} y @param {number} width */
+    label(view, i, left, y, width) {
+      if (this.barHeight() < 12 || width < 14) return;
+      const [caption, font] = this.caption(view.roles, i, view.axis.stretched);
+      const inside = Math.max(left, GUTTER) + 5;
+      const length = this.textWidth(caption, font);
+      // In stretched time, only the edge of the window can cut a bar short. What remains of its label is still of use.
+      const text = view.axis.stretched && length + 4 > left + width - inside ? this.fitted(caption, left + width - inside - 8) : caption;
+      if (!text || inside + this.textWidth(text, font) + 4 > left + width) return;
+      if (this.reserve(inside, y, this.textWidth(text, font), 12)) this.outlined(text, inside, y, this.colours.ink, font);
+    }
+
+    /**
+     * Draws text with an outline, which keeps it legible on lines and patterns.
+     * @param {string} caption @param {number} left @param {number} y @param {string} colour @param {string} font
+     */
+    outlined(caption, left, y, colour, font) {
+      const { context } = this;
+      context.save();
+      Object.assign(context, { font, textAlign: "left", lineJoin: "round", lineWidth: 3, globalAlpha: 0.75 });
+      context.strokeStyle = this.colours.paper;
+      context.strokeText(caption, left, y);
+      context.restore();
+      this.text(caption, left, y, colour, "left", font);
+    }
+
+    /**
+     * Highlights the violation's operations, search matches and the selection, and then writes all text in the lanes.
      * @param {View} view
      */
     highlights(view) {
       const { colours } = this;
-      this.tails(view);
-      for (const [i, { role, order, label }] of view.roles) {
-        if (role === "step" && !label) this.badge(view, i, String(order), colours.soft);
-      }
+      const roles = [...view.roles].filter(([i]) => view.selection.laneOf[i] >= 0);
       for (const i of view.found) this.frame(view, i, colours.select, 1.5, [2, 2]);
-      for (const [i, { role, label }] of view.roles) {
-        if (role === "candidate" && !label) {
-          this.frame(view, i, colours.candidate, 2, [5, 3]);
-          // `tails` has already labelled open operations that began before the window.
-          if (this.data.start[i] >= view.from || this.data.outcome[i] !== 2)
-            this.badge(view, i, `#${this.data.index[i]}`, colours.candidate);
-        }
-      }
       /** @type {Callout[]} */
       const callouts = [];
-      for (const [i, { role, label }] of view.roles) {
+      for (const [i, { role, label }] of roles) {
         const isCulprit = role === "unplaceable";
-        if (!label && !isCulprit) continue;
-        this.frame(view, i, isCulprit ? colours.bad : colours.ink, isCulprit ? 3 : 2, []);
-        callouts.push([
-          i,
-          `${isCulprit ? "✗ " : ""}#${this.data.index[i]} ${Dom.shortened(label || "", 32)}`,
-          isCulprit ? colours.bad : colours.ink,
-        ]);
+        if (label || isCulprit) {
+          const colour = isCulprit ? colours.bad : colours.ink;
+          this.frame(view, i, colour, isCulprit ? 3 : 2, []);
+          callouts.push([i, `${isCulprit ? "✗ " : ""}#${this.data.index[i]} ${Dom.shortened(label || "", 32)}`, colour]);
+        } else if (role === "candidate") this.frame(view, i, colours.candidate, 2, [5, 3]);
       }
-      this.callouts(view, callouts);
       if (view.selected >= 0) this.frame(view, view.selected, colours.select, 3, []);
+      this.callouts(view, callouts);
+      for (const label of this.labels) label();
+      for (const [i, { role, order, label }] of roles) {
+        if (role === "step") this.stepNumber(view, i, order);
+        else if (role === "candidate" && !label && !view.axis.stretched) this.badge(view, i, `#${this.data.index[i]}`, colours.candidate);
+      }
+      this.tails(view);
+      this.linearization(view);
+    }
+
+    /**
+     * Draws the linearization as a line through the points at which its operations take effect. A dashed end leads to the operation that
+     * cannot follow. The line is interrupted where it would cross text.
+     * @param {View} view
+     */
+    linearization(view) {
+      const { context, colours } = this;
+      const { axis, selection, violation } = view;
+      if (axis.points.size === 0) return;
+      /** @type {(i: number, position: number) => [number, number]} */
+      const place = (i, position) => [this.x(view, position), this.laneTop(view, selection.laneOf[i]) + this.barTop()];
+      const points = [...axis.points].map(([i, position]) => place(i, position));
+      context.save();
+      Object.assign(context, { lineWidth: 1.5, lineJoin: "round", strokeStyle: colours.good, fillStyle: colours.good });
+      context.beginPath();
+      context.rect(0, 0, this.width, this.height);
+      for (const [left, right, top, bottom] of [...this.taken.values()].flat()) context.rect(left, top, right - left, bottom - top);
+      context.clip("evenodd");
+      context.beginPath();
+      for (const point of points) context.lineTo(...point);
+      context.stroke();
+      for (const [x, y] of points) {
+        context.beginPath();
+        context.arc(x, y, 3.5, 0, 2 * Math.PI);
+        context.fill();
+      }
+      if (selection.laneOf[violation.operation] >= 0) {
+        Object.assign(context, { lineWidth: 2, strokeStyle: colours.bad });
+        context.setLineDash([4, 3]);
+        context.beginPath();
+        context.moveTo(...points[points.length - 1]);
+        const earliest = Math.max(axis.start[violation.operation], ...axis.points.values()) + 40;
+        context.lineTo(...place(violation.operation, Math.min(earliest, axis.end[violation.operation] - 4)));
+        context.stroke();
+      }
+      context.restore();
+    }
+
+    /**
+     * Writes a step's position in the linearization. A step that takes effect after its client gave up has no bar there, so it is named.
+     * @param {View} view @param {number} i @param {number} order
+     */
+    stepNumber(view, i, order) {
+      const point = view.axis.points.get(i);
+      if (point === undefined) return this.badge(view, i, String(order), this.colours.soft);
+      if (point < view.from || point > view.to) return;
+      const name = point > view.axis.end[i] ? `: #${this.data.index[i]} ${Dom.shortened(this.data.strings[this.data.label[i]], 16)}` : "";
+      this.note(view, view.selection.laneOf[i], `${order}${name}`, this.x(view, point) + 5, this.colours.good);
+    }
+
+    /**
+     * Writes small text above the bars of a lane, if there is room.
+     * @param {View} view @param {number} lane @param {string} caption @param {number} left @param {string} colour
+     */
+    note(view, lane, caption, left, colour) {
+      const y = this.laneTop(view, lane) + this.barTop() - 6;
+      if (this.layout.lane < 28 || y < this.layout.header) return;
+      if (this.reserve(left, y, this.textWidth(caption, SMALL_FONT), 10)) this.outlined(caption, left, y, colour, SMALL_FONT);
     }
 
     /**
@@ -637,30 +825,27 @@ const Drawing = (() => {
      * @param {View} view
      */
     tails(view) {
+      if (!view.violation) return;
       const { data, context, colours } = this;
+      const until = Axes.violationAt(data, view);
       const names = new Map();
-      this.labelEnds = new Map();
       for (const [i, { role }] of view.roles) {
         if (data.outcome[i] !== 2 || role === "step" || !Columns.passes(data, view.filter, i)) continue;
         const lane = view.selection.laneOf[i];
-        const above = names.get(lane) || [];
-        const [x, width] = this.span(view, Math.min(data.end[i], data.duration), view.violation.end);
-        if (data.start[i] < view.from && view.violation.end > view.from) names.set(lane, [...above, `#${data.index[i]}`]);
-        if (width <= 2 || above.length > 2) continue;
-        const y = this.laneTop(view, lane) + this.layout.lane - 1.5 - above.length * 3;
+        const [x, width] = this.span(view, Math.min(view.axis.end[i], view.axis.length), until);
+        if (view.axis.start[i] < view.from && until > view.from) names.set(lane, [...(names.get(lane) ?? []), `#${data.index[i]}`]);
+        if (width <= 2) continue;
+        const y = this.laneTop(view, lane) + this.layout.lane - 1.5;
         context.strokeStyle = colours.candidate;
         context.setLineDash([5, 3]);
         context.beginPath();
-        context.moveTo(Math.max(x, GUTTER), y);
-        context.lineTo(x + width, y);
+        context.moveTo(x + width, y);
+        context.lineTo(Math.max(x, GUTTER), y);
         context.stroke();
         context.setLineDash([]);
       }
-      if (this.layout.lane < 28) return;
       for (const [lane, numbers] of names) {
-        const caption = `◂ ${numbers.join(" ")}`;
-        this.labelEnds.set(lane, GUTTER + 3 + this.textWidth(caption));
-        this.text(caption, GUTTER + 3, this.laneTop(view, lane) + 6, colours.candidate, "left", SMALL_FONT);
+        this.note(view, lane, `◂ ${numbers.length > 3 ? `${numbers.length} in flight` : numbers.join(" ")}`, GUTTER + 3, colours.candidate);
       }
     }
 
@@ -671,8 +856,8 @@ const Drawing = (() => {
     frame(view, i, colour, thickness, dash) {
       const { data, context } = this;
       if (!Columns.passes(data, view.filter, i)) return;
-      const until = data.outcome[i] === 2 ? Math.min(data.end[i], data.duration) : data.end[i];
-      const [x, width] = this.span(view, data.start[i], until);
+      const until = data.outcome[i] === 2 ? Math.min(view.axis.end[i], view.axis.length) : view.axis.end[i];
+      const [x, width] = this.span(view, view.axis.start[i], until);
       if (width <= 0) return;
       const top = this.laneTop(view, view.selection.laneOf[i]) + this.barTop();
       const height = this.barHeight();
@@ -686,34 +871,42 @@ const Drawing = (() => {
 
     /** @param {View} view @param {number} i @param {string} caption @param {string} colour */
     badge(view, i, caption, colour) {
-      const { data } = this;
-      const lane = view.selection.laneOf[i];
-      const [x, width] = this.span(view, data.start[i], Math.min(data.end[i], data.duration));
-      const left = Math.max(x, GUTTER) + 1;
-      if (lane < 0 || this.layout.lane < 28 || width < 12 || left < (this.labelEnds.get(lane) || 0)) return;
-      this.text(caption, left, this.laneTop(view, lane) + 6, colour, "left", SMALL_FONT);
+      const [x, width] = this.span(view, view.axis.start[i], Math.min(view.axis.end[i], view.axis.length));
+      if (width >= 12) this.note(view, view.selection.laneOf[i], caption, Math.max(x, GUTTER) + 1, colour);
     }
 
     /**
-     * Labels the operations of the counterexample, however narrow their bars are. Labels in one lane are moved apart, last one first.
+     * Labels the operations of the counterexample, however narrow their bars are. Labels in one lane are moved apart. In stretched time,
+     * where bars have room, only points to those that are left of the window.
      * @param {View} view @param {Callout[]} callouts
      */
     callouts(view, callouts) {
-      const { data, context, colours } = this;
-      const limits = new Map();
-      for (const [i, caption, colour] of callouts.sort(([a], [b]) => b - a)) {
-        const lane = view.selection.laneOf[i];
-        const [x, width] = this.span(view, data.start[i], Math.min(data.end[i], data.duration));
-        if (lane < 0 || width <= 0) continue;
-        context.font = `bold ${SMALL_FONT}`;
-        const length = context.measureText(caption).width + 6;
-        const left = Math.max(GUTTER, Math.min(x - 1, (limits.get(lane) ?? this.width) - length));
-        const top = this.laneTop(view, lane) - (this.layout.lane < 28 ? 10 : 0);
-        limits.set(lane, left - 2);
+      const { context, colours } = this;
+      const { axis } = view;
+      const font = `bold ${SMALL_FONT}`;
+      for (const [i, text, colour] of callouts.sort(([a], [b]) => (axis.stretched ? a - b : b - a))) {
+        const [x, width] = this.span(view, axis.start[i], Math.min(axis.end[i], axis.length));
+        const isEarlier = axis.start[i] < view.from && width < this.neededWidth(view.roles, i) + 4;
+        if (axis.stretched ? !isEarlier : width <= 0) continue;
+        const caption = axis.stretched ? `◂ ${text}` : text;
+        const length = this.textWidth(caption, font) + 6;
+        const top = this.laneTop(view, view.selection.laneOf[i]) + Math.min(0, this.barTop() - 12);
+        const left = this.reserveNear(Math.max(GUTTER, Math.min(x - 1, this.width - length)), top + 6, length);
+        if (left === null) continue;
         context.fillStyle = colour;
         context.fillRect(left, top, length, 12);
-        this.text(caption, left + 3, top + 6.5, colours.paper, "left", `bold ${SMALL_FONT}`);
+        this.text(caption, left + 3, top + 6.5, colours.paper, "left", font);
       }
+    }
+
+    /**
+     * Reserves the closest free box to the left of `wanted`, or else to its right. Returns its left edge, or null.
+     * @param {number} wanted @param {number} y @param {number} width
+     */
+    reserveNear(wanted, y, width) {
+      for (let left = wanted; left >= GUTTER; left -= 4) if (this.reserve(left, y, width, 12)) return left;
+      for (let left = wanted; left + width <= this.width; left += 4) if (this.reserve(left, y, width, 12)) return left;
+      return null;
     }
 
     /**
@@ -724,14 +917,14 @@ const Drawing = (() => {
       const i = view.hovered >= 0 ? view.hovered : view.selected;
       this.flag(view);
       if (i < 0) return;
-      for (const time of [this.data.start[i], this.data.end[i]]) this.line(view, time, this.colours.select, 1, [2, 2]);
+      for (const position of [view.axis.start[i], view.axis.end[i]]) this.line(view, position, this.colours.select, 1, [2, 2]);
     }
 
-    /** @param {View} view @param {number} time @param {string} colour @param {number} thickness @param {number[]} dash */
-    line(view, time, colour, thickness, dash) {
+    /** @param {View} view @param {number} position @param {string} colour @param {number} thickness @param {number[]} dash */
+    line(view, position, colour, thickness, dash) {
       const { context } = this;
-      if (time < view.from || time > view.to) return;
-      const x = Math.round(this.x(view, time)) + 0.5;
+      if (position < view.from || position > view.to) return;
+      const x = Math.round(this.x(view, position)) + 0.5;
       context.strokeStyle = colour;
       context.lineWidth = thickness;
       context.setLineDash(dash);
@@ -749,10 +942,11 @@ const Drawing = (() => {
      */
     flagSpan(view) {
       const { violation } = view;
-      if (!violation || violation.end < view.from || violation.end > view.to) return { left: 0, right: 0 };
-      const x = Math.round(this.x(view, violation.end)) + 0.5;
+      const position = violation ? Axes.violationAt(this.data, view) : Infinity;
+      if (position < view.from || position > view.to) return { left: 0, right: 0 };
+      const x = Math.round(this.x(view, position)) + 0.5;
       const width = this.textWidth(violation.flag) + 12;
-      const left = x + width > this.width ? x - width : x;
+      const left = x + width > this.width ? Math.max(GUTTER, x - width) : x;
       return { left, right: left + width };
     }
 
@@ -764,6 +958,15 @@ const Drawing = (() => {
       this.context.fillRect(left, 2, right - left, AXIS - 6);
       this.text(view.violation.flag, left + 6, AXIS / 2 - 1, this.colours.paper);
     }
+  }
+
+  /**
+   * Shortens text to `limit` characters. It keeps both ends, since growing lists and numbered names differ only at the end.
+   * @param {string} text @param {number} limit
+   */
+  function withoutMiddle(text, limit) {
+    const head = Math.floor(limit / 2);
+    return text.length > limit ? `${text.slice(0, head)}…${text.slice(text.length - (limit - head - 1))}` : text;
   }
 
   /**

@@ -50,6 +50,9 @@ const Strip = (() => {
         context.fillRect(this.x(fault.times[0]), 0, Math.max(1, this.x(fault.times[3]) - this.x(fault.times[0])), height);
       }
       context.globalAlpha = 1;
+      context.fillStyle = this.painter.gapHatch;
+      const gaps = [...view.selection.gaps, ...this.data.headerGaps];
+      for (const [from, to] of gaps) context.fillRect(this.x(from), 0, this.x(to) - this.x(from), height);
       this.bars(buckets, height);
       for (const violation of this.data.violations.filter(({ violates }) => violates)) {
         const current = violation === view.violation;
@@ -82,8 +85,8 @@ const Strip = (() => {
     /** @param {View} view @param {number} height */
     brush(view, height) {
       const { context, colours, width } = this.painter;
-      const left = this.x(view.from);
-      const right = Math.max(left + 3, this.x(view.to));
+      const left = this.x(view.axis.time(view.from));
+      const right = Math.max(left + 3, this.x(view.axis.time(view.to)));
       context.globalAlpha = 0.6;
       context.fillStyle = colours.paper;
       context.fillRect(GUTTER, 0, left - GUTTER, height);

@@ -1,6 +1,6 @@
 // The interactive timeline: state, controls, and handling of the pointer, the keyboard and the URL fragment.
 //
-// Tests read these attributes of the body: `data-timeline` becomes "ready" or "failed", `data-operations` counts all operations,
+// Tests read these attributes of the body: `data-timeline` becomes "ready" or "failed", `data-operations` counts those in the page,
 // `data-selected-operations` those that pass the filter, and `data-drawn` the bars of the last frame.
 "use strict";
 
@@ -11,11 +11,10 @@
   // Browsers limit how often the URL may change.
   const ADDRESS_DELAY_MS = 150;
   const HELP =
-    "Pan: drag, or ← and →. Zoom: Ctrl + wheel (the wheel alone after clicking the timeline), or + and −. 0: whole run. v: violation. " +
+    "Pan: drag, or ← and →. Zoom: Ctrl + wheel (the wheel alone after clicking the timeline), or + and −. 0: whole run. v: violation. t: stretched or real time. " +
     "[ and ]: previous and next operation in the lane. ↑ and ↓: change lane. e: next operation in the violation. n and p: next and previous match. f: zoom to the selection. Esc: deselect.";
-  const LANES_HELP =
-    "When lanes are grouped by process, a lane's label normally lists the processes of one client, " +
-    "because a client continues as a new process after an unknown outcome.";
+  // A longer menu of keys is slow to build, and of no use.
+  const KEYS_LIMIT = 2000;
 
   class Timeline {
     /** @param {Data} data @param {HTMLElement} host */
@@ -24,6 +23,7 @@
       this.host = host;
       /** @type {View} */
       this.view = {
+        axis: Axes.real(data),
         from: 0,
         to: data.duration,
         scroll: 0,
@@ -94,7 +94,10 @@
       /** @type {ButtonFactory} */
       const button = (label, title, action) => element("button", { type: "button", title, "aria-label": title, onclick: action }, label);
       const bar = element("div", { class: "toolbar", role: "toolbar", "aria-label": "Timeline" });
+      this.stretchedButton = button("Stretched", "Stretch time so that every label fits", () => this.switchAxis(true));
+      this.realButton = button("Real time", "Draw time to scale", () => this.switchAxis(false));
       bar.append(
+        element("span", { id: "axis", role: "group" }, this.stretchedButton, this.realButton),
         button("+", "Zoom in", () => this.zoom(0.5)),
         button("−", "Zoom out", () => this.zoom(2)),
         button("Whole run", "Show the whole run", () => this.whole()),
@@ -124,11 +127,14 @@
       const label = element("label", { hidden: this.data.keys.length === 0 }, "key ");
       this.keySelect = element("select", { onchange: () => this.chooseKey(Number(this.keySelect.value)) });
       this.keySelect.append(element("option", { value: "-1" }, "all"));
-      for (const [number, key] of this.data.keys.entries()) {
-        this.keySelect.append(element("option", { value: String(number) }, shortened(key, 40)));
-      }
+      for (const key of this.data.keys.slice(0, KEYS_LIMIT).keys()) this.offerKey(key);
       label.append(this.keySelect);
       return label;
+    }
+
+    /** @param {number} key */
+    offerKey(key) {
+      this.keySelect.append(element("option", { value: String(key) }, shortened(this.data.keys[key], 40)));
     }
 
     groupChooser() {
@@ -136,7 +142,7 @@
         this.view.filter.byNode = this.groupSelect.value === "node";
         this.refilter();
       };
-      this.groupSelect = element("select", { id: "group", onchange }, element("option", {}, "process"), element("option", {}, "node"));
+      this.groupSelect = element("select", { id: "group", onchange }, element("option", {}, "client"), element("option", {}, "node"));
       return element("label", { hidden: !this.data.hasNodes }, "group by ", this.groupSelect);
     }
 
@@ -193,7 +199,7 @@
         legend.append(
           sample("ok unplaceable", "cannot be linearized"),
           sample("ok candidate", "in flight, does not help"),
-          element("span", { class: "sample" }, "small number: position in the linearization"),
+          sample("order", "longest linearization, with numbered steps"),
         );
       }
       const states = new Set(this.data.nodes.flatMap(({ spans }) => spans.map(([state]) => state)));
@@ -205,24 +211,81 @@
       ]) {
         if (states.has(state)) legend.append(sample(`state ${state}`, caption));
       }
-      legend.append(element("span", { class: "sample" }, LANES_HELP));
       return legend;
     }
 
     // ---- state -----------------------------------------------------------------------------------------------------
 
-    refilter() {
+    /** @param {boolean} stretched */
+    refilter(stretched = this.view.axis.stretched) {
       const { data, view } = this;
       view.selection = Columns.select(data, view.filter);
       status.selectedOperations = String(view.selection.count);
-      this.painter.arrange(view.selection.all.length);
+      this.layOut(stretched);
+      if (!this.keySelect.querySelector(`[value="${view.filter.key}"]`)) this.offerKey(view.filter.key);
       this.keySelect.value = String(view.filter.key);
-      this.groupSelect.value = view.filter.byNode ? "node" : "process";
+      this.groupSelect.value = view.filter.byNode ? "node" : "client";
       for (const update of this.boxes) update();
-      this.resize();
       if (view.selected >= 0 && !Columns.passes(data, view.filter, view.selected)) this.choose(-1);
       this.search(false);
       this.draw();
+    }
+
+    /**
+     * Computes the axis and the lanes. The window keeps its times, or in stretched time, as many of the last ones as fit.
+     * @param {boolean} stretched
+     */
+    layOut(stretched) {
+      const { data, view, painter } = this;
+      const [from, to] = this.times();
+      view.axis = stretched ? Axes.stretched(data, view, (i) => painter.neededWidth(view.roles, i)) : Axes.real(data);
+      this.stretchedButton.setAttribute("aria-pressed", String(stretched));
+      this.realButton.setAttribute("aria-pressed", String(!stretched));
+      painter.arrange(view.selection.all.length, stretched);
+      if (stretched) this.showUpTo(Math.max(view.axis.position(to), this.room()));
+      else this.showWindow([from, to]);
+      this.resize();
+    }
+
+    /**
+     * Switches between stretched and real time, and stays with the selected operation or the violation if that is visible.
+     * @param {boolean} stretched
+     */
+    switchAxis(stretched) {
+      const { view } = this;
+      const [from, to] = this.times();
+      const hasSelection = view.selected >= 0 && this.isVisible(view.selected);
+      this.layOut(stretched);
+      if (view.violation && from <= view.violation.end && view.violation.end <= to) this.moveToViolation();
+      if (hasSelection) this.reveal(view.selected);
+    }
+
+    /** Returns the times at both edges of the window. */
+    times() {
+      return [this.view.from, this.view.to].map(this.view.axis.time);
+    }
+
+    /** Returns the width of the lanes in pixels. */
+    room() {
+      return this.painter.width - Drawing.GUTTER;
+    }
+
+    /**
+     * In stretched time, shows as much before `position` as is possible with every label.
+     * @param {number} position
+     */
+    showUpTo(position) {
+      this.showWindow([Math.max(0, position - this.room()), position]);
+    }
+
+    moveToViolation() {
+      const { axis, violation } = this.view;
+      if (!axis.stretched) return this.showWindow(violation.window);
+      const at = Axes.violationAt(this.data, this.view);
+      // What follows the violation gives way to the start of the counterexample.
+      const first = Math.min(...violation.proof.map(([i]) => axis.start[i]));
+      const wanted = Math.min(Math.max(at + this.room() / 6, this.room()), first - 12 + this.room(), axis.length - Axes.MARGIN);
+      this.showUpTo(Math.max(wanted, at + 24));
     }
 
     /** @param {number} key @param {boolean} moveToViolation */
@@ -234,8 +297,8 @@
       const violation = [view.violation, ...data.violations].find(fits) || null;
       this.setViolation(violation);
       this.refilter();
-      if (violation && key >= 0 && moveToViolation) this.showWindow(violation.window);
-      else if (key >= 0 && moveToViolation) this.showWindow(this.extent());
+      if (violation && key >= 0 && moveToViolation) this.moveToViolation();
+      else if (key >= 0 && moveToViolation) this.showWindow(view.axis.stretched ? [0, this.room()] : this.extent());
     }
 
     /** @param {Violation} violation */
@@ -255,10 +318,11 @@
       this.view.filter.hiddenFunctions.clear();
       this.view.filter.hiddenOutcomes.clear();
       this.setViolation(violation);
-      this.refilter();
-      this.showWindow(violation.window);
+      // A finding without operations, such as a crash, is about times.
+      this.refilter(violation.proof.length > 0);
+      this.moveToViolation();
       if (violation.operation >= 0) this.reveal(violation.operation);
-      else if (violation.proof.length > 0) this.reveal(violation.proof[0][0]);
+      else if (violation.proof.length > 0) this.scrollTo(violation.proof[violation.proof.length - 1][0]);
     }
 
     /** Returns the time range of the operations that pass the filter, with some padding. */
@@ -278,15 +342,28 @@
     }
 
     whole() {
-      this.showWindow([0, this.data.duration]);
+      this.showTimes([0, this.data.duration]);
     }
 
-    /** @param {number[]} range */
+    /**
+     * Shows an interval in real time.
+     * @param {number[]} range
+     */
+    showTimes(range) {
+      if (this.view.axis.stretched) this.layOut(false);
+      this.showWindow(range);
+    }
+
+    /**
+     * Shows an interval of positions on the current axis.
+     * @param {number[]} range
+     */
     showWindow(range) {
       const [from, to] = range;
-      const { view, data } = this;
-      const length = Math.min(Math.max(to - from, this.minWindow), data.duration * 1.02);
-      view.from = Math.max(-data.duration * 0.01, Math.min(from, data.duration * 1.01 - length));
+      const { view } = this;
+      const [margin, shortest] = view.axis.stretched ? [0, Axes.MARGIN] : [view.axis.length * 0.01, this.minWindow];
+      const length = Math.min(Math.max(to - from, shortest), view.axis.length + 2 * margin);
+      view.from = Math.max(-margin, Math.min(from, view.axis.length + margin - length));
       view.to = view.from + length;
       this.draw();
     }
@@ -295,14 +372,15 @@
     zoom(factor, centre = undefined) {
       const { view } = this;
       const middle =
-        centre ?? (view.selected >= 0 && this.isVisible(view.selected) ? this.data.start[view.selected] : (view.from + view.to) / 2);
+        centre ?? (view.selected >= 0 && this.isVisible(view.selected) ? view.axis.start[view.selected] : (view.from + view.to) / 2);
       this.showWindow([middle - (middle - view.from) * factor, middle + (view.to - middle) * factor]);
     }
 
     /** @param {number} time */
     centre(time) {
-      const half = Math.min(this.view.to - this.view.from, this.data.duration / 20) / 2;
-      this.showWindow([time - half, time + half]);
+      const [from, to] = this.times();
+      const half = Math.min(to - from, this.data.duration / 20) / 2;
+      this.showTimes([time - half, time + half]);
     }
 
     /** @param {number} share */
@@ -313,7 +391,8 @@
 
     /** @param {number} i */
     isVisible(i) {
-      return this.data.start[i] <= this.view.to && Math.min(this.data.end[i], this.data.duration) >= this.view.from;
+      const { axis, from, to } = this.view;
+      return axis.start[i] <= to && Math.min(axis.end[i], axis.length) >= from;
     }
 
     /**
@@ -335,11 +414,17 @@
 
     /** @param {number} i */
     reveal(i) {
-      const { data, view, painter } = this;
+      const { view } = this;
       if (!this.isVisible(i)) {
         const length = view.to - view.from;
-        this.showWindow([data.start[i] - length / 3, data.start[i] + (length * 2) / 3]);
+        this.showWindow([view.axis.start[i] - length / 3, view.axis.start[i] + (length * 2) / 3]);
       }
+      this.scrollTo(i);
+    }
+
+    /** @param {number} i */
+    scrollTo(i) {
+      const { view, painter } = this;
       const room = painter.height - painter.layout.header;
       const top = view.selection.laneOf[i] * painter.layout.lane;
       if (top < view.scroll || top + painter.layout.lane > view.scroll + room) this.scroller.scrollTop = Math.max(0, top - room / 2);
@@ -347,6 +432,7 @@
 
     /** @param {number} i */
     focusOn(i) {
+      if (this.view.axis.stretched) return this.showUpTo(this.view.axis.start[i] + (this.room() * 2) / 3);
       const end = Math.min(this.data.end[i], this.data.duration);
       const length = Math.max(end - this.data.start[i], this.minWindow * 5);
       this.showWindow([this.data.start[i] - length, end + length]);
@@ -359,7 +445,7 @@
     goTo(index) {
       const { data, view } = this;
       const i = Columns.byIndex(data, index);
-      if (i < 0) return;
+      if (i < 0) return this.sayMissing(`Operation #${index}`);
       /** @type {(violation: Violation) => boolean} */
       const involves = (v) => v && (v.operation === i || [v.proof, v.candidates, v.steps].some((rows) => rows.some(([o]) => o === i)));
       const violation = [view.violation, ...data.violations].find(involves);
@@ -371,9 +457,15 @@
       }
       const length = Math.min(data.end[i], data.duration) - data.start[i];
       const inWindow = violation && data.start[i] >= violation.window[0] && data.start[i] <= violation.window[1];
-      if (inWindow) this.showWindow(violation.window);
+      if (inWindow) this.moveToViolation();
       else if (view.to - view.from > 200 * Math.max(length, this.minWindow)) this.focusOn(i);
       this.choose(i);
+    }
+
+    /** @param {string} what */
+    sayMissing(what) {
+      this.choose(-1);
+      this.panel.append(`${what} is not in this page.`);
     }
 
     /** @param {boolean} jump */
@@ -382,7 +474,7 @@
       view.found = this.query.value.trim() === "" ? [] : Columns.search(data, view.selection, this.query.value, SEARCH_LIMIT);
       this.foundAt = -1;
       const number = view.found.length >= SEARCH_LIMIT ? `${SEARCH_LIMIT} or more` : String(view.found.length);
-      this.matches.textContent = this.query.value.trim() === "" ? "" : ` ${number} found`;
+      this.matches.textContent = this.query.value.trim() === "" ? "" : ` ${number} found${data.count < data.total ? " in this page" : ""}`;
       if (jump && view.found.length === 1) this.nextFound(1);
       this.draw();
     }
@@ -411,7 +503,7 @@
       const { data, view } = this;
       if (view.selected < 0) {
         const first = view.selection.all
-          .map((list) => list[Columns.lowerBound(list, data.start, view.from)])
+          .map((list) => list[Columns.lowerBound(list, view.axis.start, view.from)])
           .filter((i) => i !== undefined);
         if (first.length > 0) this.choose(first.reduce((a, b) => (data.start[b] < data.start[a] ? b : a)));
         return;
@@ -446,7 +538,11 @@
         "hide-outcomes": [...view.filter.hiddenOutcomes].join("_"),
         search: this.query.value,
         op: view.selected >= 0 ? String(data.index[view.selected]) : "",
-        window: `${Math.round(view.from)}_${Math.round(view.to)}`,
+        time: view.axis.stretched ? "stretched" : "",
+        // Stretched positions depend on the fonts, so the address has times.
+        window: this.times()
+          .map((time) => Number(time.toFixed(3)))
+          .join("_"),
       };
     }
 
@@ -472,6 +568,7 @@
       }
       if (violation?.window) this.showViolation(violation);
       if (this.findKey(given.get("key")) >= 0) this.chooseKey(this.findKey(given.get("key")));
+      else if (given.has("key")) this.sayMissing(`Key ${given.get("key")}`);
       if (given.has("t")) this.followTime(given.get("t"));
       if (given.has("op")) this.goTo(Number(given.get("op")));
       return ["violation", "key", "t", "op"].some((name) => given.has(name));
@@ -493,10 +590,10 @@
       view.filter.byNode = given.get("group") === "node";
       this.query.value = given.get("search") || "";
       this.setViolation(violation?.window ? violation : null);
-      this.refilter();
+      this.refilter(given.get("time") === "stretched");
       const selected = given.has("op") ? Columns.byIndex(data, Number(given.get("op"))) : -1;
       this.choose(selected >= 0 && Columns.passes(data, view.filter, selected) ? selected : -1);
-      if (numbers("window").length === 2) this.showWindow(numbers("window"));
+      if (numbers("window").length === 2) this.showWindow(numbers("window").map(view.axis.position));
     }
 
     /**
@@ -513,7 +610,7 @@
       if (!Number.isFinite(from)) return;
       if (!Number.isFinite(to)) return this.centre(from);
       const padding = Math.max((to - from) * 0.1, this.minWindow);
-      this.showWindow([from - padding, to + padding]);
+      this.showTimes([from - padding, to + padding]);
     }
 
     // ---- pointer and keyboard --------------------------------------------------------------------------------------
@@ -523,7 +620,7 @@
       canvas.addEventListener("pointerdown", (event) => this.grab(event));
       canvas.addEventListener("pointermove", (event) => this.hover(event));
       canvas.addEventListener("pointerleave", () => this.unhover());
-      canvas.addEventListener("dblclick", (event) => this.zoom(0.4, this.painter.timeAt(this.view, this.position(event)[0])));
+      canvas.addEventListener("dblclick", (event) => this.zoom(0.4, this.painter.positionAt(this.view, this.position(event)[0])));
       canvas.addEventListener("wheel", (event) => this.wheel(event), { passive: false });
       canvas.addEventListener("keydown", (event) => this.key(event));
       scroller.addEventListener("scroll", () => {
@@ -565,7 +662,7 @@
       } else if (event.ctrlKey || event.metaKey || document.activeElement === this.canvas) {
         event.preventDefault();
         const pixels = event.deltaMode === 1 ? event.deltaY * 30 : event.deltaY;
-        this.zoom(Math.exp(Math.max(-200, Math.min(200, pixels)) * 0.003), this.painter.timeAt(this.view, this.position(event)[0]));
+        this.zoom(Math.exp(Math.max(-200, Math.min(200, pixels)) * 0.003), this.painter.positionAt(this.view, this.position(event)[0]));
       } else {
         this.hint.hidden = false;
       }
@@ -646,10 +743,10 @@
     hitTable(hit) {
       if (hit.operation !== undefined) return this.table(hit.operation);
       if (hit.node) {
-        const state = Columns.describeNode(hit.node, hit.time - hit.slack, hit.time + hit.slack);
+        const state = Columns.describeNode(this.data, hit.node, ...hit.times);
         return rowsTable([
           ["node", state],
-          ["at", Columns.time(hit.time)],
+          ["at", Columns.time((hit.times[0] + hit.times[1]) / 2)],
         ]);
       }
       const { fault } = hit;
@@ -678,21 +775,21 @@
       const { strip, overview, view } = this;
       const box = strip.getBoundingClientRect();
       /** @type {(pointer: PointerEvent) => number} */
-      const timeOf = (pointer) => overview.timeAt(pointer.clientX - box.left);
+      const positionOf = (pointer) => view.axis.position(overview.timeAt(pointer.clientX - box.left));
       const x = event.clientX - box.left;
       /** @type {(time: number) => boolean} */
-      const near = (time) => Math.abs(overview.x(time) - x) < 6;
+      const near = (time) => !view.axis.stretched && Math.abs(overview.x(time) - x) < 6;
       const edge = near(view.from) ? "from" : near(view.to) ? "to" : "";
       const length = view.to - view.from;
-      const inside = timeOf(event) > view.from && timeOf(event) < view.to;
-      const offset = inside ? timeOf(event) - view.from : length / 2;
+      const inside = positionOf(event) > view.from && positionOf(event) < view.to;
+      const offset = inside ? positionOf(event) - view.from : length / 2;
       strip.setPointerCapture(event.pointerId);
       /** @type {(next: PointerEvent) => void} */
       const move = (next) => {
-        const time = timeOf(next);
-        if (edge === "from") this.showWindow([Math.min(time, view.to - this.minWindow), view.to]);
-        else if (edge === "to") this.showWindow([view.from, Math.max(time, view.from + this.minWindow)]);
-        else this.showWindow([time - offset, time - offset + length]);
+        const position = positionOf(next);
+        if (edge === "from") this.showWindow([Math.min(position, view.to - this.minWindow), view.to]);
+        else if (edge === "to") this.showWindow([view.from, Math.max(position, view.from + this.minWindow)]);
+        else this.showWindow([position - offset, position - offset + length]);
       };
       const end = () => {
         strip.removeEventListener("pointermove", move);
@@ -721,6 +818,7 @@
         Home: () => this.whole(),
         "[": () => this.neighbour(-1),
         "]": () => this.neighbour(1),
+        t: () => this.switchAxis(!this.view.axis.stretched),
         e: () => this.nextEvidence(),
         n: () => this.nextFound(1),
         p: () => this.nextFound(-1),
@@ -741,11 +839,13 @@
       const width = Math.max(280, this.host.clientWidth - 2);
       const limit = Math.max(this.painter.layout.header + 220, Math.round(window.innerHeight * 0.72));
       const height = Math.min(this.painter.layout.height, limit);
-      if (this.painter.width === width && this.painter.height === height) return;
       this.spacer.style.height = `${this.painter.layout.height - height}px`;
+      if (this.painter.width === width && this.painter.height === height) return;
+      const perPixel = (this.view.to - this.view.from) / this.room();
       this.scroller.style.height = `${height}px`;
       this.painter.resize(width, height);
       this.overview.resize(width, OVERVIEW_HEIGHT);
+      if (this.view.axis.stretched) this.showWindow([this.view.to - perPixel * this.room(), this.view.to]);
       if (this.view.selection) this.paint();
     }
 
@@ -760,10 +860,10 @@
       this.overview.draw(this.view);
       const { view, data } = this;
       const key = view.filter.key >= 0 ? `key ${shortened(data.keys[view.filter.key], 40)}, ` : "";
-      const from = Math.max(0, view.from);
-      const to = Math.min(data.duration, view.to);
-      this.state.textContent = `${key}${count(view.selection.count)} of ${count(data.count)} operations; ${Columns.time(from)} – ${Columns.time(to)} (${Columns.duration(to - from)})`;
-      if (this.logs) this.logs.follow(view.from, view.to, view.violation?.violates ? view.violation.end : null);
+      const [left, right] = this.times();
+      const [from, to] = [Math.max(0, left), Math.min(data.duration, right)];
+      this.state.textContent = `${key}${count(view.selection.count)} of ${count(data.total)} operations; ${Columns.time(from)} – ${Columns.time(to)} (${Columns.duration(to - from)})`;
+      if (this.logs) this.logs.follow(left, right, view.violation?.violates ? view.violation.end : null);
       clearTimeout(this.addressTimer);
       this.addressTimer = setTimeout(() => this.updateAddress(), ADDRESS_DELAY_MS);
     }
@@ -807,8 +907,8 @@
     status.operations = String(data.count);
     const timeline = new Timeline(data, document.getElementById("interactive"));
     const first = data.violations.find(({ leads }) => leads);
-    timeline.refilter();
     if (first) timeline.showViolation(first);
+    else timeline.refilter();
     const followed = timeline.follow();
     timeline.lastAddress = JSON.stringify(timeline.address());
     timeline.paint();

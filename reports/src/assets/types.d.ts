@@ -33,7 +33,7 @@ interface Violation {
   candidates: [operation: number, reason: string][];
 }
 
-/** A row of `node_row` in src/columns.rs. */
+/** A row of `node_rows` in src/columns.rs. */
 interface ClusterNode {
   name: string;
   role: string;
@@ -45,11 +45,14 @@ type LogRow = [time: number, source: string, text: string];
 /** The data that a report embeds: the output of `json` in src/columns.rs. */
 interface Embedded {
   measured: boolean;
+  by_time: boolean;
+  total: number;
+  header_gaps: Interval[];
   end: number;
   operations: Record<
     "index" | "time" | "duration" | "completion" | "lane" | "node" | "f" | "outcome" | "key" | "label" | "value" | "result" | "error",
     number[]
-  > & { process: (number | string)[] };
+  > & { process: (number | string)[]; omitted: number[] };
   strings: string[];
   lanes: string[];
   functions: string[];
@@ -84,13 +87,32 @@ interface LaneSelection {
   count: number;
   names: string[];
   stripes: number[];
+  /** The times at which operations began that the page leaves out. */
+  gaps: Interval[];
 }
 
 /** The part of each operation in a violation; see `evidence` in data.js. */
 type Roles = Map<number, { role: string; caption: string; order?: number; reason?: string; label?: string }>;
 
-/** What the timeline shows. */
+type Interval = [from: number, to: number];
+
+/** See axis.js. */
+interface Axis {
+  stretched: boolean;
+  /** The positions of each operation's invocation and completion. */
+  start: Float64Array;
+  end: Float64Array;
+  /** The position of the end of the run. */
+  length: number;
+  /** The position at which each step of the linearization takes effect, in order. */
+  points: Map<number, number>;
+  position(time: number): number;
+  time(position: number): number;
+}
+
+/** What the timeline shows. `from` and `to` are positions on its axis. */
 interface View {
+  axis: Axis;
   from: number;
   to: number;
   scroll: number;
@@ -118,8 +140,7 @@ interface Hit {
   operation?: number;
   fault?: Fault;
   node?: ClusterNode;
-  time?: number;
-  slack?: number;
+  times?: Interval;
 }
 
 type Callout = [operation: number, caption: string, colour: string];

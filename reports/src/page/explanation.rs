@@ -28,7 +28,11 @@ const STATEMENTS_SHOWN: usize = 4;
 const NOT_TO_SCALE: &str = "Time runs to the right and is not to scale.";
 /// Number of final linearization steps that are visible without expanding.
 const STEPS_SHOWN: usize = 10;
-/// Maximum number of steps listed. The timeline's data contains the rest.
+/// Number of earlier linearization steps that all violations share. Each takes about 300 bytes.
+const EARLIER_STEPS: usize = 500;
+/// Size budget of the articles about keys, and of those about other findings.
+const ARTICLES_BYTES: usize = 600_000;
+/// Maximum number of operations in flight, or of transactions of an anomaly, that are listed.
 const STEPS_LIMIT: usize = 2_000;
 /// Column headings of the linearization table.
 const STEP_COLUMNS: [&str; 6] = ["position", "operation", "process", "call", "interval", "resulting state"];
@@ -44,7 +48,11 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     if !is_needed(facts) && facts.statements.is_empty() {
         return html! {};
     }
-    let rest = facts.violations.get(VIOLATIONS_EXPLAINED..).unwrap_or_default();
+    let violations = facts.violations.iter().take(VIOLATIONS_EXPLAINED).enumerate();
+    let articles = within_budget(
+        violations.map(|(number, violation)| violation_article(facts, logs, violation, number)),
+    );
+    let rest = &facts.violations[articles.len()..];
     html! {
         section #explanation {
             @match facts.inputs.verdict.validity {
@@ -53,9 +61,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 Validity::Invalid => h2.unseen { "Why the run is invalid" },
             }
             @if facts.leading_statement().is_some() { (statements(facts, logs)) }
-            @for (number, violation) in facts.violations.iter().take(VIOLATIONS_EXPLAINED).enumerate() {
-                (violation_article(facts, logs, violation, number))
-            }
+            @for article in &articles { (article) }
             @if !rest.is_empty() {
                 p { (plural(rest.len() as u64, "more key")) @if rest.len() == 1 { " is" } @else { " are" } " not linearizable: "
                     @for violation in rest.iter().take(1_000) {
@@ -67,6 +73,19 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             (undecided(facts))
         }
     }
+}
+
+/// Takes articles until they exceed [`ARTICLES_BYTES`].
+fn within_budget(articles: impl Iterator<Item = Markup>) -> Vec<Markup> {
+    let (mut taken, mut bytes) = (Vec::new(), 0);
+    for article in articles {
+        bytes += article.0.len();
+        taken.push(article);
+        if bytes > ARTICLES_BYTES {
+            break;
+        }
+    }
+    taken
 }
 
 /// Renders a collapsible article for the violation at position `number` of the timeline's list. Only the leading one is
@@ -140,7 +159,7 @@ fn prefix(facts: &Facts<'_>, violation: &Violation<'_>) -> Markup {
 fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     let steps = &proof.longest_linearization;
     let hidden = steps.len().saturating_sub(STEPS_SHOWN);
-    let first = hidden.saturating_sub(STEPS_LIMIT);
+    let first = hidden.saturating_sub(EARLIER_STEPS / facts.violations.len());
     // The number of steps up to `position`, including those that the verdict omits.
     let before = |position: usize| proof.omitted_steps.saturating_add(position as u64);
     let numbered = |from: usize| (from + 1..).map(before).zip(&steps[from..]);
@@ -288,13 +307,15 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         let leads = position == 0 && facts.leading_statement().is_some();
         article(first + position, statement.is_violation, leads, &html! { (title) }, &body)
     };
-    let articles: Vec<Markup> = facts.statements.iter().enumerate().map(render).collect();
+    let articles = within_budget(facts.statements.iter().enumerate().map(render));
+    let omitted = facts.statements.len() - articles.len();
     let (shown, hidden) = articles.split_at(articles.len().min(STATEMENTS_SHOWN));
     html! {
         @for article in shown { (article) }
         @if !hidden.is_empty() {
             details { summary { (plural(hidden.len() as u64, "more case")) } @for article in hidden { (article) } }
         }
+        @if omitted > 0 { p.left-out { "The timeline and the verdict have " (plural(omitted as u64, "more case")) "." } }
     }
 }
 

@@ -22,10 +22,11 @@ use crate::report::Rendered;
 use crate::summary;
 
 const STYLE: &str = include_str!("../assets/report.css");
-const SCRIPT: [&str; 6] = [
+const SCRIPT: [&str; 7] = [
     include_str!("../assets/dom.js"),
     include_str!("../assets/data.js"),
     include_str!("../assets/logs.js"),
+    include_str!("../assets/axis.js"),
     include_str!("../assets/draw.js"),
     include_str!("../assets/overview.js"),
     include_str!("../assets/timeline.js"),
@@ -44,6 +45,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let subject = if run.system.is_empty() { &run.name } else { &run.system };
     let title = format!("{} {} · {}", summary::word(validity), facts.headline(), shortened(subject, 200));
     let logs = Logs::of(facts);
+    let held = columns::Held::of(facts);
     let is_explained = explanation::is_needed(facts);
     let summary = html! {
         (sections::exercised(facts))
@@ -59,18 +61,18 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
                 (explanation::section(facts, &logs))
                 @if let Some(story) = &run.story { (story.section()) }
                 @if let Some(svg) = &pictures.total_svg { (sections::plot(facts, "total", "Total balance", svg)) }
-                (sections::timeline(facts, &pictures.timeline_svg))
+                (sections::timeline(facts, &held, &pictures.timeline_svg))
                 (sections::logs(facts, &logs))
                 @if is_explained { (summary) }
                 (sections::faults(facts))
                 (sections::plot(facts, "latency", "Latency", &pictures.latency_svg))
                 @if let Some(svg) = &pictures.clock_svg { (sections::plot(facts, "clock", "Clocks", svg)) }
-                (sections::keys(facts))
+                (sections::keys(facts, &held))
                 (sections::observer(facts))
                 (sections::configuration(facts))
                 (sections::versions(facts))
             }
-            script type="application/json" id="timeline-data" { (PreEscaped(columns::json(facts, &logs))) }
+            script type="application/json" id="timeline-data" { (PreEscaped(columns::json(facts, &logs, &held))) }
             script { @for part in SCRIPT { (PreEscaped(part)) } }
         }
     };

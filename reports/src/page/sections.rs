@@ -9,10 +9,12 @@ use maud::{Markup, PreEscaped, html};
 
 use super::head::{file_link, overview};
 use super::{badge, key_fragment, validity_class};
+use crate::columns::Held;
 use crate::coverage::tally_text;
 use crate::describe::{Times, count, display_name, format_latency, plural, shortened};
+use crate::excerpt::{self, FAULTS_LIMIT, Focus};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
-use crate::faults::{Fault, Observation};
+use crate::faults::Observation;
 use crate::logs::Logs;
 use crate::partition;
 
@@ -20,12 +22,12 @@ use crate::partition;
 const ROWS_SHOWN: usize = 30;
 /// Number of valid keys that are visible without expanding.
 const KEYS_SHOWN: usize = 200;
-/// Maximum number of key links. The timeline's key selector has all keys.
-const KEYS_LIMIT: usize = 5_000;
-/// Only this many faults, from the start of the run, get a graph of the network partition that they caused.
-const GRAPHS_LIMIT: usize = 300;
-/// Maximum number of observations listed.
-const OBSERVATIONS_LIMIT: usize = 1_000;
+/// Maximum number of links to valid keys, and to other keys.
+const KEYS_LIMIT: usize = 1_000;
+/// Only this many faults, the closest to the findings, get a graph of the network partition that they caused.
+const GRAPHS_LIMIT: usize = 150;
+/// Maximum number of observations listed, and of terms.
+const OBSERVATIONS_LIMIT: usize = 500;
 /// Maximum length of untrusted text in a table, in characters.
 const TEXT_LIMIT: usize = 300;
 
@@ -126,7 +128,9 @@ fn statistics(check: &CheckVerdict) -> Markup {
 
 pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
     let has_effects = facts.faults.iter().any(|fault| fault.took_effect.is_some());
-    let row = |(position, fault): (usize, &Fault)| {
+    let with_graph = excerpt::faults(facts, GRAPHS_LIMIT).kept;
+    let row = |(number, position): (usize, usize)| {
+        let fault = &facts.faults[position];
         let end_ns = fault.end_ns(facts.end_ns);
         let (class, sign) = match fault.took_effect {
             Some(true) => ("effect", "✓ "),
@@ -136,8 +140,8 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
         html! {
             tr {
                 th scope="row" { (display_name(&fault.kind)) }
-                td id={ "fault-" (position) } { (shortened(&fault.what, TEXT_LIMIT))
-                    @if position < GRAPHS_LIMIT { @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) } } }
+                td id={ "fault-" (number) } { (shortened(&fault.what, TEXT_LIMIT))
+                    @if with_graph.contains(&position) { @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) } } }
                 td.number { a href=(format!("#t={}-{}", fault.apply_ns, end_ns)) { (facts.times.time(fault.apply_ns)) } }
                 td.number { (facts.times.duration(end_ns.saturating_sub(fault.apply_ns)))
                     @if fault.undone_ns.is_none() { " (never undone)" } }
@@ -147,13 +151,31 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
             }
         }
     };
-    let rows: Vec<Markup> = facts.faults.iter().enumerate().map(row).collect();
+    let rows: Vec<Markup> =
+        excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().enumerate().map(row).collect();
     let mut columns = vec!["fault", "details", "start", "duration"];
     columns.extend(has_effects.then_some("took effect?"));
     columns.push("evidence");
     html! {
         @if !rows.is_empty() {
-            section #faults { h2 { "Faults" } (table("A partition's graph shows the links that still work", &columns, &rows)) }
+            section #faults {
+                h2 { "Faults" }
+                (left_out(facts, rows.len(), facts.faults.len(), "faults"))
+                (table("A partition's graph shows the links that still work", &columns, &rows))
+            }
+        }
+    }
+}
+
+/// Says that the page holds only `kept` of `all` things, if that is so.
+fn left_out(facts: &Facts<'_>, kept: usize, all: usize, things: &str) -> Markup {
+    html! {
+        @if kept < all {
+            p.left-out {
+                "This page holds " (count(kept as u64)) " of the " (count(all as u64)) " " (things) ": those closest to "
+                @if excerpt::proofs(facts).next().is_some() { "the findings" } @else { "the start and the end of the run" }
+                ". The others are only in the history file."
+            }
         }
     }
 }
@@ -213,16 +235,17 @@ fn table(caption: &str, columns: &[&str], rows: &[Markup]) -> Markup {
 }
 
 /// Renders the container of the interactive timeline, with the static SVG as a fallback for print and for browsers without JavaScript.
-pub(super) fn timeline(facts: &Facts<'_>, svg: &str) -> Markup {
+pub(super) fn timeline(facts: &Facts<'_>, held: &Held, svg: &str) -> Markup {
     html! {
         section #timeline {
             h2 { "Timeline" }
+            (left_out(facts, held.count(), facts.operations.len(), "operations"))
             div #interactive hidden { }
             figure.static {
                 (PreEscaped(svg))
                 figcaption {
                     "The " @if facts.violations.is_empty() { "beginning of the run" } @else { "first violation" }
-                    " as a static picture. With JavaScript, an interactive timeline shows every operation."
+                    " as a static picture, with only the counterexample if it would be crowded. The interactive timeline needs JavaScript."
                 }
             }
         }
@@ -243,6 +266,9 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                         @else if file.is_truncated { ", " (count(file.included as u64)) " merged: those near faults and the violation" }
                     } }
                 } }
+                @if logs.omitted_events > 0 {
+                    p.left-out { "Left out: " (plural(logs.omitted_events as u64, "event")) " of the nemesis and the observer." }
+                }
                 @if logs.files.is_empty() { p.soft { "The nodes left no logs. These are the events of the nemesis and the observer." } }
                 @else if facts.faults.iter().any(|fault| fault.family == crate::faults::Family::Clock) {
                     p.soft { "Lines are placed by their own timestamps, which clock faults can shift." }
@@ -265,20 +291,22 @@ pub(crate) fn plot(facts: &Facts<'_>, id: &str, title: &str, svg: &str) -> Marku
     }
 }
 
-pub(super) fn keys(facts: &Facts<'_>) -> Markup {
+pub(super) fn keys(facts: &Facts<'_>, held: &Held) -> Markup {
     if facts.keys.is_empty() {
         return html! {};
     }
-    let with = |wanted: fn(&KeyFacts) -> bool| {
-        facts.keys.iter().filter(|key| wanted(key)).take(KEYS_LIMIT).collect()
-    };
-    let bad: Vec<&KeyFacts> = with(|key| key.validity > Some(Validity::Valid));
-    let good: Vec<&KeyFacts> = with(|key| key.validity <= Some(Validity::Valid));
+    let (mut bad, mut good): (Vec<&KeyFacts>, Vec<&KeyFacts>) =
+        facts.keys.iter().partition(|key| key.validity > Some(Validity::Valid));
+    good.retain(|key| key.operations == 0 || held.keys.contains(&key.text));
+    good.truncate(KEYS_LIMIT);
+    bad.truncate(KEYS_LIMIT);
+    let omitted = facts.keys.len() - good.len() - bad.len();
     let (shown, hidden) = good.split_at(good.len().min(KEYS_SHOWN));
     html! {
         section #keys {
             h2 { "Keys" }
             p { "Select a key to show only its operations in the timeline." }
+            @if omitted > 0 { p.left-out { "Left out: " (plural(omitted as u64, "key")) ". The verdict covers them too." } }
             @if !bad.is_empty() { (key_list(&bad)) }
             (key_list(shown))
             @if !hidden.is_empty() {
@@ -300,7 +328,7 @@ fn key_list(keys: &[&KeyFacts]) -> Markup {
                     None => "",
                 };
                 li.(class) {
-                    a href=(key_fragment(&key.text)) title=(key.reason) { (sign) (shortened(&key.text, 60)) }
+                    a href=(key_fragment(&key.text)) title=(shortened(&key.reason, 120)) { (sign) (shortened(&key.text, 60)) }
                     " " span.soft { (count(key.operations)) }
                 }
             }
@@ -325,7 +353,8 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
             nodes.push(&seen.node);
         }
     }
-    let rows: Vec<Markup> = by_term
+    let terms = Focus::of(facts).closest(&by_term, OBSERVATIONS_LIMIT, |(_, (at_ns, _))| (*at_ns, *at_ns));
+    let rows: Vec<Markup> = terms.kept
         .iter()
         .map(|((group, term), (first_ns, nodes))| {
             html! { tr {
@@ -338,6 +367,7 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     html! {
         section #observer {
             h2 { "Leaders and other observations" }
+            (left_out(facts, rows.len(), by_term.len(), "terms"))
             @if !rows.is_empty() { (table("Leaders, by term", &["term", "leader", "first seen at"], &rows)) }
             (observations(facts))
         }
@@ -352,8 +382,13 @@ fn observations(facts: &Facts<'_>) -> Markup {
             td { (shortened(&seen.detail, TEXT_LIMIT)) " " span.soft { "(event " (seen.index) ")" } }
         } }
     };
-    let rows: Vec<Markup> = facts.observations.iter().take(OBSERVATIONS_LIMIT).map(row).collect();
-    html! { @if !rows.is_empty() { (table("Other observations", &["time", "event", "details"], &rows)) } }
+    let listed = Focus::of(facts)
+        .closest(&facts.observations, OBSERVATIONS_LIMIT, |seen| (seen.time_ns, seen.time_ns));
+    let rows: Vec<Markup> = listed.kept.into_iter().map(row).collect();
+    html! {
+        (left_out(facts, rows.len(), facts.observations.len(), "other observations"))
+        @if !rows.is_empty() { (table("Other observations", &["time", "event", "details"], &rows)) }
+    }
 }
 
 pub(super) fn versions(facts: &Facts<'_>) -> Markup {

@@ -162,9 +162,9 @@ fn unknown_fields_of_a_newer_verdict_are_ignored() {
 }
 
 #[test]
-fn a_hundred_thousand_operations_fit_into_ten_megabytes() {
+fn a_hundred_thousand_operations_fit_into_five_megabytes() {
     let rendered = large_run().rendered();
-    assert!(rendered.index_html.len() < 10_000_000, "the page has {} bytes", rendered.index_html.len());
+    assert!(rendered.index_html.len() < 5_000_000, "the page has {} bytes", rendered.index_html.len());
     assert!(rendered.latency_svg.len() < 1_500_000, "the plot has {} bytes", rendered.latency_svg.len());
     assert!(rendered.timeline_svg.len() < 500_000, "the picture has {} bytes", rendered.timeline_svg.len());
 }
@@ -180,7 +180,7 @@ fn growing_values_are_truncated_to_bound_the_page() {
         Event::new(index, index * 500, Process::Client(0), kind, "read", value)
     };
     let rendered = render(&History::from_validated((0..4_000).map(event).collect()), &nothing_checked());
-    assert!(rendered.index_html.len() < 8_000_000, "the page has {} bytes", rendered.index_html.len());
+    assert!(rendered.index_html.len() < 5_000_000, "the page has {} bytes", rendered.index_html.len());
     assert!(rendered.index_html.contains("more characters)"));
 }
 

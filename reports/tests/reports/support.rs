@@ -76,6 +76,51 @@ pub fn large_run() -> Run {
     run
 }
 
+/// The clients of [`busy_run`].
+pub const CLIENTS: [&str; 4] = ["alice", "bob", "carol", "dave"];
+
+/// A run of eight hours, in which [`CLIENTS`] work concurrently on two registers. In each of the `rounds`, two write new values,
+/// and two read. Operations take between no time at all and 2 µs. Every tenth round has a fault and a new leader. The last read in
+/// each of the `stale` rounds returns an old value.
+pub fn busy_run(rounds: u64, stale: &[u64]) -> Run {
+    let mut lines = String::new();
+    for round in 0..rounds {
+        let start_ns = round * (8 * 3_600_000_000_000 / rounds);
+        let mut push = |after_ns: u64, mut event: serde_json::Value| {
+            event["time_ns"] = json!(start_ns + after_ns);
+            lines += &format!("{event}\n");
+        };
+        let seen = if stale.contains(&round) { round - 4 } else { round };
+        let values = [round + 1_000_000, round, round, seen];
+        for (kind, times_ns) in [("invoke", [0; 4]), ("ok", [0, 1, 30, 2_000])] {
+            for (at, f) in ["write", "write", "read", "read"].into_iter().enumerate() {
+                let value = if (kind, f) == ("invoke", "read") { None } else { Some(values[at]) };
+                push(
+                    times_ns[at],
+                    json!({ "process": CLIENTS[at], "kind": kind, "f": f, "key": round % 2, "value": value }),
+                );
+            }
+        }
+        let (number, node) = (round / 10, format!("n{}", round / 10 % 3 + 1));
+        let action = match round % 10 {
+            0 => "apply",
+            5 => "undo",
+            _ => continue,
+        };
+        for phase in ["invoke", "complete"] {
+            let fault = json!({ "fault": number, "action": action, "phase": phase, "what": format!("pause {node}"), "nodes": [node] });
+            push(3_000, json!({ "process": "nemesis", "kind": "info", "f": "pause", "value": fault }));
+        }
+        let leader = json!({ "node": node, "term": number });
+        push(3_000, json!({ "process": "observer", "kind": "info", "f": "leader", "value": leader }));
+    }
+    let history = read_bytes(lines.as_bytes(), "history.jsonl", &ReadOptions::default()).unwrap().history;
+    let mut config = CheckConfig::linearizable("register", None).unwrap();
+    config.context.all = true;
+    let verdict = config.check(&history).unwrap();
+    Run { history, verdict, description: RunDescription::default() }
+}
+
 /// The result of a checker.
 pub fn check(
     checker: &str,

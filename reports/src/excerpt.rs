@@ -1,0 +1,178 @@
+//! Decides what the page of a long run holds: whatever is closest to the findings, or without any, to the start and the end of the run.
+//! O(n log n).
+
+use std::collections::BTreeMap;
+
+use labrys_history::{Operation, Value};
+
+use crate::columns::VIOLATIONS_LIMIT;
+use crate::facts::Facts;
+use crate::proof::Proof;
+use crate::violations::find;
+
+/// Maximum number of faults that are listed, and drawn in the timeline. Each takes about 600 bytes.
+pub(crate) const FAULTS_LIMIT: usize = 500;
+/// The page holds this many times more operations around the finding that it opens on than around each other one.
+const LEADING_WEIGHT: u64 = 8;
+
+/// An interval of times or positions, including both ends.
+pub(crate) type Interval = (u64, u64);
+
+/// Returns the proofs of the findings that the timeline can select.
+pub(crate) fn proofs<'f>(facts: &'f Facts<'_>) -> impl Iterator<Item = &'f Proof> {
+    let violations = facts.violations.iter().take(VIOLATIONS_LIMIT).map(|violation| &violation.shown);
+    violations.chain(facts.statements.iter().map(|statement| &statement.proof))
+}
+
+/// Returns the times of a proof's invocations and of its violation.
+fn times_of(facts: &Facts<'_>, proof: &Proof) -> impl Iterator<Item = u64> {
+    let invocations = proof.operations.iter().map(|shown| facts.operations[shown.position].invoke_time_ns());
+    invocations.chain([proof.at_ns])
+}
+
+/// The times or positions around which the page holds everything.
+pub(crate) struct Focus {
+    /// Those of the finding that the page opens on. Sorted.
+    leading: Vec<u64>,
+    /// Sorted.
+    all: Vec<u64>,
+}
+
+impl Focus {
+    /// Returns the times of all findings.
+    pub fn of(facts: &Facts<'_>) -> Focus {
+        let focus = Focus::on(facts, proofs(facts));
+        if focus.all.is_empty() { Focus { leading: Vec::new(), all: vec![0, facts.end_ns] } } else { focus }
+    }
+
+    fn on<'f>(facts: &Facts<'_>, proofs: impl Iterator<Item = &'f Proof>) -> Focus {
+        let first = facts.leading_statement().map(|statement| &statement.proof).or(facts.first_proof());
+        let mut focus = Focus { leading: Vec::new(), all: Vec::new() };
+        for proof in proofs {
+            focus.all.extend(times_of(facts, proof));
+            if first.is_some_and(|first| std::ptr::eq(first, proof)) {
+                focus.leading.extend(times_of(facts, proof));
+            }
+        }
+        focus.leading.sort_unstable();
+        focus.all.sort_unstable();
+        focus
+    }
+
+    /// Returns the weighted distance from an interval to the closest point.
+    fn distance(&self, (from, to): Interval) -> u64 {
+        let closest = |points: &[u64]| {
+            let next = points.partition_point(|point| *point < from);
+            let neighbours = points[next.saturating_sub(1)..].iter().take(2);
+            let distances = neighbours.map(|point| from.saturating_sub(*point).max(point.saturating_sub(to)));
+            distances.min().unwrap_or(u64::MAX)
+        };
+        closest(&self.leading).min(closest(&self.all).saturating_mul(LEADING_WEIGHT))
+    }
+
+    /// Keeps the `limit` closest of `items`, in their order.
+    pub fn closest<T>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+        limit: usize,
+        interval: impl Fn(&T) -> Interval,
+    ) -> Excerpt<T> {
+        let mut items: Vec<(usize, T)> = items.into_iter().enumerate().collect();
+        items.sort_by_cached_key(|(_, item)| self.distance(interval(item)));
+        let omitted = items.split_off(limit.min(items.len()));
+        items.sort_by_key(|(position, _)| *position);
+        // One gap covers all that is omitted between two neighbouring points.
+        let mut gaps: BTreeMap<usize, Interval> = BTreeMap::new();
+        for (from, to) in omitted.iter().map(|(_, item)| interval(item)) {
+            let gap = gaps.entry(self.all.partition_point(|point| *point < from)).or_insert((from, to));
+            *gap = (gap.0.min(from), gap.1.max(to));
+        }
+        Excerpt {
+            kept: items.into_iter().map(|(_, item)| item).collect(),
+            gaps: gaps.into_values().collect(),
+        }
+    }
+
+    /// Returns how far each of `operations` is from these times, counted in invocations, so that an idle hour counts for nothing.
+    fn distances(&self, operations: &[&Operation]) -> Vec<u64> {
+        let starts: Vec<u64> = operations.iter().map(|operation| operation.invoke_time_ns()).collect();
+        let position = |time_ns: &u64| starts.partition_point(|start| start < time_ns) as u64;
+        let [leading, all] = [&self.leading, &self.all].map(|times| times.iter().map(position).collect());
+        let positions = Focus { leading, all };
+        let distance = |(operation, start): (&&Operation, &u64)| {
+            let end = operation.completion().time_ns().unwrap_or(*start);
+            positions.distance((position(start), position(&end)))
+        };
+        operations.iter().zip(&starts).map(distance).collect()
+    }
+}
+
+/// A part of a list.
+pub(crate) struct Excerpt<T> {
+    pub kept: Vec<T>,
+    /// Times that cover everything else.
+    pub gaps: Vec<Interval>,
+}
+
+/// Returns the positions of the `limit` faults that are closest to the findings.
+pub(crate) fn faults(facts: &Facts<'_>, limit: usize) -> Excerpt<usize> {
+    let interval = |at: &usize| (facts.faults[*at].apply_ns, facts.faults[*at].end_ns(facts.end_ns));
+    Focus::of(facts).closest(0..facts.faults.len(), limit, interval)
+}
+
+/// Returns the positions of all operations, the most important first, and how many of them belong to proofs.
+///
+/// An operation on a key of a proof is also ranked among those of its key, since the timeline opens on that key alone.
+pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
+    let mut distances = Focus::of(facts).distances(&Vec::from_iter(&facts.operations));
+    let mut is_proof = vec![false; distances.len()];
+    let mut keys: BTreeMap<&Value, (Vec<&Proof>, Vec<usize>)> = BTreeMap::new();
+    for proof in proofs(facts) {
+        for shown in &proof.operations {
+            is_proof[shown.position] = true;
+            if let Some(key) = facts.operations[shown.position].key() {
+                keys.entry(key).or_default().0.push(proof);
+            }
+        }
+    }
+    for (position, operation) in facts.operations.iter().enumerate() {
+        if let Some((_, positions)) = operation.key().and_then(|key| keys.get_mut(key)) {
+            positions.push(position);
+        }
+    }
+    for (proofs, positions) in keys.into_values() {
+        let operations: Vec<&Operation> = positions.iter().map(|at| &facts.operations[*at]).collect();
+        let within_key = Focus::on(facts, proofs.into_iter()).distances(&operations);
+        for (position, distance) in positions.into_iter().zip(within_key) {
+            distances[position] = distances[position].min(distance);
+        }
+    }
+    // An operation that timed out long ago can still be in flight, or take effect just before the violation.
+    for violation in facts.violations.iter().take(VIOLATIONS_LIMIT) {
+        let steps = violation.proof.longest_linearization.iter().rev().map(|step| step.operation);
+        let candidates = violation.proof.candidates.iter().map(|candidate| candidate.operation);
+        for (index, rank) in steps.zip(0..).chain(candidates.zip(0..)) {
+            if let Some(position) = find(&facts.operations, index) {
+                distances[position] = distances[position].min(rank * LEADING_WEIGHT);
+            }
+        }
+    }
+    let mut ranked: Vec<usize> = (0..distances.len()).collect();
+    ranked.sort_by_key(|at| (!is_proof[*at], distances[*at]));
+    let in_proofs = ranked.partition_point(|at| is_proof[*at]);
+    (ranked, in_proofs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_closest_intervals_are_kept_and_gaps_cover_the_others() {
+        let focus = Focus { leading: Vec::new(), all: vec![50, 100] };
+        let intervals = [(0, 1), (2, 60), (10, 20), (48, 49), (70, 71), (75, 80), (102, 103), (200, 201)];
+        let excerpt = focus.closest(intervals, 3, |interval| *interval);
+        assert_eq!(excerpt.kept, [(2, 60), (48, 49), (102, 103)]);
+        assert_eq!(excerpt.gaps, [(0, 20), (70, 80), (200, 201)]);
+    }
+}
