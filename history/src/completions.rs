@@ -54,10 +54,10 @@ pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Sh
         if event.f != invocation.f {
             event.f = invocation.f.clone();
         }
-        let is_late = match_argument(invocation, event, origin.recorded, options).map_err(error)?;
         let mut origin = *origin;
-        origin.recorded.argument =
-            is_late || raw.origins[invoked].recorded.argument || event.f == "txn" && !event.value.is_nil();
+        origin.recorded.argument = raw.origins[invoked].recorded.argument;
+        let is_late = match_argument(invocation, event, origin.recorded, options).map_err(error)?;
+        origin.recorded.argument |= is_late || event.f == "txn" && !event.value.is_nil();
         apply_outcome(event, options);
         shapes.add(invocation, Some(event), origin, is_late, options);
         match_result(invocation, event, options).map_err(error)?;
@@ -105,7 +105,8 @@ fn match_argument(
     if invocation.value.is_nil() && !only_returns(f) && !options.literal {
         let value = &completion.value;
         // Old versions of Jepsen put an error such as `:timed-out` in the place of the value.
-        let is_error = completion.kind != EventKind::Ok && matches!(value, Value::Keyword(_));
+        let is_error = completion.kind != EventKind::Ok
+            && (matches!(value, Value::Keyword(_)) || recorded.argument && value.as_text().is_some());
         let is_result = recorded.result_field && completion.kind == EventKind::Ok || says_ok(value);
         let is_stored = stores_argument(f) || f == "add" && !matches!(value, Value::Bool(_));
         invocation.value = beside

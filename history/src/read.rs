@@ -576,12 +576,19 @@ impl<'a> Reader<'a> {
     }
 
     /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the end of a pipeline.
-    fn check_pipe(&self, format: Format) -> Result<(), Diagnostic> {
+    fn check_pipe(&mut self, format: Format) -> Result<(), Diagnostic> {
         let has_brackets =
             matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
         if self.is_piped && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n")) {
             let message = "the input has no operations, or ends within a line. Check whether the program that writes it has failed";
             return Err(Diagnostic::new(self.text.len(), message));
+        }
+        if self.is_piped && !self.text.trim_ascii_start().starts_with(b"[") {
+            self.source
+                .assumptions
+                .push("the pipe gave the whole history; only an array would show a missing end".to_owned());
+        } else if format == Format::Csv && !self.text.ends_with(b"\n") {
+            self.warn(self.text.len(), "the last row has no line break, so it may be cut off");
         }
         Ok(())
     }

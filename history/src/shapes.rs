@@ -90,7 +90,9 @@ impl Shapes {
             self.no_expected.add(!recorded.expected, origin);
         }
         if !(stores_argument(f) || matches!(&**f, "create" | "acquire")) {
-            if !is_update(f) && recorded.result && (recorded.result_field || !result.is_nil()) {
+            let only_writes = f == "txn" && crate::Step::all_in(argument).all(|step| step.f != "r");
+            if !is_update(f) && !only_writes && recorded.result && (recorded.result_field || !result.is_nil())
+            {
                 shape.result_field.add(recorded.result_field, origin);
             }
             return;
@@ -130,8 +132,15 @@ impl Shapes {
 (f, shape.result_field, "has no `result`, although others have one. Record it, as null if there is none"),
 (f, shape.echo, "returned nothing, and another returned its argument, which may be the previous value. Leave out that result"),
 (f, shape.plain_acknowledgement, silent),
-(f, shape.acknowledgement, silent),
-]);
+(f, shape.acknowledgement, silent), ]);
+            // No model sees a drain, only its dequeues.
+            if f == "drain" {
+                rules.push((
+                    f,
+                    Presence { is_seen: true, ..shape.result },
+                    "has succeeded, but has no `result`",
+                ));
+            }
         }
         let broken = rules
             .into_iter()

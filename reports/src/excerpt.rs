@@ -158,7 +158,13 @@ pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
         }
     }
     let mut ranked: Vec<usize> = (0..distances.len()).collect();
-    ranked.sort_by_key(|at| (!is_proof[*at], distances[*at]));
+    // With a coarse clock, thousands of operations have one distance.
+    let in_order = Focus {
+        leading: Vec::new(),
+        all: ranked.iter().filter(|at| is_proof[**at]).map(|at| *at as u64).collect(),
+    };
+    ranked
+        .sort_by_cached_key(|&at| (!is_proof[at], distances[at], in_order.distance((at as u64, at as u64))));
     let in_proofs = ranked.partition_point(|at| is_proof[*at]);
     (ranked, in_proofs)
 }

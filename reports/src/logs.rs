@@ -12,7 +12,6 @@ use labrys_history::{Event, History, Process};
 use labrys_sanitize::secrets;
 
 use crate::describe::{display_name, shortened};
-use crate::excerpt;
 use crate::facts::Facts;
 use crate::faults::unquoted;
 use crate::inputs::NodeLog;
@@ -251,8 +250,15 @@ impl Anchors {
     fn of(facts: &Facts<'_>) -> Anchors {
         let ends = facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
         let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
+        let statements = facts.statements.iter().filter(|it| it.is_violation);
+        let proofs = facts
+            .leading_statement()
+            .map(|it| &it.proof)
+            .into_iter()
+            .chain(facts.violations.iter().map(|it| &it.shown))
+            .chain(statements.map(|it| &it.proof));
         let violations_ns: BTreeSet<i64> =
-            excerpt::proofs(facts).take(VIOLATIONS_LIMIT).map(|proof| signed(proof.at_ns)).collect();
+            proofs.take(VIOLATIONS_LIMIT).map(|proof| signed(proof.at_ns)).collect();
         Anchors {
             violations_ns: violations_ns.into_iter().collect(),
             faults_ns: faults_ns.into_iter().collect(),

@@ -124,13 +124,9 @@ impl Answer {
     /// Returns the commands that the output lists. If there are none, returns this command with each option that the output mentions.
     pub fn proposals(&self) -> Vec<Proposal> {
         let lines = || {
-            self.finished
-                .stderr
-                .split("\nLabrys needs")
-                .next()
-                .unwrap()
-                .lines()
-                .filter(|line| !line.starts_with("repeat"))
+            self.finished.stderr.lines().filter(|line| {
+                !["repeat", "To convert", "If only a name"].iter().any(|it| line.starts_with(it))
+            })
         };
         let commands =
             lines().filter_map(|line| line.strip_prefix("  ").or_else(|| Some(line.split_once("run: ")?.1)));

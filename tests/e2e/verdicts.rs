@@ -204,7 +204,7 @@ fn every_output_shows_the_assumptions_and_what_was_not_checked() {
     let directory = tempfile::tempdir().unwrap();
     write(
         &directory.path().join("h.csv"),
-        "client,op,value,etag,start,end\n0,read,7,a,0,1\n0,write,8,b,2,3\n",
+        "client,op,value,etag,start,end\n0,read,7,a,0,1\n0,write,8,b,2,3\n0,read,8,b,4,5\n",
     );
     let options = "--initial unknown --ignore-field etag --json --junit j.xml --markdown m.md --report page";
     let finished = run(directory.path(), &format!("check h.csv {options}")).expect_code(0);

@@ -63,7 +63,7 @@ fn a_converted_history_has_the_same_verdict() {
     let foreign = "{:type :invoke, :f :read, :process 0}{:type :ok, :f :read, :process 0, :value 5}";
     let recorded = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"read"}
 {"index":1,"time_ns":1,"process":0,"kind":"ok","f":"read","value":5}"#;
-    let initial = r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},{"op":"write","value":0,"start":2,"end":3}]}"#;
+    let initial = r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},{"op":"write","value":0,"start":2,"end":3},{"op":"read","result":0,"start":4,"end":5}]}"#;
     // Two clients each complete one operation and invoke the next at the same timestamp, which no event order can
     // express.
     let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n1,read,2,10,20\n0,read,1,30,40\n";

@@ -1,6 +1,6 @@
 //! Detects the model of a history, from the models' declarations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{Event, EventKind, History, Operation, Step, Value};
 
@@ -95,29 +95,33 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
     let (mut written, mut read) = (BTreeMap::new(), BTreeMap::new());
     let mut has_several_results = false;
     for (f, value) in history.events().iter().flat_map(|event| values_in(event, model)) {
-        let (examples, values) = match f {
+        let (examples, others, values) = match f {
             "append" if reads_values => return Ok(()),
-            "r" if reads_elements => (&mut read, elements(value).unwrap_or_default()),
-            "r" => (&mut read, std::slice::from_ref(value)),
-            _ => (&mut written, std::slice::from_ref(value)),
+            "r" if reads_elements => (&mut read, &written, elements(value).unwrap_or_default()),
+            "r" => (&mut read, &written, std::slice::from_ref(value)),
+            _ => (&mut written, &read, std::slice::from_ref(value)),
         };
         for value in values {
+            // Maps are of one type if they have the same fields.
+            let entries = if let Value::Map(entries) = value { &entries[..] } else { &[] };
+            let fields = BTreeSet::from_iter(entries.iter().map(|(name, _)| name));
             for kind in Type::all_of(value) {
-                has_several_results |= *examples.entry(*kind).or_insert(value) != value && f == "r";
+                let kind = (*kind, fields.clone());
+                if others.contains_key(&kind) {
+                    return Ok(());
+                }
+                has_several_results |= *examples.entry(kind).or_insert(value) != value && f == "r";
             }
         }
-        if read.keys().any(|kind| written.contains_key(kind)) {
-            return Ok(());
-        }
     }
-    let (Some((_, written)), Some((kind, read))) = (written.pop_first(), read.pop_last()) else {
+    let (Some((_, written)), Some(((kind, _), read))) = (written.pop_first(), read.pop_last()) else {
         return Ok(());
     };
     // One plain value may be the initial one, or stand for absence. `readings` deals with those.
     if matches!(kind, Type::Boolean | Type::Number | Type::Text) && !has_several_results {
         return Ok(());
     }
-    super::usage(format!(
+    super::unfit(format!(
         "cannot detect the model: values such as {written} are written, but all that are read have another type, such as {read}. Record \
          both in the same form, and call a write that adds to a collection `add` or `append`. To check them as they are, add --model {}",
         model.name

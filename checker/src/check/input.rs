@@ -55,6 +55,7 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     for operation in &operations {
         let problem = missing_key(operation, keyed, model)
             .or_else(|| ambiguous_failure(operation))
+            .or_else(|| unclear_final(operation))
             .or_else(|| late_argument(operation, model))
             .or_else(|| misplaced_field(operation, model))
             .or_else(|| ignored_field(operation, &foreign, spec, model))
@@ -151,6 +152,11 @@ fn missing_key(
         keyed.f(),
         keyed.invoke_index()
     ))
+}
+
+fn unclear_final(operation: &Operation<'_>) -> Option<String> {
+    let value = field_in(operation.fields(), "final").or(field_in(operation.fields(), "final?"))?;
+    (!matches!(value, Value::Bool(_))).then(|| format!("expected true or false as `final`, found {value}"))
 }
 
 fn ambiguous_failure(operation: &Operation<'_>) -> Option<String> {
@@ -302,7 +308,7 @@ impl<'h> Ignored<'h> {
             .unwrap_or_default();
         match self {
             Ignored::Argument(value) => format!(
-                "this {f} has the argument {value}, which the model {name} would ignore.{other} If it names the object, record it as the \
+                "this {f} has the argument {value}, which the model {name} would ignore.{other} If it is what was returned, record it as `result`. If it names the object, record it as the \
                  operation's `key`. Otherwise write a model of your own (docs/models.md)"
             ),
             Ignored::Result(value) if model.function(&format!("{f}-and-get")).is_some() => {

@@ -73,7 +73,6 @@ pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Resu
     if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
         return check_without_clients(history, spec, context);
     }
-    input::require_parts(history)?;
     input::refuse_flags_as_tokens(history, spec)?;
     match check_sampled(history, spec, context, SAMPLED_TRANSACTIONS) {
         Err(_) if history.events().len() > SAMPLED_TRANSACTIONS => {

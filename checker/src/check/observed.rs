@@ -144,6 +144,8 @@ fn is_conditional(operation: &Operation<'_>, function: &Function) -> bool {
 fn may_update(operation: &Operation<'_>, function: &Function, mode: Mode) -> bool {
     match (mode, operation.completion()) {
         (Mode::Read, _) | (_, Completion::Fail { .. }) => false,
+        // A filter with a misspelt field writes only null, and reads it back.
+        _ if matches!(operation.f(), "put" | "write") && operation.value().is_nil() => false,
         // A dequeue that has found nothing.
         (Mode::ReadWrite, Completion::Ok { value: Value::Nil, .. }) => {
             function.result != Returns::Value || !operation.value().is_nil()

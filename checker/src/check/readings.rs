@@ -66,10 +66,10 @@ pub(super) fn check(
         Some(by_time) => vec![(by_time, Some(OrderBy::Time)), (history, Some(OrderBy::Record))],
         None => vec![(history, spec.read.order_by)],
     };
-    let has_similar_keys =
-        is_comparison_open(history, spec, question) && rewrite::has_similar_keys(history, question);
+    let needs_both = is_comparison_open(history, spec, question)
+        && (rewrite::has_similar_keys(history, question) || rewrite::has_null_words(history));
     let comparisons =
-        if has_similar_keys { vec![Some(Compare::Loose), Some(Compare::Exact)] } else { vec![spec.compare] };
+        if needs_both { vec![Some(Compare::Loose), Some(Compare::Exact)] } else { vec![spec.compare] };
     let mut verdicts = Vec::new();
     for (history, order_by) in orders {
         for &compare in &comparisons {
@@ -107,16 +107,13 @@ impl Readings<'_> {
                 spec = loose;
             }
         }
-        if self.is_invalid() && is_initial_open {
-            let doubt = self.doubt_placeholder(&spec, &initial);
-            if self.relax_initial(&spec)? {
-                (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
-            }
-            if let Some(doubt) = doubt
-                && self.is_invalid()
-            {
-                self.verdicts = vec![Verdict { spec: spec.clone(), ..undecided(&doubt) }];
-            }
+        if self.is_invalid() && is_initial_open && self.relax_initial(&spec)? {
+            (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
+        }
+        if self.is_invalid()
+            && let Some(doubt) = self.doubt_placeholder(&spec, &initial, !is_initial_open)
+        {
+            self.verdicts = vec![Verdict { spec: spec.clone(), ..undecided(&doubt) }];
         }
         // Knossos has no lists, and for Elle nil is the empty list.
         let may_lack_results = source.format.is_some_and(Format::is_jepsen)
@@ -142,19 +139,15 @@ impl Readings<'_> {
     }
 
     /// Returns why a violation is doubtful, if it rests on a result such as `(nil)` or `timeout`, which a program wrote in place of a value.
-    fn doubt_placeholder(&self, spec: &CheckSpec, initial: &Initial) -> Option<String> {
-        if !matches!(
-            self.history.source().format,
-            Some(Format::Json | Format::Csv | Format::Porcupine | Format::JsonLines)
-        ) || spec.read.keep_fields
-        {
+    fn doubt_placeholder(&self, spec: &CheckSpec, initial: &Initial, only_codes: bool) -> Option<String> {
+        if self.history.source().format.is_none() || !is_comparison_open(self.history, spec, self.question) {
             return None;
         }
-        let (result, history) = rewrite::without_placeholders(self.history, &spec.read)?;
+        let (result, history) = rewrite::without_placeholders(self.history, &spec.read, only_codes)?;
         let verdict =
             Readings { history: &history, verdicts: Vec::new(), ..*self }.check(spec, initial).ok()?;
         (verdict.validity != Validity::Invalid).then(|| format!("{result} was returned, but never written. If it stands for no value or for an error, record null or a `status`. If it is a \
-                 value, add --initial nil"))
+                 value, add --compare exact"))
     }
 
     fn is_invalid(&self) -> bool {
@@ -297,7 +290,7 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
         ),
         (
             differ(|a, b| a.compare == b.compare),
-            "whether two spellings, such as \"1\" and 1, are one value (--compare)",
+            "whether two spellings, such as \"1\" and 1 or \"\" and null, are one value (--compare)",
         ),
         (differ(|a, b| a.initial == b.initial), "the initial value (--initial)"),
         (differ(|a, b| a.nil_read == b.nil_read), "what a read without a value means (--nil-read)"),

@@ -77,7 +77,6 @@ fn canonical(value: &Value) -> Option<Value> {
         Value::String(_) => number,
         // Cells of a table.
         Value::Symbol(_) if NULL_WORDS.contains(&text) => Some(Value::Nil),
-        Value::Symbol(_) if text.ends_with(".0") => Value::integer(&text[..text.len() - 2]),
         _ => number.or_else(|| Some(Value::from(text))),
     }
 }
@@ -105,6 +104,12 @@ pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
     have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
 }
 
+/// Returns whether a table has a word such as `None` as a value. Taking it for null can create a violation, as well as remove one.
+pub(super) fn has_null_words(history: &History) -> bool {
+    history.source().format == Some(labrys_history::Format::Csv)
+        && client_events(history).any(|event| matches!(event.value, Value::Symbol(_)))
+}
+
 /// Adds `value` to `scalars`, or else its elements at any depth.
 fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
     match elements(value) {
@@ -115,14 +120,20 @@ fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
 
 /// Finds the first result that no operation wrote, and that may be a placeholder: a text such as `(nil)` or, if keys are deleted, a number
 /// below 1. Returns it, and the history in which it stands for nil, and in which such results that are codes stand for their outcomes.
-pub(super) fn without_placeholders(history: &History, options: &ReadOptions) -> Option<(Value, History)> {
+pub(super) fn without_placeholders(
+    history: &History,
+    options: &ReadOptions,
+    only_codes: bool,
+) -> Option<(Value, History)> {
     let mut written = FxHashSet::default();
     for event in client_events(history).filter(|event| event.kind == EventKind::Invoke) {
         collect(&event.value, &mut written);
     }
     let has_deletes = client_events(history).any(|event| &*event.f == "delete");
-    let is_placeholder =
-        |value: &Value| value.as_text().is_some() || has_deletes && matches!(value, Value::Int(..=0));
+    let is_placeholder = |value: &Value| match value.as_text() {
+        Some(_) => !only_codes || options.outcome(value).is_some(),
+        None => !only_codes && has_deletes && matches!(value, Value::Int(..=0)),
+    };
     let is_doubtful = |event: &Event| {
         event.kind == EventKind::Ok
             && only_returns(&event.f)
@@ -189,7 +200,6 @@ pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
 pub(super) fn has_numbers(history: &History) -> bool {
     fn has_number(value: &Value) -> bool {
         matches!(value, Value::Int(_) | Value::BigInt(_))
-            || matches!(value, Value::Symbol(cell) if cell.ends_with(".0"))
             || elements(value).is_some_and(|elements| elements.iter().any(has_number))
     }
     client_events(history).any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))

@@ -21,6 +21,8 @@ pub enum Layout {
     Array(String),
     /// A table with this separator.
     Table(char),
+    /// Likewise, without a header.
+    Rows(char),
 }
 
 #[derive(Default)]
@@ -75,16 +77,29 @@ impl Outline {
 
     fn of_table(text: &[u8]) -> Option<Outline> {
         let separator = labrys_history::separator(text);
-        let mut table = csv::ReaderBuilder::new().delimiter(separator).from_reader(text);
-        let header = table.headers().ok()?.clone();
-        // The first line of a log has a time or a number.
-        if header.len() < 3
-            || header.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit() || c == ':'))
-        {
+        let mut table = csv::ReaderBuilder::new()
+            .delimiter(separator)
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(text);
+        let mut rows = table.records().map_while(Result::ok).peekable();
+        // The lines of Jepsen's logs have keywords.
+        if rows.peek()?.iter().any(|cell| cell.starts_with(':')) {
             return None;
         }
-        let rows = table.records().map_while(Result::ok).map(|row| Json::from_iter(header.iter().zip(&row)));
-        Outline::of_records(Layout::Table(separator.into()), rows)
+        let is_header = |row: &csv::StringRecord| {
+            row.len() > 2 && !row.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit()))
+        };
+        let outline = match rows.next_if(is_header) {
+            Some(header) => Outline::of_records(
+                Layout::Table(separator.into()),
+                rows.map(|row| Json::from_iter(header.iter().zip(&row))),
+            ),
+            None => {
+                Outline::of_records(Layout::Rows(separator.into()), rows.map(|row| Json::from_iter(&row)))
+            }
+        };
+        outline.filter(|it| it.fields.len() > 2)
     }
 
     fn of_records(layout: Layout, records: impl Iterator<Item = Json>) -> Option<Outline> {
@@ -108,6 +123,11 @@ impl Outline {
         match value {
             Json::Object(fields) if (1..MAX_FIELDS).contains(&fields.len()) => {
                 fields.into_iter().for_each(|(name, inner)| self.add(subscript(&path, &name), inner))
+            }
+            Json::Array(cells) if path.is_empty() => {
+                for (column, cell) in cells.into_iter().enumerate() {
+                    self.add(format!("[{column}]"), cell);
+                }
             }
             _ if self.fields.len() == MAX_FIELDS && !self.fields.contains_key(&path) => {}
             value => {
@@ -137,7 +157,11 @@ fn has_fraction(json: &Json) -> bool {
 /// Returns whether two values have one type, and neither is among the usual ways to write "nothing".
 fn are_alike(a: &Json, b: &Json) -> bool {
     let is_special = |it: &Json| *it == "" || *it == 0 || *it == -1 || *it == "-1";
-    std::mem::discriminant(a) == std::mem::discriminant(b) && !is_special(a) && !is_special(b)
+    let is_numeric = |it: &Json| it.as_str().is_some_and(|text| text.parse::<f64>().is_ok());
+    is_numeric(a) == is_numeric(b)
+        && std::mem::discriminant(a) == std::mem::discriminant(b)
+        && !is_special(a)
+        && !is_special(b)
 }
 
 impl Field {

@@ -20,23 +20,30 @@ const BLANKS: &str = r#"    history.append({
         "op": ?,      # get, put, delete, cas, append, add, txn, ...: see --help
         "key": ?,     # None if there is only one object
         "value": ?,   # the argument: None for a get, [expected, new] for a cas
-        "result": ?,  # what a get returned: None if it found nothing, and for a put
+        "result": ?,  # what a get returned: None (not "" or 0) if it found nothing, and for a put
         "status": ?,  # ok, fail (certainly no effect), info (unknown), or precondition-failed
         "start": ?,   # numbers or dates. If calls and returns are separate records, replace these
-        "end": ?,     # three by "type" ("invoke", or the status) and "time"
+        "end": ?,     # three by "type" ("invoke", or the status) and, if known, "time"
     })"#;
 
 /// Returns the message for a file that cannot be read.
 pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &CheckSpec) -> String {
     let mut message = text::line(error);
     let offset = match error {
-        ReadError::Io { .. } | ReadError::TooLarge { .. } | ReadError::Malformed { .. } => return message,
+        ReadError::Io { .. } | ReadError::TooLarge { .. } => return message,
+        // A line that is no record, as opposed to a damaged one.
+        ReadError::Malformed { location, .. }
+            if location.line > 1 && location.column == 1 && location.offset < input.text().len() =>
+        {
+            Some(location.offset)
+        }
+        ReadError::Malformed { .. } => return message,
         ReadError::UnknownFormat { .. } => None,
         ReadError::Record { location, .. } | ReadError::Inconsistent { location, .. } => {
             Some(location.offset)
         }
         ReadError::UnknownFields { location, fields } => {
-            message += "\nIf only a name differs, add --field NAME=FIELD. If a field says nothing about what happened, add --ignore-field NAME.";
+            message += "\nIf only a name differs, add e.g. --field t0=start, or --ignore-field trace. Other codes, nesting, or \"\" for null need a filter.";
             let models = BTreeSet::from_iter(
                 fields.iter().filter_map(|path| path.rsplit('.').next()).flat_map(models_with_field),
             );
@@ -106,7 +113,7 @@ fn advice(input: &Input<'_>, offset: Option<usize>, found: &Found, spec: &CheckS
 
 /// Returns the record at the start of `text`, on one line.
 fn record_at(text: &[u8], outline: &Outline) -> Option<String> {
-    if let Layout::Table(_) = outline.layout {
+    if let Layout::Table(_) | Layout::Rows(_) = outline.layout {
         return Some(
             String::from_utf8_lossy(text.trim_ascii_start().split(|byte| *byte == b'\n').next()?)
                 .trim_end()
@@ -137,7 +144,18 @@ fn skeleton(outline: &Outline) -> String {
             "json, re",
             format!(r#"json.loads("[" + re.sub(r"}}\s*\n{{", "}},{{", sys.stdin.read()) + "]"{parse}):"#),
         ),
+        // This is the only text of the file that is executed, and a terminal or a cut could change what its escapes mean.
+        Layout::Array(path)
+            if path.len() > 200
+                || !path.chars().all(|c| c.is_ascii_alphanumeric() || "[]\"_-".contains(c)) =>
+        {
+            ("json", format!("json.load(sys.stdin{parse})[?]:"))
+        }
         Layout::Array(path) => ("json", format!("json.load(sys.stdin{parse}){path}:")),
+        Layout::Rows(separator) => (
+            "csv, json",
+            format!("csv.reader(sys.stdin, delimiter={separator:?}):  # no header; each cell is a string"),
+        ),
         Layout::Table(separator) => (
             "csv, json",
             format!("csv.DictReader(sys.stdin, delimiter={separator:?}):  # each cell is a string"),

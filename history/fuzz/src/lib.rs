@@ -46,7 +46,8 @@ fn check_refused(error: &ReadError, format: Option<Format>, text: &[u8]) {
     match error {
         ReadError::Malformed { location, .. }
         | ReadError::Inconsistent { location, .. }
-        | ReadError::UnknownFields { location, .. } | ReadError::Record { location, .. } => {
+        | ReadError::UnknownFields { location, .. }
+        | ReadError::Record { location, .. } => {
             let lines = text.iter().filter(|byte| **byte == b'\n').count() as u64 + 1;
             // Positions in a compressed file refer to the decompressed text, so its size does not bound them.
             let is_compressed = text.starts_with(b"\x1f\x8b") || text.starts_with(b"\x28\xb5\x2f\xfd");

@@ -56,22 +56,25 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     check_quotes(&header, separator, start)?;
     let (mut interpreter, mut row) =
         (Interpreter::new(Format::Csv, reader.options, reader.used), StringRecord::new());
+    let mut has_integers = vec![None; header.len()];
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);
         check_quotes(&row, separator, offset)?;
         let mut error = |message| reader.refuse(offset, message);
         let mut record = Record::default();
-        for (name, cell) in header.iter().map(without_colon).zip(trimmed(&row, &text[offset - start..])) {
-            let is_data = interpreter.role(name).is_some_and(|role| role.is_data() || role == Role::Key);
-            let value = if is_data && has_second_meaning(cell) {
-                Value::Symbol(cell.into())
-            } else {
-                read_cell(cell)
-            };
-            if is_data && value.as_text().is_some() && resembles_collection(cell) {
+        for (column, (name, cell)) in
+            header.iter().map(without_colon).zip(trimmed(&row, &text[offset - start..])).enumerate()
+        {
+            let role = interpreter.role(name);
+            let value = read_cell_as(cell, role).map_err(&mut error)?;
+            let is_integer = matches!(value, Value::Int(_));
+            if matches!(role, Some(Role::Key | Role::Value))
+                && value.as_int().is_some()
+                && *has_integers[column].get_or_insert(is_integer) != is_integer
+            {
                 return Err(error(format!(
-                    "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there",
-                    visible(cell)
+                    "`{}` has cells like 1 and like 1.0, which may be one number or two texts",
+                    visible(name)
                 )));
             }
             interpreter.add(&mut record, name, value).map_err(&mut error)?;
@@ -81,10 +84,22 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     Ok(())
 }
 
-/// Returns whether a text is also how some language prints null, or how pandas prints an integer. Such a cell becomes a symbol, which means
-/// itself unless the comparison is loose.
-fn has_second_meaning(cell: &str) -> bool {
-    NULL_WORDS.contains(&cell) || cell.strip_suffix(".0").and_then(Value::integer).is_some()
+/// Parses a cell of a column with this role. In data, a word for null becomes a symbol, which is null only if the comparison is loose.
+fn read_cell_as(cell: &str, role: Option<Role>) -> Result<Value, String> {
+    let is_data = role.is_some_and(Role::is_data);
+    match read_cell(cell) {
+        _ if NULL_WORDS.contains(&cell) => Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil }),
+        Value::String(_) if is_data && resembles_collection(cell) => Err(format!(
+            "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there",
+            visible(cell)
+        )),
+        Value::String(_)
+            if !is_data && role != Some(Role::Key) && matches!(cell, "True" | "TRUE" | "False" | "FALSE") =>
+        {
+            Ok(Value::Bool(cell.starts_with('T')))
+        }
+        value => Ok(value),
+    }
 }
 
 /// Returns whether Python, Go or Clojure could have printed a collection as this cell.

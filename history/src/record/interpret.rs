@@ -6,7 +6,7 @@ use crate::completions::ARGUMENT;
 use crate::diagnostic::visible;
 use crate::event::unsigned;
 use crate::foreign::{ForeignEvent, Recorded};
-use crate::functions::{argument_of, mapped, only_returns};
+use crate::functions::{argument_of, can_be_transaction, is_update, mapped, only_returns};
 use crate::times::{self, Time};
 use crate::{EventKind, Format, Outcome, Process, Text, Value, code, is_read};
 
@@ -19,7 +19,7 @@ impl Interpreter<'_> {
         let mut ending = record.take_ending(&f, options)?;
         // Jepsen defines what its own records mean, and a model of the user's own sees all of a record.
         let is_ours = !record.is_jepsen && !options.literal;
-        if is_ours && ending.outcome.kind() == EventKind::Fail {
+        if is_ours && matches!(ending.outcome.kind(), EventKind::Fail | EventKind::Info) {
             record.check_failure(&mut ending, &f, options)?;
         }
         let mut event = ForeignEvent {
@@ -46,6 +46,13 @@ impl Interpreter<'_> {
             event.extra.push((arcstr::literal!("node"), node));
         }
         let value = record.take_value(&f)?;
+        let is_transaction = f == "txn"
+            || f.is_empty()
+            || !options.literal && value.as_ref().is_some_and(|it| can_be_transaction(&f, it));
+        if is_transaction {
+            // It may have its results in `value`.
+            record.standard[Role::Result as usize].take_if(|it| it.is_nil());
+        }
         let result = record.take_result(&f, value.as_ref(), &mut event)?;
         // A count that happens to equal the argument would pass for an echo of it.
         if matches!(&*f, "add" | "increment" | "decrement" | "remove")
@@ -58,8 +65,16 @@ impl Interpreter<'_> {
                 "this {f} returned a number. If that is a counter's new value, add --function {f}={f}-and-get"
             ));
         }
+        if f == "append"
+            && is_ours
+            && !is_transaction
+            && result == value
+            && !result.as_ref().is_none_or(is_unset)
+        {
+            return Err("this append returned its argument, which may be the whole new value. Leave out that result, or write a model".to_owned());
+        }
         let value_is_result =
-            !is_operation || only_returns(&f) || matches!(&*f, "" | "txn" | "batch" | "list" | "remove");
+            !is_operation || only_returns(&f) || matches!(&*f, "batch" | "list" | "remove") || is_transaction;
         event.recorded.argument = value.as_ref().is_some_and(|it| !it.is_nil() || self.format != Format::Csv);
         event.recorded.result = result.is_some() || value.is_some() && value_is_result;
         event.recorded.result_field = result.is_some();
@@ -119,9 +134,12 @@ impl Interpreter<'_> {
         if completion.kind == Some(EventKind::Invoke) {
             return Err("expected an invocation to have a `type` and a `time`, and no `start`".to_owned());
         }
+        let f = completion.f.as_deref().unwrap_or_default();
         if end.is_none()
             && completion.kind == Some(EventKind::Ok)
-            && (completion.recorded.success || result.as_ref().is_some_and(|it| !it.is_nil()))
+            && (completion.recorded.success
+                || only_returns(f) && !value.is_nil()
+                || result.as_ref().is_some_and(|it| !it.is_nil()))
         {
             return Err(
                 "expected the `end` of this operation, because it has a result or succeeded".to_owned()
@@ -132,8 +150,11 @@ impl Interpreter<'_> {
         }
         record.given.extend(completion.extra.iter().cloned());
         completion.extra.append(&mut record.returned);
-        let f = completion.f.as_deref().unwrap_or_default();
         let (argument, value) = match result {
+            Some(Value::Nil) if is_update(f) && !self.options.literal => {
+                completion.recorded.result_field = false;
+                (value.clone(), value)
+            }
             Some(result) => (value, result),
             None if self.options.literal && !only_returns(f) => (value, Value::Nil),
             None => (argument_of(f, &value), value),
@@ -235,14 +256,14 @@ _ => return Err("expected the names of the start, and of the end or duration, to
         }))
     }
 
-    /// Returns the result. `"found": false` makes a read an observation of absence. A transaction may have its results in `value`.
+    /// Returns the result. `"found": false` makes a read an observation of absence.
     fn take_result(
         &mut self,
         f: &str,
         value: Option<&Value>,
         event: &mut ForeignEvent,
     ) -> Result<Option<Value>, String> {
-        let result = self.take(Role::Result).filter(|it| !it.is_nil() || !matches!(f, "" | "txn"));
+        let result = self.take(Role::Result);
         if !(is_read(f) || f == "contains") {
             return Ok(result);
         }

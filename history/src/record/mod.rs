@@ -279,14 +279,11 @@ impl Record {
             None => Ok(None),
             Some(Value::Bool(flag)) => Ok(Some(flag)),
             Some(Value::Int(flag @ (0 | 1))) => Ok(Some(flag == 1)),
-            Some(other) => match code(&other).to_ascii_lowercase().parse() {
-                Ok(flag) => Ok(Some(flag)),
-                Err(_) => Err(format!(
-                    "expected true or false in `{}`, found {}",
-                    role.name(),
-                    crate::diagnostic::visible(other)
-                )),
-            },
+            Some(other) => Err(format!(
+                "expected true or false in `{}`, found {}",
+                role.name(),
+                crate::diagnostic::visible(other)
+            )),
         }
     }
 }

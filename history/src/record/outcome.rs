@@ -87,7 +87,11 @@ impl Record {
         if outcome.is_observation() && !(options.literal && error.is_some()) {
             error = Some(outcome.name().into());
         }
-        Ok(Ending { outcome, error, says_ok })
+        Ok(Ending {
+            outcome,
+            error,
+            says_ok: says_ok || self.has(Role::Start) && kind.or(of_status).is_some(),
+        })
     }
 
     /// Fails if a failure is contradicted, as by a timeout or by a result, or if its reason is unknown and may be an observation.
@@ -97,10 +101,18 @@ impl Record {
         f: &str,
         options: &ReadOptions,
     ) -> Result<(), String> {
-        let result = self.get(Role::Result).unwrap_or(&Value::Nil);
-        let finds_no_value = f == "cas" && *outcome == Outcome::PreconditionFailed
-            || is_read(f) && *outcome == Outcome::NotFound;
-        if finds_no_value && !is_unset(result) && options.outcome(result).is_none() {
+        // Without a key, the `value` of a get may be its key.
+        let value = self
+            .get(Role::Value)
+            .filter(|it| is_read(f) && (f == "read" || self.has(Role::Key)) && it.as_sequence().is_none());
+        let result = self.get(Role::Result).or(value).unwrap_or(&Value::Nil);
+        let is_contradicted = match outcome {
+            Outcome::PreconditionFailed => f == "cas",
+            Outcome::NotFound => is_read(f),
+            // A text may be the error, and -1 a placeholder.
+            _ => is_read(f) && matches!(result, Value::Int(1..)) || *result == Value::Bool(true),
+        };
+        if is_contradicted && !is_unset(result) && options.outcome(result).is_none() {
             return Err(format!("expected no result beside {}, found {}", outcome.name(), visible(result)));
         }
         if *outcome != Outcome::Fail {

@@ -128,6 +128,6 @@ fn only_a_last_line_that_is_not_valid_json_counts_as_torn() {
         "only the line break is missing"
     );
     let wrong = invoke(1, 0, 1).replace("invoke", "begin");
-    assert!(matches!(read(&(first.clone() + &wrong)), Err(ReadError::Malformed { .. })));
+    assert!(matches!(read(&(first.clone() + &wrong)), Err(ReadError::Record { .. })));
     assert!(matches!(read(&(first + &ok(1, 0, 1))), Err(ReadError::Inconsistent { .. })));
 }

@@ -9,7 +9,7 @@ const OPERATIONS: u64 = 20_000;
 
 fn line_of_error(text: &str, format: Format) -> u64 {
     match read_as(text, format) {
-        Err(ReadError::Malformed { location, .. }) => location.line,
+        Err(ReadError::Malformed { location, .. } | ReadError::Record { location, .. }) => location.line,
         other => panic!("expected a malformed file, found {other:?}"),
     }
 }

@@ -71,6 +71,7 @@ const Axes = (() => {
     length += MARGIN;
     times.push(data.duration);
     positions.push(length);
+    separate(times);
     return {
       stretched: true,
       start,
@@ -80,6 +81,17 @@ const Axes = (() => {
       position: (time) => interpolate(times, positions, time),
       time: (position) => interpolate(positions, times, position),
     };
+  }
+
+  /**
+   * Spreads equal times over half a nanosecond, so that each position has a time of its own, by which a view can be restored.
+   * @param {number[]} times Sorted.
+   */
+  function separate(times) {
+    for (let first = 0, end = 0; first < times.length; first = end) {
+      while (times[end] === times[first]) end++;
+      for (let at = first + 1; at < end; at++) times[at] += (at - first) / (end - first) / 2;
+    }
   }
 
   /**

@@ -541,7 +541,7 @@
         time: view.axis.stretched ? "stretched" : "",
         // Stretched positions depend on the fonts, so the address has times.
         window: this.times()
-          .map((time) => Number(time.toFixed(3)))
+          .map((time) => Number(time.toFixed(6)))
           .join("_"),
       };
     }

@@ -1,7 +1,9 @@
 //! Completes a run that was killed, or has lost a machine.
 
 use std::fs;
-use std::path::PathBuf;
+use std::net::Ipv4Addr;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use labrys_checker::observer::{Observation, observations};
@@ -11,10 +13,10 @@ use labrys_harness::heal::Leftovers;
 use labrys_harness::machines::local_files;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Recorded, check_later};
-use labrys_harness::under_test::first_reported_failure;
+use labrys_harness::under_test::{CLIENT_ASSERTIONS, first_failed_assertion, first_reported_failure};
 use labrys_seed::Seed;
 use labrys_testbed::agent::VANISHED;
-use labrys_testbed::{Healing, heal_machines};
+use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
 use serde::{Deserialize, Serialize};
 
 use crate::runs::RecordedRun;
@@ -60,18 +62,25 @@ impl Attempt {
         let was_lost = |name: &String| {
             observations(&history).any(|(_, seen)| matches!(seen, Observation::HostLost { node, is_final: true, .. } if node == *name))
         };
-        let mut nodes = options.hosts.iter().flat_map(|hosts| &hosts.machines).map(|machine| &machine.name);
-        let (_, system) = configure(options, Seed(self.seed)).ok()?;
-        let reason = nodes.find_map(|node| {
+        let (config, system) = configure(options, Seed(self.seed)).ok()?;
+        let of_nodes = config.node_names().iter().find_map(|node| {
             let files = run.nodes().join(node);
             if files.join(VANISHED).exists() && !was_lost(node) {
                 return Some(format!("the process of {node} exited, although no fault had killed it"));
             }
+            let recorded = observations(&history)
+                .filter(|(_, seen)| matches!(seen, Observation::Exit { node: it, .. } if it == node));
+            let crashes = logs_of_crashes(&files, recorded.count());
             // A node need not have written each file.
-            let what =
-                first_reported_failure(&system, node, |name| fs::read(files.join(name)).unwrap_or_default())?;
+            let what = first_reported_failure(&system, node, crashes, |name| {
+                fs::read(files.join(name)).unwrap_or_default()
+            })?;
             Some(format!("{node} says: {what}"))
-        })?;
+        });
+        let mut of_clients =
+            fs::read_dir(run.internal().join(CLIENT_ASSERTIONS)).into_iter().flatten().flatten();
+        let reason = of_nodes
+            .or_else(|| of_clients.find_map(|file| first_failed_assertion(&fs::read(file.path()).ok()?)))?;
         Some(RunResult { reason, ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))? })
     }
 
@@ -115,6 +124,19 @@ impl Attempt {
         }
         Ok(())
     }
+}
+
+/// Returns the parts of a node's log that belong to crashes among its first exits. The history has those, so they are judged already.
+fn logs_of_crashes(files: &Path, recorded_exits: usize) -> Vec<Range<u64>> {
+    let exits = LocalHost::of_this_machine("this machine", Ipv4Addr::LOCALHOST.into(), files)
+        .and_then(|host| lifecycle::exits(&host, files));
+    exits
+        .into_iter()
+        .flatten()
+        .take(recorded_exits)
+        .filter(|exit| !exit.expected)
+        .map(|exit| exit.log_range)
+        .collect()
 }
 
 fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()> {

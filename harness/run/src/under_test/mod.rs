@@ -48,7 +48,7 @@ pub(crate) use cluster::{Executed, Execution, Place, python_directory};
 pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;
-pub use oracles::{LogPatterns, first_reported_failure};
+pub use oracles::{CLIENT_ASSERTIONS, LogPatterns, first_failed_assertion, first_reported_failure};
 pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::{find_other_version, not_found};
 pub use program::{find_program, find_programs, is_our_own};

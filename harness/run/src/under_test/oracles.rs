@@ -115,20 +115,33 @@ impl LogPatterns {
 }
 
 /// Returns the first failure that a node has reported in its files, for a run that could not examine them. `read` returns a file by its name.
-/// It is not known what the faults did, so whatever a disk fault could explain is left out.
+/// `crashes` are the parts of its log that crashed processes have written. Reports of corruption and of disk errors do not count.
 pub fn first_reported_failure(
     system: &super::System,
     node: &str,
+    crashes: Vec<Range<u64>>,
     read: impl Fn(&str) -> Vec<u8>,
 ) -> Option<String> {
     let log = read(&format!("{}.log", system.short_name()));
-    let circumstances = Circumstances { crashes: Vec::new(), has_disk_faults: true, had_disk_errors: true };
+    let circumstances = Circumstances { crashes, has_disk_faults: true, had_disk_errors: true };
     let mut seen =
         system.description.logs.scan(node, &log, &circumstances, |_| 0).expect("the patterns were checked");
     seen.extend(system.protocol.iter().flat_map(|protocol| protocol.findings(node, &log)));
     for file in ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE]) {
         seen.extend(assertions(node, &String::from_utf8_lossy(&read(file))));
     }
+    first_failure(seen)
+}
+
+/// The directory in which the clients write their assertions.
+pub const CLIENT_ASSERTIONS: &str = "client-assertions";
+
+/// Returns the first assertion that has failed in the output of an SDK.
+pub fn first_failed_assertion(output: &[u8]) -> Option<String> {
+    first_failure(assertions("", &String::from_utf8_lossy(output)))
+}
+
+fn first_failure(seen: Vec<Observation>) -> Option<String> {
     seen.into_iter()
         .find_map(|seen| if let Observation::Invariant { what, .. } = seen { Some(what) } else { None })
 }

@@ -101,7 +101,7 @@ impl Cluster {
 
 /// Returns the directory for the output of the clients' Antithesis SDKs.
 fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {
-    Some(settings.scratch.as_ref()?.join("client-assertions"))
+    Some(settings.scratch.as_ref()?.join(crate::under_test::CLIENT_ASSERTIONS))
 }
 
 /// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case the run is killed before removing it.
