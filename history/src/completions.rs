@@ -83,7 +83,9 @@ fn name_transaction(Event { f, value, .. }: &mut Event, keeps_names: bool) -> Re
         *f = arcstr::literal!("txn");
     }
     if f.is_empty() {
-        return Err("expected the function of the operation, such as `read` or `write`, in `f`".to_owned());
+        return Err(
+            "expected the function of the operation, such as `read` or `write`, in `op` or `f`".to_owned()
+        );
     }
     Ok(())
 }

@@ -583,7 +583,7 @@ impl<'a> Reader<'a> {
             let message = "the input has no operations, or ends within a line. Check whether the program that writes it has failed";
             return Err(Diagnostic::new(self.text.len(), message));
         }
-        if self.is_piped && !self.text.trim_ascii_start().starts_with(b"[") {
+        if self.is_piped && !self.text[self.range.clone()].trim_ascii_start().starts_with(b"[") {
             self.source
                 .assumptions
                 .push("the pipe gave the whole history; only an array would show a missing end".to_owned());

@@ -35,9 +35,8 @@ struct Shape {
     result_field: Presence,
     success: Presence,
     echo: Presence,
-    /// A conditional write may be acknowledged although a plain one is not.
-    plain_acknowledgement: Presence,
-    acknowledgement: Presence,
+    /// By the model's fields that the operation has, one bit for each. A conditional write may be acknowledged although a plain one is not.
+    acknowledgements: BTreeMap<u32, Presence>,
 }
 
 /// The shape of each function.
@@ -54,6 +53,14 @@ pub(crate) fn says_ok(value: &Value) -> bool {
 
 fn is_empty(value: &Value) -> bool {
     value.is_nil() || value.as_text() == Some("")
+}
+
+fn model_fields(invocation: &Event, options: &ReadOptions) -> u32 {
+    let set = invocation.extra().iter().filter(|(_, value)| !is_empty(value) && *value != Value::Bool(false));
+    let positions = set.filter_map(|(name, _)| {
+        options.model_fields.iter().position(|it| crate::options::is_same_name(it, name))
+    });
+    positions.fold(0, |bits, position| bits | 1 << position)
 }
 
 impl Shapes {
@@ -104,16 +111,11 @@ impl Shapes {
         let acknowledges =
             says_ok(result) || *result == Value::Bool(true) || f == "acquire" && result.as_int().is_some();
         if acknowledges != is_echo || is_empty(result) {
-            let is_condition = |(name, value): &(Text, Value)| {
-                options.model_reads(name) && !is_empty(value) && *value != Value::Bool(false)
-            };
-            let is_conditional = invocation.extra().iter().any(is_condition);
-            if !is_conditional {
-                shape.plain_acknowledgement.add(acknowledges, origin);
-            }
-            if is_conditional || acknowledges {
-                shape.acknowledgement.add(acknowledges, origin);
-            }
+            shape
+                .acknowledgements
+                .entry(model_fields(invocation, options))
+                .or_default()
+                .add(acknowledges, origin);
         }
     }
 
@@ -131,8 +133,12 @@ impl Shapes {
 (f, shape.late_argument, "may have taken effect, but has no argument. Record that in the invocation"),
 (f, shape.result_field, "has no `result`, although others have one. Record it, as null if there is none"),
 (f, shape.echo, "returned nothing, and another returned its argument, which may be the previous value. Leave out that result"),
-(f, shape.plain_acknowledgement, silent),
-(f, shape.acknowledgement, silent), ]);
+]);
+            for (fields, presence) in &shape.acknowledgements {
+                let is_seen =
+                    shape.acknowledgements.iter().any(|(fewer, it)| it.is_seen && fewer & !fields == 0);
+                rules.push((f, Presence { is_seen, ..*presence }, silent));
+            }
             // No model sees a drain, only its dequeues.
             if f == "drain" {
                 rules.push((

@@ -92,7 +92,7 @@ fn cases() -> Vec<Case> {
     let old_record = edn("0 poll [[:poll]] → [[:poll {0 [[7 5]]}]]");
     let inserts = "0 write [[:w 0 1]]; 1 read [[:r 0 nil] [:r 1 nil]] → [[:r 0 1] [:r 1 nil]]";
     let fractured = "w 0 1\nw 1 1\n===\nw 0 2\nw 1 2\n===\nr 0 1\nr 1 2\n";
-    const READ_7: &str = "read 7 after write 8 (#2) had completed.";
+    const READ_7: &str = "read 7 after write 8 (#2) had completed. Only 8 was possible";
     vec![
         ("one-instant.edn", with_time(&stale("0", "0"), "5"), "", 1, READ_7),
         ("seconds.edn", with_time(&stale("0", "1"), "1767607200"), "", 1, READ_7),

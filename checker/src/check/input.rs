@@ -42,7 +42,7 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
             "--max-recovery does nothing: the history has no faults. Remove it, or use --max-outage",
         );
     }
-    if let Some(error) = missing_part(history, model, |_| true) {
+    if let Some(error) = missing_part(history, model) {
         return Err(error);
     }
     let operations = history.operations();
@@ -75,31 +75,21 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     }
 }
 
-/// Fails if the file lacks an argument or a result, and no built-in model with that function can do without.
+/// Fails if the file lacks an argument or a result, and no built-in model with its functions can do without.
 ///
 /// # Errors
 /// Names the first such record.
 pub fn require_parts(history: &History) -> Result<(), CheckError> {
-    for (_, f, _) in &history.source().missing {
-        let models = declarations().filter(|model| model.function(f).is_some());
-        let errors: Option<Vec<CheckError>> =
-            models.map(|model| missing_part(history, model, |other| other == f.as_str())).collect();
-        if let Some(error) = errors.and_then(|mut errors| errors.pop()) {
-            return Err(error);
-        }
-    }
-    Ok(())
+    let sample = Sample::of(&history.operations());
+    let models = declarations().filter(|model| sample.has_only_functions_of(model));
+    let errors: Option<Vec<CheckError>> = models.map(|model| missing_part(history, model)).collect();
+    errors.and_then(|mut errors| errors.pop()).map_or(Ok(()), Err)
 }
 
-fn missing_part(
-    history: &History,
-    model: &Declaration,
-    is_examined: impl Fn(&str) -> bool,
-) -> Option<CheckError> {
+fn missing_part(history: &History, model: &Declaration) -> Option<CheckError> {
     let mut missing = history.source().missing.iter();
-    let (offset, f, part) = missing.find(|(_, f, part)| {
-        is_examined(f) && model.function(f).is_some_and(|it| it.requires.contains(part))
-    })?;
+    let (offset, f, part) =
+        missing.find(|(_, f, part)| model.function(f).is_some_and(|it| it.requires.contains(part)))?;
     let message = match part {
         Part::Argument => format!("this {f} has no `value`"),
         Part::Result => {

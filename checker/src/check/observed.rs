@@ -64,6 +64,8 @@ pub(super) fn is_any_update_observed(
     in_real_time: bool,
 ) -> bool {
     let mut objects = Objects::default();
+    let starts_empty =
+        history.source().initial.is_none() && matches!(spec.initial.as_deref(), None | Some("nil"));
     let has_elements = model.function("contains").is_some();
     let comparable = |key: &Value| match key.as_text() {
         _ if spec.compare != Some(Compare::Loose) => key.clone(),
@@ -75,7 +77,9 @@ pub(super) fn is_any_update_observed(
         for (keys, mode) in parts(&operation, function, model) {
             let mut object: Option<Object> = keys.map(|keys| keys.into_iter().map(comparable).collect());
             let mut uses = Uses::default();
-            if may_update(&operation, function, mode) {
+            // A filter with a misspelt field writes only null, and reads it back.
+            let stores_nil = matches!(operation.f(), "put" | "write") && operation.value().is_nil();
+            if may_update(&operation, function, mode) && !(stores_nil && starts_empty) {
                 uses.updated_at = Some(if in_real_time { operation.invoked_at() } else { 0 });
             }
             if has_result(&operation, function, mode, spec, model) {
@@ -144,8 +148,6 @@ fn is_conditional(operation: &Operation<'_>, function: &Function) -> bool {
 fn may_update(operation: &Operation<'_>, function: &Function, mode: Mode) -> bool {
     match (mode, operation.completion()) {
         (Mode::Read, _) | (_, Completion::Fail { .. }) => false,
-        // A filter with a misspelt field writes only null, and reads it back.
-        _ if matches!(operation.f(), "put" | "write") && operation.value().is_nil() => false,
         // A dequeue that has found nothing.
         (Mode::ReadWrite, Completion::Ok { value: Value::Nil, .. }) => {
             function.result != Returns::Value || !operation.value().is_nil()

@@ -33,6 +33,8 @@ struct Readings<'a> {
     context: &'a Context<'a>,
     /// The verdicts so far, from the strictest reading to the most lenient. Each holds the `CheckSpec` of its reading.
     verdicts: Vec<Verdict>,
+    /// Whether the user has asked for the exact comparison.
+    is_exact: bool,
 }
 
 const PROPOSE_LOOSE: &str = "If \"1\" means 1 and \"\" means no value, add --compare loose";
@@ -70,12 +72,12 @@ pub(super) fn check(
         && (rewrite::has_similar_keys(history, question) || rewrite::has_null_words(history));
     let comparisons =
         if needs_both { vec![Some(Compare::Loose), Some(Compare::Exact)] } else { vec![spec.compare] };
-    let mut verdicts = Vec::new();
+    let (mut verdicts, is_exact) = (Vec::new(), spec.compare == Some(Compare::Exact));
     for (history, order_by) in orders {
         for &compare in &comparisons {
             let mut spec = CheckSpec { compare, ..spec.clone() };
             spec.read.order_by = order_by;
-            let mut readings = Readings { history, question, context, verdicts: Vec::new() };
+            let mut readings = Readings { history, question, context, is_exact, verdicts: Vec::new() };
             readings.check_all(spec)?;
             verdicts.append(&mut readings.verdicts);
         }
@@ -86,6 +88,7 @@ pub(super) fn check(
 impl Readings<'_> {
     fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
         let (history, source) = (self.history, self.history.source());
+        let asked = CheckSpec { compare: spec.compare.filter(|it| *it == Compare::Loose), ..spec.clone() };
         let is_initial_open = spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
         if spec.initial.is_none() && source.initial.is_none() {
             spec.initial = Some("nil".to_owned());
@@ -113,7 +116,7 @@ impl Readings<'_> {
         if self.is_invalid()
             && let Some(doubt) = self.doubt_placeholder(&spec, &initial, !is_initial_open)
         {
-            self.verdicts = vec![Verdict { spec: spec.clone(), ..undecided(&doubt) }];
+            self.verdicts = vec![Verdict { spec: asked, ..undecided(&doubt) }];
         }
         // Knossos has no lists, and for Elle nil is the empty list.
         let may_lack_results = source.format.is_some_and(Format::is_jepsen)
@@ -140,7 +143,8 @@ impl Readings<'_> {
 
     /// Returns why a violation is doubtful, if it rests on a result such as `(nil)` or `timeout`, which a program wrote in place of a value.
     fn doubt_placeholder(&self, spec: &CheckSpec, initial: &Initial, only_codes: bool) -> Option<String> {
-        if self.history.source().format.is_none() || !is_comparison_open(self.history, spec, self.question) {
+        if self.is_exact || self.question.is_run || self.history.source().format.is_none_or(Format::is_jepsen)
+        {
             return None;
         }
         let (result, history) = rewrite::without_placeholders(self.history, &spec.read, only_codes)?;

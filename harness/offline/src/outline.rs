@@ -88,7 +88,11 @@ impl Outline {
             return None;
         }
         let is_header = |row: &csv::StringRecord| {
-            row.len() > 2 && !row.iter().any(|name| name.starts_with(|c: char| c.is_ascii_digit()))
+            row.len() > 2
+                && !row.iter().any(|name| {
+                    name.contains(|c: char| c.is_ascii_digit())
+                        && name.matches(char::is_alphabetic).count() * 4 < name.len()
+                })
         };
         let outline = match rows.next_if(is_header) {
             Some(header) => Outline::of_records(

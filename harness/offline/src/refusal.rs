@@ -42,6 +42,12 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
         ReadError::Record { location, .. } | ReadError::Inconsistent { location, .. } => {
             Some(location.offset)
         }
+        ReadError::UnknownFields { location, fields }
+            if fields.iter().any(|name| name.parse::<f64>().is_ok()) =>
+        {
+            message += "\nA table needs a header with the names of its columns.";
+            Some(location.offset)
+        }
         ReadError::UnknownFields { location, fields } => {
             message += "\nIf only a name differs, add e.g. --field t0=start, or --ignore-field trace. Other codes, nesting, or \"\" for null need a filter.";
             let models = BTreeSet::from_iter(

@@ -88,7 +88,9 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 fn read_cell_as(cell: &str, role: Option<Role>) -> Result<Value, String> {
     let is_data = role.is_some_and(Role::is_data);
     match read_cell(cell) {
-        _ if NULL_WORDS.contains(&cell) => Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil }),
+        _ if NULL_WORDS.contains(&cell) && role != Some(Role::Key) => {
+            Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil })
+        }
         Value::String(_) if is_data && resembles_collection(cell) => Err(format!(
             "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there",
             visible(cell)

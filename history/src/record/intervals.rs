@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use crate::diagnostic::Diagnostic;
 use crate::event::MISSING;
 use crate::order::{RawEvents, separate_clients};
-use crate::{EventKind, Format, Process, Source};
+use crate::{Event, EventKind, Format, Process, Source};
 
 /// The process of an operation whose record names none.
 pub(crate) const ANONYMOUS: Process = Process::Client(u64::MAX);
@@ -42,73 +42,53 @@ pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source)
 
 fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diagnostic> {
     let numbers = raw.events.iter().filter(|it| it.process != ANONYMOUS).filter_map(|it| it.process.number());
-    let mut clients = Clients { next: numbers.max().map_or(0, |max| max + 1), current: FxHashMap::default() };
-    clients.current.insert(ANONYMOUS, (ANONYMOUS, None, false));
-    for ([invocation, completion], origin) in
-        raw.events.as_chunks_mut().0.iter_mut().zip(raw.origins.iter().step_by(2))
-    {
+    let first_unused = numbers.max().map_or(0, |max| max + 1);
+    let mut last_used = first_unused;
+    // The position of the last completion of each client.
+    let mut latest: FxHashMap<Process, usize> = FxHashMap::default();
+    for position in (0..raw.events.len()).step_by(2) {
+        let (before, [invocation, completion, ..]) = raw.events.split_at_mut(position) else { break };
         if completion.time_ns < invocation.time_ns {
-            return Err(Diagnostic::new(
-                origin.offset,
-                "expected an operation that ends at or after its start",
-            ));
+            return Err(raw.error_at(position, "expected an operation that ends at or after its start"));
         }
         // A definite failure has ended, even if the file does not say when.
         if completion.time_ns == MISSING && completion.kind == EventKind::Fail {
             completion.time_ns = invocation.time_ns;
         }
         let is_anonymous = invocation.process == ANONYMOUS;
-        // Operations that touch in time are ordered only if they are known to be those of one client.
-        let free_ns = (completion.time_ns != MISSING).then(|| completion.time_ns + u64::from(is_anonymous));
-        // After an unknown outcome, the recorded end is often artificial: the end of the test.
-        let own = clients.assign(
-            &invocation.process,
-            invocation.time_ns,
-            free_ns,
-            completion.kind != EventKind::Info,
-        );
-        source.lacks_clients |= is_anonymous || own.is_none();
-        // Porcupine uses `ClientId` only for display, and many programs leave it 0.
-        if own.is_none() && !is_anonymous && source.format != Some(Format::Porcupine) {
+        let is_free = latest.get(&invocation.process).is_none_or(|&last| {
+            // Operations that touch in time are ordered only if they are known to be those of one client.
+            if is_anonymous {
+                before[last].time_ns < invocation.time_ns
+            } else {
+                end_by(&mut before[last], invocation.time_ns)
+            }
+        });
+        source.lacks_clients |= is_anonymous || !is_free;
+        if is_free {
+            latest.insert(invocation.process.clone(), position + 1);
+            if is_anonymous {
+                invocation.process = Process::Client(first_unused);
+            }
+        } else if is_anonymous || source.format == Some(Format::Porcupine) {
+            // Porcupine uses `ClientId` only for display, and many programs leave it 0.
+            last_used = last_used.saturating_add(1);
+            invocation.process = Process::Client(last_used);
+        } else {
             let message = "this operation starts before the previous one of its client has ended. Check the units of the times. If clients \
                            do have several operations in flight, leave out or ignore the client's field";
-            return Err(Diagnostic::new(origin.offset, message));
+            return Err(raw.error_at(position, message));
         }
-        invocation.process = own.unwrap_or_else(|| new_process(&mut clients.next));
         completion.process = invocation.process.clone();
     }
     Ok(())
 }
 
-fn new_process(next: &mut u64) -> Process {
-    Process::Client(std::mem::replace(next, next.saturating_add(1)))
-}
-
-/// Assigns processes to operations so that none has two in flight.
-struct Clients {
-    next: u64,
-    /// For each client of the file: its current process, the end of its last operation, and whether that end is reliable.
-    current: FxHashMap<Process, (Process, Option<u64>, bool)>,
-}
-
-impl Clients {
-    /// Returns the process for the next operation of `client`; `None` if it overlaps the previous one.
-    fn assign(
-        &mut self,
-        client: &Process,
-        start_ns: u64,
-        end_ns: Option<u64>,
-        is_end_reliable: bool,
-    ) -> Option<Process> {
-        let (process, last_end_ns, was_end_reliable) =
-            self.current.entry(client.clone()).or_insert_with(|| (client.clone(), Some(0), true));
-        if last_end_ns.is_none_or(|last_end_ns| last_end_ns > start_ns) {
-            if last_end_ns.is_some() && *was_end_reliable {
-                return None;
-            }
-            *process = new_process(&mut self.next);
-        }
-        (*last_end_ns, *was_end_reliable) = (end_ns, is_end_reliable);
-        Some(process.clone())
+/// Returns whether a client is done with an operation when it begins its next one. It has then given up on one with an unknown outcome,
+/// whose recorded end is often that of the test. Such an operation may still take effect later.
+fn end_by(completion: &mut Event, next_ns: u64) -> bool {
+    if completion.time_ns == MISSING || completion.kind == EventKind::Info {
+        (completion.kind, completion.time_ns) = (EventKind::Info, completion.time_ns.min(next_ns));
     }
+    completion.time_ns <= next_ns
 }

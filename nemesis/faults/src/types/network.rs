@@ -27,7 +27,7 @@ pub struct LinkFault {
     /// Probability that a TCP packet is answered with a reset instead of being delivered.
     pub reset_permille: u16,
     /// Bandwidth limit of each receiver over all its affected links, in kbit/s; 0 for none. Packets that would queue for more
-    /// than `labrys_nemesis::MAX_BACKLOG_MS` are dropped, as in a router.
+    /// than 500 ms are dropped, as in a router.
     pub bandwidth_kbit: u64,
 }
 
