@@ -75,11 +75,23 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
     }
 }
 
-/// Fails if the file lacks an argument or a result, and no built-in model with its functions can do without.
+/// Fails if the file lacks an argument or a result that a built-in model would ask for, even after some functions have been renamed.
 ///
 /// # Errors
 /// Names the first such record.
 pub fn require_parts(history: &History) -> Result<(), CheckError> {
+    require_parts_of_fitting_models(history)?;
+    for (offset, f, part) in &history.source().missing {
+        let functions = Vec::from_iter(declarations().filter_map(|model| model.function(f)));
+        if !functions.is_empty() && functions.iter().all(|function| function.requires.contains(part)) {
+            return Err(lacks(*offset, f, *part));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the file lacks an argument or a result, and no built-in model with all its functions can do without.
+pub(super) fn require_parts_of_fitting_models(history: &History) -> Result<(), CheckError> {
     let sample = Sample::of(&history.operations());
     let models = declarations().filter(|model| sample.has_only_functions_of(model));
     let errors: Option<Vec<CheckError>> = models.map(|model| missing_part(history, model)).collect();
@@ -90,13 +102,17 @@ fn missing_part(history: &History, model: &Declaration) -> Option<CheckError> {
     let mut missing = history.source().missing.iter();
     let (offset, f, part) =
         missing.find(|(_, f, part)| model.function(f).is_some_and(|it| it.requires.contains(part)))?;
+    Some(lacks(*offset, f, *part))
+}
+
+fn lacks(offset: usize, f: &str, part: Part) -> CheckError {
     let message = match part {
         Part::Argument => format!("this {f} has no `value`"),
         Part::Result => {
             format!("this {f} has succeeded, but has no `result`. Record it, as null if there is none")
         }
     };
-    Some(CheckError::Record { message, offset: Some(*offset) })
+    CheckError::Record { message, offset: Some(offset) }
 }
 
 /// Fails if the model would be detected from fencing tokens that could all be flags.

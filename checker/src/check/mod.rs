@@ -129,8 +129,8 @@ fn judge(
     context: &Context<'_>,
     sampled: usize,
 ) -> Result<(Question, Verdict), CheckError> {
-    let question =
-        readings::question(history, spec, sampled).or_else(|error| require_parts(history).and(Err(error)))?;
+    let question = readings::question(history, spec, sampled)
+        .or_else(|error| input::require_parts_of_fitting_models(history).and(Err(error)))?;
     if let Some(model) = question.model() {
         input::validate(history, spec, model)?;
         independence::refuse_mixed_keys(history, model)?;

@@ -7,6 +7,7 @@ use super::question::keys_in_argument;
 use super::{CheckSpec, Compare, NilRead};
 use crate::builtin::declaration::{Argument, Declaration, Function, Keys, Mode, Returns};
 use crate::builtin::models::field_in;
+use crate::types::initial::Initial;
 use crate::types::model::elements;
 
 /// The key field of an operation, and a key or an element in its argument.
@@ -61,11 +62,10 @@ pub(super) fn is_any_update_observed(
     history: &History,
     spec: &CheckSpec,
     model: &Declaration,
+    initial: &Initial,
     in_real_time: bool,
 ) -> bool {
     let mut objects = Objects::default();
-    let starts_empty =
-        history.source().initial.is_none() && matches!(spec.initial.as_deref(), None | Some("nil"));
     let has_elements = model.function("contains").is_some();
     let comparable = |key: &Value| match key.as_text() {
         _ if spec.compare != Some(Compare::Loose) => key.clone(),
@@ -79,7 +79,9 @@ pub(super) fn is_any_update_observed(
             let mut uses = Uses::default();
             // A filter with a misspelt field writes only null, and reads it back.
             let stores_nil = matches!(operation.f(), "put" | "write") && operation.value().is_nil();
-            if may_update(&operation, function, mode) && !(stores_nil && starts_empty) {
+            if may_update(&operation, function, mode)
+                && !(stores_nil && may_start_empty(&operation, model, initial))
+            {
                 uses.updated_at = Some(if in_real_time { operation.invoked_at() } else { 0 });
             }
             if has_result(&operation, function, mode, spec, model) {
@@ -101,6 +103,15 @@ pub(super) fn is_any_update_observed(
         }
     }
     false
+}
+
+fn may_start_empty(operation: &Operation<'_>, model: &Declaration, initial: &Initial) -> bool {
+    match initial.of(operation.key()) {
+        Value::Map(entries) if model.keys != Keys::Independent || entries.is_empty() => {
+            !entries.iter().any(|(key, value)| Some(key) == operation.key() && !value.is_nil())
+        }
+        value => value.is_nil(),
+    }
 }
 
 /// Returns the keys that name each object of an operation, and what it does with that object.

@@ -12,6 +12,7 @@ use crate::builtin::transactions::Isolation;
 use crate::builtin::transactions::consistency::Level;
 use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
 use crate::types::checker::Checker as _;
+use crate::types::initial::Initial;
 use crate::types::observer::{Observation, observations};
 use crate::types::verdict::{Validity, Verdict};
 
@@ -49,8 +50,9 @@ pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) 
     let is_exempt =
         spec.allow_vacuous || question.is_run || matches!(question.property()?, Property::Isolation(..));
     let model = question.model()?;
+    let initial = question.initial(history, spec.initial.as_deref()).unwrap_or(Initial::Unknown);
     let is_observed =
-        |history: &History| is_any_update_observed(history, spec, model, needs_real_time(question));
+        |history: &History| is_any_update_observed(history, spec, model, &initial, needs_real_time(question));
     if is_exempt || is_observed(history) || history.ordered_by_time().as_ref().is_some_and(is_observed) {
         return None;
     }

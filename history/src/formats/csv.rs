@@ -88,16 +88,13 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 fn read_cell_as(cell: &str, role: Option<Role>) -> Result<Value, String> {
     let is_data = role.is_some_and(Role::is_data);
     match read_cell(cell) {
-        _ if NULL_WORDS.contains(&cell) && role != Some(Role::Key) => {
-            Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil })
-        }
+        word if role == Some(Role::Key) && cell.chars().all(char::is_alphabetic) => Ok(word),
+        _ if NULL_WORDS.contains(&cell) => Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil }),
         Value::String(_) if is_data && resembles_collection(cell) => Err(format!(
             "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there",
             visible(cell)
         )),
-        Value::String(_)
-            if !is_data && role != Some(Role::Key) && matches!(cell, "True" | "TRUE" | "False" | "FALSE") =>
-        {
+        Value::String(_) if !is_data && matches!(cell, "True" | "TRUE" | "False" | "FALSE") => {
             Ok(Value::Bool(cell.starts_with('T')))
         }
         value => Ok(value),

@@ -138,7 +138,7 @@ impl Interpreter<'_> {
         if end.is_none()
             && completion.kind == Some(EventKind::Ok)
             && (completion.recorded.success
-                || only_returns(f) && !is_unset(&value)
+                || only_returns(f) && !value.is_nil() && value.as_text() != Some("")
                 || result.as_ref().is_some_and(|it| !it.is_nil()))
         {
             return Err(

@@ -23,21 +23,26 @@ pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source)
             .zip(raw.origins.iter().step_by(2))
             .filter(|([it, _], _)| it.process != ANONYMOUS);
         let records = named.map(|([invocation, end], origin)| {
-            let end_ns = if end.kind == EventKind::Info || end.time_ns == MISSING {
-                invocation.time_ns
-            } else {
-                end.time_ns
-            };
+            let end_ns = busy_until_ns(invocation, end);
             (origin.offset, &mut invocation.process, invocation.time_ns..end_ns)
         });
         separate_clients(records.collect(), files, source);
     }
     let mut order = Vec::from_iter(0..pairs.len());
-    order.sort_by_key(|&position| pairs[position].each_ref().map(|event| event.time_ns));
+    order.sort_by_key(|&position| {
+        let [invocation, completion] = &pairs[position];
+        (invocation.time_ns, busy_until_ns(invocation, completion), completion.time_ns)
+    });
     raw.permute(order.into_iter().flat_map(|position| [2 * position, 2 * position + 1]).collect());
     assign_processes(raw, source)?;
     raw.retain(|event| event.time_ns != MISSING);
     Ok(())
+}
+
+/// Returns the time before which the client cannot have begun its next operation.
+fn busy_until_ns(invocation: &Event, completion: &Event) -> u64 {
+    let has_given_up = completion.kind == EventKind::Info || completion.time_ns == MISSING;
+    if has_given_up { invocation.time_ns } else { completion.time_ns }
 }
 
 fn assign_processes(raw: &mut RawEvents, source: &mut Source) -> Result<(), Diagnostic> {
