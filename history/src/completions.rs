@@ -176,8 +176,8 @@ fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String>
     if invocation.value.is_nil() {
         invocation.value = argument_of("txn", &completion.value);
     }
-    let lacks_result =
-        |step: &&Value| matches!(step.as_sequence(), Some([f, _]) if f.as_name().is_some_and(is_read));
+    // With a keyword, as in `[:r :y]`, this is how Elle may write a read of nil.
+    let lacks_result = |step: &&Value| matches!(step.as_sequence(), Some([f @ Value::String(_), _]) if f.as_name().is_some_and(is_read));
     if let Some(step) = completion.value.as_sequence().unwrap_or_default().iter().find(lacks_result) {
         return Err(format!("expected the result of {}, as null if it found nothing", visible(step)));
     }
