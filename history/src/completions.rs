@@ -177,7 +177,10 @@ fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String>
         invocation.value = argument_of("txn", &completion.value);
     }
     // With a keyword, as in `[:r :y]`, this is how Elle may write a read of nil.
-    let lacks_result = |step: &&Value| matches!(step.as_sequence(), Some([f @ Value::String(_), _]) if f.as_name().is_some_and(is_read));
+    let lacks_result = |step: &&Value| match step.as_sequence() {
+        Some([f @ Value::String(_), _key]) => f.as_name().is_some_and(is_read),
+        _ => false,
+    };
     if let Some(step) = completion.value.as_sequence().unwrap_or_default().iter().find(lacks_result) {
         return Err(format!("expected the result of {}, as null if it found nothing", visible(step)));
     }

@@ -203,7 +203,7 @@ impl<'a> Input<'a> {
         let mut input = Input::default();
         for File { name, path } in files {
             let is_stdin = path == Path::new("-");
-            input.is_piped |= is_stdin || !path.is_file();
+            input.is_piped |= !(if is_stdin { Path::new("/dev/stdin") } else { path }).is_file();
             let file = if is_stdin { Path::new("standard input") } else { name };
             let (mut bytes, limit_bytes) =
                 (Vec::new(), (input.remaining_bytes(options) as u64).saturating_add(1));
@@ -515,7 +515,7 @@ impl<'a> Reader<'a> {
         if self.unknown.is_some() {
             return Ok(OrderBy::Record);
         }
-        self.check_pipe(format)?;
+        self.check_pipe(format, self.is_verbatim || embedded.has_metadata)?;
         let are_intervals = self.operations > 0;
         if are_intervals {
             self.arrange_operations()?;
@@ -576,7 +576,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the end of a pipeline.
-    fn check_pipe(&mut self, format: Format) -> Result<(), Diagnostic> {
+    fn check_pipe(&mut self, format: Format, is_by_labrys: bool) -> Result<(), Diagnostic> {
         let has_brackets =
             matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
         if self.is_piped && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n")) {
@@ -584,6 +584,12 @@ impl<'a> Reader<'a> {
             return Err(Diagnostic::new(self.text.len(), message));
         }
         if self.is_piped && !self.text[self.range.clone()].trim_ascii_start().starts_with(b"[") {
+            // These are what filters print, and a filter fails between two lines. Other formats are copied in blocks.
+            if matches!(format, Format::JsonLines | Format::Json | Format::Csv) && !is_by_labrys {
+                let message = "separate lines from a pipe do not show whether the program that writes them has failed. Print one JSON \
+                               array, or save the lines in a file and check that";
+                return Err(Diagnostic::new(self.text.len(), message));
+            }
             self.source
                 .assumptions
                 .push("the pipe gave the whole history; only an array would show a missing end".to_owned());

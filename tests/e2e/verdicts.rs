@@ -95,11 +95,14 @@ fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
 
 #[requires("python3")]
 #[test]
-fn a_pipe_that_ends_within_a_line_is_refused() {
+fn a_pipe_that_may_be_cut_off_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let event = r#"{"process":0,"kind":"invoke","f":"write","value":1}"#;
     for text in [
         "start,end,op,value\n0,1,write,1\n2,3,read,1",
+        "start,end,op,value\n0,1,write,1\n2,3,read,1\n",
+        "{\"start\":0,\"end\":1,\"op\":\"write\",\"value\":1}\n",
+        &format!("{event}\n"),
         "0 :invoke :write 1",
         &format!("{event}\n{}", &event[..9]),
     ] {

@@ -79,6 +79,16 @@ fn a_converted_history_has_the_same_verdict() {
 }
 
 #[test]
+fn a_missing_value_is_not_converted_to_nil() {
+    let directory = tempfile::tempdir().unwrap();
+    let records = r#"{"op":"write","value":1,"start":0,"end":1}
+{"op":"write","start":4,"end":5}
+{"op":"of-no-model","value":3,"start":8,"end":9}"#;
+    fs::write(directory.path().join("a"), records).unwrap();
+    convert(directory.path(), "a b.edn").expect_code(USAGE).expect_words(&["this write has no `value`"]);
+}
+
+#[test]
 fn standard_input_and_output_are_dashes() {
     let directory = tempfile::tempdir().unwrap();
     let (reader, mut writer) = std::io::pipe().unwrap();

@@ -185,10 +185,16 @@ fn complete(
 ) -> Result<Verdict, CheckError> {
     let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
     let others = others.check(history)?.checks;
-    let gap = scope::gap(history, question)
-        .or_else(|| scope::vacuity(history, spec, question))
-        .map(|reason| CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
-    others.iter().chain(&gap).for_each(|check| readings::include(&mut verdict.readings, check));
+    let gap_under = |spec: &CheckSpec| {
+        let reason = scope::gap(history, question).or_else(|| scope::vacuity(history, spec, question))?;
+        Some(CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()))
+    };
+    for reading in &mut verdict.readings {
+        for check in others.iter().chain(&gap_under(&reading.spec)) {
+            readings::include(reading, check);
+        }
+    }
+    let gap = gap_under(spec);
     verdict.checks.extend(others);
     verdict.validity = verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
     if let Some(gap) = gap

@@ -78,7 +78,11 @@ pub(super) fn is_any_update_observed(
             let mut object: Option<Object> = keys.map(|keys| keys.into_iter().map(comparable).collect());
             let mut uses = Uses::default();
             // A filter with a misspelt field writes only null, and reads it back.
-            let stores_nil = matches!(operation.f(), "put" | "write") && operation.value().is_nil();
+            let stores_nil = match operation.f() {
+                "put" | "write" => operation.value().is_nil(),
+                "delete" => *initial != Initial::Unknown,
+                _ => false,
+            };
             if may_update(&operation, function, mode)
                 && !(stores_nil && may_start_empty(&operation, model, initial))
             {

@@ -313,9 +313,9 @@ fn reading(verdict: &Verdict) -> Reading {
     }
 }
 
-/// Makes `readings` announce what their commands will print, given a `check` whose result is the same for all of them.
-pub(super) fn include(readings: &mut [Reading], check: &CheckVerdict) {
-    for reading in readings.iter_mut().filter(|reading| reading.validity < check.validity) {
+/// Makes `reading` announce what its command will print, which also runs `check`.
+pub(super) fn include(reading: &mut Reading, check: &CheckVerdict) {
+    if reading.validity < check.validity {
         (reading.validity, reading.reason) = (check.validity, check.reason.clone());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{EventKind, FOUND, History, Value, code, is_read};
+use labrys_history::{EventKind, FOUND, History, OrderBy, Value, code, is_read};
 
 use super::observed::is_any_update_observed;
 use super::question::{Judge, Property, Question};
@@ -53,7 +53,13 @@ pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) 
     let initial = question.initial(history, spec.initial.as_deref()).unwrap_or(Initial::Unknown);
     let is_observed =
         |history: &History| is_any_update_observed(history, spec, model, &initial, needs_real_time(question));
-    if is_exempt || is_observed(history) || history.ordered_by_time().as_ref().is_some_and(is_observed) {
+    let is_observed_by_time = || history.ordered_by_time().as_ref().map(is_observed);
+    let is_observed_in_order = || match spec.read.order_by {
+        Some(OrderBy::Record) => is_observed(history),
+        Some(OrderBy::Time) => is_observed_by_time().unwrap_or_else(|| is_observed(history)),
+        None => is_observed(history) || is_observed_by_time() == Some(true),
+    };
+    if is_exempt || is_observed_in_order() {
         return None;
     }
     let reason = "no result concerns an object that the history updates, so a store that drops everything would pass. Record reads of \
@@ -103,7 +109,7 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
     let names = read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
     let mappings: Vec<String> = names.chain(outcomes).collect();
     assumptions.extend((!mappings.is_empty()).then(|| mappings.join(", ")));
-    if history.order_by() == labrys_history::OrderBy::Time
+    if history.order_by() == OrderBy::Time
         && history.has_keys()
         && matches!(question.property(), Some(Property::Linearizable))
     {
