@@ -289,6 +289,12 @@ impl<'a> Input<'a> {
             }
         }
         let format = format.unwrap_or(Format::JsonLines);
+        if reader.unknown.is_none() {
+            reader.check_pipe(format).map_err(|Diagnostic { offset, message }| ReadError::Malformed {
+                location: self.location(offset),
+                message,
+            })?;
+        }
         let order_by = reader.finish(format);
         if let Some((offset, fields)) = reader.unknown {
             return Err(ReadError::UnknownFields { location: self.location(offset), fields });
@@ -515,7 +521,6 @@ impl<'a> Reader<'a> {
         if self.unknown.is_some() {
             return Ok(OrderBy::Record);
         }
-        self.check_pipe(format, self.is_verbatim || embedded.has_metadata)?;
         let are_intervals = self.operations > 0;
         if are_intervals {
             self.arrange_operations()?;
@@ -576,7 +581,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Fails if the program that wrote into a pipe may have died. Nothing else tells that to the end of a pipeline.
-    fn check_pipe(&mut self, format: Format, is_by_labrys: bool) -> Result<(), Diagnostic> {
+    fn check_pipe(&mut self, format: Format) -> Result<(), Diagnostic> {
         let has_brackets =
             matches!(format, Format::JsonLines | Format::Json | Format::Porcupine | Format::Edn);
         if self.is_piped && (self.raw.events.is_empty() || !has_brackets && !self.text.ends_with(b"\n")) {
@@ -585,6 +590,8 @@ impl<'a> Reader<'a> {
         }
         if self.is_piped && !self.text[self.range.clone()].trim_ascii_start().starts_with(b"[") {
             // These are what filters print, and a filter fails between two lines. Other formats are copied in blocks.
+            let is_by_labrys =
+                format == Format::JsonLines && self.text.starts_with(br#"{"index":0,"time_ns":"#);
             if matches!(format, Format::JsonLines | Format::Json | Format::Csv) && !is_by_labrys {
                 let message = "separate lines from a pipe do not show whether the program that writes them has failed. Print one JSON \
                                array, or save the lines in a file and check that";

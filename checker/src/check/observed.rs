@@ -1,7 +1,7 @@
 //! Finds out whether any result concerns an object that the history updates. If none does, a store that drops everything would pass. O(n).
 
-use labrys_history::{Completion, History, Operation, Outcome, Step, Value, is_read};
-use rustc_hash::FxHashMap;
+use labrys_history::{Completion, EventKind, History, Operation, Outcome, Step, Value, is_read};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::question::keys_in_argument;
 use super::{CheckSpec, Compare, NilRead};
@@ -77,15 +77,7 @@ pub(super) fn is_any_update_observed(
         for (keys, mode) in parts(&operation, function, model) {
             let mut object: Option<Object> = keys.map(|keys| keys.into_iter().map(comparable).collect());
             let mut uses = Uses::default();
-            // A filter with a misspelt field writes only null, and reads it back.
-            let stores_nil = match operation.f() {
-                "put" | "write" => operation.value().is_nil(),
-                "delete" => *initial != Initial::Unknown,
-                _ => false,
-            };
-            if may_update(&operation, function, mode)
-                && !(stores_nil && may_start_empty(&operation, model, initial))
-            {
+            if may_update(&operation, function, mode) && !leaves_empty(&operation, model, initial) {
                 uses.updated_at = Some(if in_real_time { operation.invoked_at() } else { 0 });
             }
             if has_result(&operation, function, mode, spec, model) {
@@ -107,6 +99,45 @@ pub(super) fn is_any_update_observed(
         }
     }
     false
+}
+
+/// Returns whether the ends of operations seem to have a finer unit or another clock than their starts. They would then overlap, and a
+/// stale read would pass.
+pub(super) fn may_mix_clocks(history: &History) -> bool {
+    /// Units differ by a factor of 1,000. This leaves room for pauses between operations.
+    const MIN_FACTOR: u64 = 200;
+    // A client that ends one operation before it starts the next shows that the times fit together.
+    let mut clients = FxHashSet::default();
+    let mut successes = history.events().iter().filter(|event| event.kind == EventKind::Ok);
+    if !history.source().lacks_clients && successes.any(|event| !clients.insert(&event.process)) {
+        return false;
+    }
+    let (mut starts_ns, mut durations_ns) = (Vec::new(), Vec::new());
+    for operation in history.operations().iter().filter(|it| it.completion().kind() != EventKind::Info) {
+        let start_ns = operation.invoke_time_ns();
+        starts_ns.push(start_ns);
+        durations_ns.extend(operation.completion().time_ns().map(|end_ns| end_ns.saturating_sub(start_ns)));
+    }
+    let gaps_ns = starts_ns.windows(2).map(|pair| pair[0].abs_diff(pair[1])).collect();
+    median_above_zero(durations_ns)
+        .zip(median_above_zero(gaps_ns))
+        .is_some_and(|(duration_ns, gap_ns)| duration_ns / MIN_FACTOR >= gap_ns)
+}
+
+fn median_above_zero(mut numbers: Vec<u64>) -> Option<u64> {
+    numbers.retain(|number| *number > 0);
+    let middle = numbers.len().checked_sub(1)? / 2;
+    Some(*numbers.select_nth_unstable(middle).1)
+}
+
+/// Returns whether an update could at most restore the initial state, in which its object is absent.
+fn leaves_empty(operation: &Operation<'_>, model: &Declaration, initial: &Initial) -> bool {
+    match operation.f() {
+        // A filter with a misspelt field writes only null, and reads it back.
+        "put" | "write" => operation.value().is_nil() && may_start_empty(operation, model, initial),
+        "delete" | "remove" => super::readings::is_empty(initial),
+        _ => false,
+    }
 }
 
 fn may_start_empty(operation: &Operation<'_>, model: &Declaration, initial: &Initial) -> bool {

@@ -266,7 +266,7 @@ fn undecided(reason: &str) -> Verdict {
     Verdict::of(vec![CheckVerdict::new(Reading::CHECKER, Validity::Unknown, reason.to_owned(), Vec::new())])
 }
 
-fn is_empty(initial: &Initial) -> bool {
+pub(super) fn is_empty(initial: &Initial) -> bool {
     let is_empty = |value: &Value| match value {
         Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => elements.is_empty(),
         Value::Map(entries) => entries.is_empty(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use labrys_history::{EventKind, FOUND, History, OrderBy, Value, code, is_read};
 
-use super::observed::is_any_update_observed;
+use super::observed::{is_any_update_observed, may_mix_clocks};
 use super::question::{Judge, Property, Question};
 use super::{CheckSpec, Compare, NilRead, models_with_field};
 use crate::builtin::declaration::{DataModel, InitialValue, Time};
@@ -47,8 +47,15 @@ pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
 
 /// Returns why an imported history could not have failed. Runs and isolation levels have stricter conditions of their own.
 pub(super) fn vacuity(history: &History, spec: &CheckSpec, question: &Question) -> Option<String> {
-    let is_exempt =
-        spec.allow_vacuous || question.is_run || matches!(question.property()?, Property::Isolation(..));
+    if spec.allow_vacuous || question.is_run {
+        return None;
+    }
+    if needs_real_time(question) && may_mix_clocks(history) {
+        let reason = "operations last hundreds of times as long as the time between their starts, so they are hardly ordered. Check that \
+                      starts and ends have the same unit and clock. If they do, add --allow-vacuous";
+        return Some(reason.to_owned());
+    }
+    let is_exempt = matches!(question.property()?, Property::Isolation(..));
     let model = question.model()?;
     let initial = question.initial(history, spec.initial.as_deref()).unwrap_or(Initial::Unknown);
     let is_observed =

@@ -17,11 +17,6 @@ pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source)
     if pairs.iter().all(|[_, completion]| completion.time_ns == MISSING) {
         return Err(raw.error_at(0, "expected the time at which the operation ended, in `end` or `duration`"));
     }
-    if may_mix_clocks(pairs) {
-        let doubt = "the ends are so much later than the starts that operations are hardly ordered. Check that both have the same unit \
-                     and clock. If they do, record reads after the other operations have ended";
-        source.omissions.push(doubt.to_owned());
-    }
     if files.len() > 1 {
         let named = pairs
             .iter_mut()
@@ -42,29 +37,6 @@ pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source)
     assign_processes(raw, source)?;
     raw.retain(|event| event.time_ns != MISSING);
     Ok(())
-}
-
-/// Returns whether the ends seem to have a finer unit or an earlier epoch than the starts. Operations would then overlap, and a stale read
-/// would pass.
-fn may_mix_clocks(pairs: &[[Event; 2]]) -> bool {
-    /// Units differ by a factor of 1,000. This leaves room for rounding, and for pauses between operations.
-    const MIN_FACTOR: u64 = 200;
-    let intervals = || {
-        let acknowledged =
-            pairs.iter().filter(|[_, end]| end.kind == EventKind::Ok && end.time_ns != MISSING);
-        acknowledged.map(|[start, end]| start.time_ns..end.time_ns)
-    };
-    let (mut first_start, mut last_start, mut first_end) = (u64::MAX, 0, u64::MAX);
-    for interval in intervals() {
-        first_start = first_start.min(interval.start);
-        last_start = last_start.max(interval.start);
-        first_end = first_end.min(interval.end);
-    }
-    if last_start <= first_start {
-        return false;
-    }
-    let all_overlap_long = first_end.saturating_sub(last_start) / MIN_FACTOR > last_start - first_start;
-    all_overlap_long || intervals().all(|interval| interval.end / MIN_FACTOR >= interval.start)
 }
 
 /// Returns the time before which the client cannot have begun its next operation.
