@@ -52,10 +52,11 @@ pub use labrys_faults::plan::{
 pub use lines::FileError;
 pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};
 pub use poll::Timeouts;
+pub use tap::Tap;
 pub use types::{
     ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure, Family, Fault,
     FaultReport, Group, InjectedFault, Limit, LimitMechanism, Link, LinkFault, Lost, MembershipChange,
     MessageAction, MessagePoint, NodeFailure, Nodes, Observation, Outcome, PartitionShape, PlannedCut,
     PointAction, PowerLoss, Quantity, Request, ResourceFault, RestartData, Schedule, ScheduleWriter,
-    Scheduled, Step, Target, Trigger, TriggerEvent, is_reserved, read_schedule,
+    Scheduled, Step, SweepAction, SweepPoint, Target, Trigger, TriggerEvent, is_reserved, read_schedule,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use labrys_checker::coverage::{Coverage, FaultCoverage, Tally};
-use labrys_checker::observer::{AssertionOutcome, CommandOutcome, Observation, observations};
+use labrys_checker::observer::{AssertionOutcome, Observation, observations};
 
 use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
@@ -37,6 +37,16 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     lines
 }
 
+/// Returns a line for each distinct error that was excused. The rarest come first, since a wrong result is rarer than a lost connection.
+pub(crate) fn excused_errors(facts: &Facts<'_>) -> Vec<String> {
+    let mut errors = Vec::from_iter(facts.inputs.verdict.coverage.iter().flat_map(|it| &it.excused_errors));
+    errors.sort_by_key(|error| error.count);
+    errors
+        .iter()
+        .map(|error| format!("excused {} × {} (first in {})", error.count, error.message, error.source))
+        .collect()
+}
+
 fn faults_on_group(coverage: &Coverage, group: &str, nodes: &[String]) -> String {
     let families =
         coverage.faults.iter().filter(|(_, faults)| nodes.iter().any(|node| faults.nodes.contains(node)));
@@ -49,9 +59,9 @@ fn faults_on_group(coverage: &Coverage, group: &str, nodes: &[String]) -> String
 pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
     let (mut commands, mut assertions) = (BTreeMap::<_, (u64, u64)>::new(), BTreeMap::new());
     for (_, seen) in observations(facts.inputs.history) {
-        if let Observation::Command { name, outcome, .. } = seen {
+        if let Observation::Command { name, problems, .. } = seen {
             let (passed, all) = commands.entry(name).or_default();
-            (*passed, *all) = (*passed + u64::from(outcome == CommandOutcome::Passed), *all + 1);
+            (*passed, *all) = (*passed + u64::from(problems.is_empty()), *all + 1);
         } else if let Observation::Assertion { name, kind, outcome } = seen {
             let worst = assertions.entry((name, kind)).or_insert(outcome);
             *worst = outcome.max(*worst);

@@ -53,6 +53,8 @@ pub(crate) struct Fault {
     pub nodes: Vec<String>,
     /// The links that drop packets, as (sender, receiver).
     pub cut: BTreeSet<(String, String)>,
+    /// The files that have lost data in a power cut, as (node, path on its disk).
+    pub lost_files: BTreeSet<(String, String)>,
     /// Whether it took effect; `None` if the history does not say.
     pub took_effect: Option<bool>,
     pub evidence: String,
@@ -204,6 +206,11 @@ fn update(fault: &mut Fault, event: &Event) {
     }
     if let Some(nodes) = value.get("nodes").and_then(Value::as_sequence) {
         fault.nodes = nodes.iter().map(unquoted).collect();
+    }
+    for pair in value.get("lost_files").and_then(Value::as_sequence).unwrap_or_default() {
+        if let Some([node, file]) = pair.as_sequence() {
+            fault.lost_files.insert((unquoted(node), unquoted(file)));
+        }
     }
     for (from, to) in cut_links(value) {
         fault.cut.insert((display_name(unquoted(from)), display_name(unquoted(to))));

@@ -125,6 +125,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | Planned(_)
         | Attached { .. }
         | Assertion { .. }
+        | CommandScope { .. }
         | Role { leads: true, .. } => {
             return None;
         }

@@ -58,6 +58,7 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     allowed_anomalies(&mut out, &facts);
     if inputs.verdict.validity != Validity::Invalid {
         exercised(&mut out, &facts);
+        excused_errors(&mut out, &facts);
     }
     let scope = crate::scope::text(inputs.verdict);
     if !scope.is_empty() {
@@ -443,11 +444,22 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         }
         out.push('\n');
     }
-    if facts.faults.is_empty() {
+    // The verdict of a sweep also covers the faults of its other runs.
+    if facts.faults.is_empty() && facts.inputs.verdict.coverage.iter().all(|it| it.faults.is_empty()) {
         out.push_str("  no faults\n");
     }
     for line in crate::coverage::lines(facts) {
         let _ = writeln!(out, "  {line}");
+    }
+}
+
+fn excused_errors(out: &mut String, facts: &Facts<'_>) {
+    let errors = crate::coverage::excused_errors(facts);
+    for error in errors.iter().take(PROPERTIES_SHOWN) {
+        let _ = writeln!(out, "  {}", one_line(error));
+    }
+    if errors.len() > PROPERTIES_SHOWN {
+        let _ = writeln!(out, "  … and {} more errors, see the report", errors.len() - PROPERTIES_SHOWN);
     }
 }
 

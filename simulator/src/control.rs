@@ -47,6 +47,8 @@ pub enum Request {
     StartDevice { command: Vec<String>, output: PathBuf },
     /// Gives all devices a tick now.
     Tick,
+    /// Says that the workload begins, although the origin is still to come. See [`Watch::Prelude`](crate::probe::Watch::Prelude).
+    Prelude,
     /// Makes the present the origin of the times of [probes](crate::probe).
     Origin,
     /// Replies with the number at this position in the note of the run's [branch](crate::probe::Branch). Fails with `ENOENT` if there is
@@ -54,9 +56,13 @@ pub enum Request {
     Note(usize),
     /// Replies with the machines to which a machine has connected or sent a datagram.
     Peers(Ipv4Addr),
+    /// Replies with the bytes of data that other addresses have sent to this one.
+    BytesTo(Ipv4Addr),
     /// Says which role the machine with this address has. From now on, the kinds of messages that it sends to other roles are appended to
     /// `log`, each at most once a second. A line is e.g. `app to db: COMMIT`.
     Role { address: Ipv4Addr, role: String, log: Option<PathBuf> },
+    /// From now on, appends each [message](crate::message::Message) between roles to this file, as a line of JSON. `None` ends that.
+    Journal(Option<PathBuf>),
     /// Arms a trap. Of those with the same name, only the first to be reached fires. `Repair` disarms them.
     Arm(Trap),
     /// Replies with the daemon on which a trap of this name has fired. Fails with `ENOENT` if none has.
@@ -74,8 +80,10 @@ pub struct Trap {
     pub name: String,
     /// A file of JSON whose `pid` is the node's daemon. Only that process and its descendants are affected.
     pub daemon_file: PathBuf,
-    /// A line of the log of [`Request::Role`].
+    /// What the name of the message [matches](crate::message::matches).
     pub message: String,
+    /// How many such messages pass before it fires.
+    pub skipped: u32,
     /// Whether the message is still sent.
     pub is_after: bool,
     /// What happens.

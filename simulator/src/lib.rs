@@ -15,6 +15,7 @@
 pub mod control;
 pub mod device;
 mod error;
+pub mod message;
 pub mod places;
 pub mod probe;
 pub mod trace;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The most bytes of one call that an [`Effect`] keeps.
 pub const KEPT_BYTES: usize = 1024;
 
-/// The most effects that a run records. Later ones are dropped.
+/// The most effects that a run keeps. The oldest are dropped, since those next to a violation matter most.
 pub const MOST_EFFECTS: usize = 500_000;
 
 /// What to do besides running the program.
@@ -24,13 +24,22 @@ pub struct Probes {
     /// Where the run leaves the execution of its seed.
     pub branch: Option<Branch>,
     /// The period whose [effects](crate::Summary::effects) are recorded.
-    pub watch: Option<RangeInclusive<Duration>>,
+    pub watch: Option<Watch>,
     /// The stalls of nodes that overlap one of these periods are recorded too.
     pub stalls: Vec<RangeInclusive<Duration>>,
     /// Whether requests to step a clock are ignored.
     pub has_steady_clocks: bool,
     /// When to stop all processes, for [`inspect`](crate::inspect).
     pub stop_at: Option<Duration>,
+}
+
+/// A period of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Watch {
+    /// These times after the origin.
+    Period(RangeInclusive<Duration>),
+    /// From [`Request::Prelude`](crate::control::Request::Prelude) to the origin. Times then count from that request.
+    Prelude,
 }
 
 /// A continuation with another seed or another note.
@@ -78,6 +87,8 @@ pub enum Object {
         from: Option<SocketAddrV4>,
         /// The receiver's.
         to: SocketAddrV4,
+        /// What the message is for, if its sender has opened the connection.
+        intent: Option<crate::message::Intent>,
     },
     /// A message at which this trap has fired.
     Trap(crate::control::Trap),

@@ -148,8 +148,9 @@ fn the_page_on_services_works_as_written() {
     }
     let page = fs::read_to_string(root().join("docs/services.md")).unwrap();
     execute(&page, home.path()).expect_words(&[
-        "was accepted, and never shipped",
-        "message-cut at ",
+        "is stored, and never shipped",
+        "api is killed just after it sends: SADD orders",
+        "sweep of shipping: all ",
         "no new failure",
     ]);
 }

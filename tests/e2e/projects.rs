@@ -66,7 +66,9 @@ fn output_has_no_source_files_and_programs_do_not_see_it() {
     assert_eq!(seen, "os=linux.sh\nsystem.toml\n");
 
     let mut real = labrys(project.path(), "test --system . --nemesis none --time-limit 1s -- sh -c");
-    finish(real.arg("test $(find . ! -type d | wc -l) = 2")).expect_code(0);
+    finish(real.arg("test $(find . ! -type d | wc -l) = 2"))
+        .expect_code(UNKNOWN)
+        .expect_words(&["received no data"]);
 }
 
 #[test]

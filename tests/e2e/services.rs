@@ -11,7 +11,7 @@ use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, USAGE, expect_same_verdict_fr
 const REDIS: &str = "environment.DB = '{db-address}'\nroles.db.system = 'redis'\n";
 const BRIEFLY: &str = "--system . --seed 1 --time-limit 1s";
 
-fn project(files: &[(&str, &str)]) -> TempDir {
+pub fn project(files: &[(&str, &str)]) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     files.iter().for_each(|(name, text)| fs::write(directory.path().join(name), text).unwrap());
     directory
@@ -86,11 +86,21 @@ fn a_restart_policy_excuses_only_the_exits_that_a_fault_explains() {
 #[test]
 fn a_slow_crash_loop_does_not_hide_behind_a_fault() {
     let faults = "faults = [{ at-ms = 19000, duration-ms = 1500, kind = 'pause', target = 'other' }]";
-    for (script, code) in [("sleep 20; exit 3", INVALID), ("mkdir once || sleep 999; sleep 20; exit 3", 0)] {
+    // A later fault keeps the run going.
+    let longer =
+        faults.replace("]", ", { at-ms = 45000, duration-ms = 100, kind = 'pause', target = 'other' }]");
+    for (script, code) in [
+        ("sleep 20; exit 3", INVALID),
+        ("mkdir once || sleep 999; sleep 20; exit 3", 0),
+        ("mkdir once || sleep 999; sleep 40; exit 3", UNKNOWN),
+    ] {
         let system = format!(
             "roles.other.start = ['sleep', '999']\nroles.worker = {{ restart = 'always', start = ['sh', '-c', '{script}'] }}"
         );
-        let project = project(&[("system.toml", &system), ("faults.toml", faults)]);
+        let project = project(&[
+            ("system.toml", &system),
+            ("faults.toml", if code == UNKNOWN { &longer } else { faults }),
+        ]);
         run(project.path(), "sim --system . --seed 1 --time-limit 22s --workload none --faults faults.toml")
             .expect_code(code);
     }
@@ -124,55 +134,29 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
     let system =
         format!("{REDIS}jobs.seed.start = ['redis-cli', '-h', '{{db-address}}', 'set', 'seed', '1']");
     let table = [
-        ("sleep 0.2; echo scratch > file", "", 0, "passed"),
+        ("redis-cli -h db ping; sleep 0.2; echo scratch > file", "", 0, "only the exit code is known"),
+        ("bash -c ': </dev/tcp/db/6379'; sleep 0.2", "", UNKNOWN, "received no data from any node"),
         (
-            "echo FAILED test_a; seq 500; exit 3",
+            "seq 500; echo FAILED test_a; exit 3",
             "",
             INVALID,
             "exited with code 3 without any fault: FAILED test_a",
         ),
         ("[ $(redis-cli -h $DB incr runs) = 1 ]", "", INVALID, "a second time"),
         ("[ $(redis-cli -h $DB get seed) = 1 ]", "", INVALID, "Failed command"),
-        ("echo 2 skipped in 0.01s", "", UNKNOWN, "skipped them all; see nodes/clients/commands.log"),
+        ("echo '<testsuite/>' > $1/a.xml", "", UNKNOWN, "skipped them all; see nodes/clients/commands.log"),
+        ("redis-cli -h db ping; echo '<testsuite>' > $1/a.xml", "", UNKNOWN, "not JUnit XML"),
         ("sleep 99", "--recovery-timeout 3s", UNKNOWN, "was cut off"),
     ];
     for (script, options, code, words) in table {
         for testbed in ["sim", "test"] {
             let project = project(&[("system.toml", &system), ("faults.toml", faults), ("test.sh", script)]);
-            let line = format!("{testbed} {BRIEFLY} --rate 20 --faults faults.toml {options} -- sh test.sh");
+            let line = format!(
+                "{testbed} {BRIEFLY} --rate 20 --faults faults.toml {options} -- sh test.sh {{results}}"
+            );
             run(project.path(), &line).expect_code(code).expect_words(&[words]);
             expect_same_verdict_from_check(&project.path().join("labrys-runs/latest"));
         }
-    }
-}
-
-#[requires("go", "node", "python3")]
-#[test]
-fn a_real_suite_is_valid_only_if_one_of_its_tests_has_run() {
-    let go = "package shop\nimport (\"os\"; \"testing\")\nfunc TestShip(t *testing.T) {
-        t.Run(\"one\", func(t *testing.T) { if os.Getenv(\"SKIP\") != \"\" { t.Skip() } })\n}";
-    let node = "require('node:test')('ship', t => { if (process.env.SKIP) t.skip() })";
-    let python = "import os, unittest\nclass Shop(unittest.TestCase):\n def test_ship(self):\n  if os.getenv('SKIP'): self.skipTest('')
-class Away(Shop):\n @classmethod\n def setUpClass(_): raise unittest.SkipTest()";
-    let project = project(&[
-        ("system.toml", "roles.app.start = ['sleep', '999']"),
-        ("go.mod", "module shop"),
-        ("go.sh", "go test $1 ."),
-        ("shop_test.go", go),
-        ("shop.js", node),
-        ("test_shop.py", python),
-    ]);
-    // This compiles the tests, and leaves a success in Go's cache.
-    finish(Command::new("go").args(["test", "-v", "."]).current_dir(project.path())).expect_code(0);
-    let test = |command: &str| {
-        run(project.path(), &format!("test {BRIEFLY} --rate 1 --nemesis none -- env {command}"))
-    };
-    for runner in ["go test .", "go test -json .", "node shop.js", "python3 -m unittest"] {
-        test(runner).expect_code(0);
-        test(&format!("SKIP=1 {runner}")).expect_code(UNKNOWN).expect_words(&["skipped them all"]);
-    }
-    for flags in ["-v", "-count=1"] {
-        test(&format!("sh go.sh {flags}")).expect_code(UNKNOWN).expect_words(&["`-count=1 -v`"]);
     }
 }
 
@@ -180,7 +164,7 @@ class Away(Shop):\n @classmethod\n def setUpClass(_): raise unittest.SkipTest()"
 fn a_missing_command_an_empty_template_and_a_failed_job_are_errors() {
     let project = project(&[(
         "system.toml",
-        "start = ['sleep', '99']\njobs.migrate.start = ['sh', '-c', 'echo no table; exit 2']",
+        "start = ['sleep', '99']\nrestart = 'always'\njobs.migrate.start = ['sh', '-c', 'mkdir {data}/once || exit 0; echo no table; exit 2']",
     )]);
     run(project.path(), "sim -- ./missing").expect_code(USAGE).expect_words(&["cannot run `./missing`"]);
     run(project.path(), "sim -- .").expect_code(USAGE).expect_words(&["has no command such as"]);
@@ -196,7 +180,15 @@ fn a_history_that_a_command_records_is_checked() {
         for f, value in ('write', 1), ('write', 2), ('read', None):\n\
         \x20   with history.operation(f, 'x', value) as op: op.result = value or int(sys.argv[1])";
     let project = project(&[("test.py", test)]);
-    run(project.path(), "sim --seed 1 -- python3 test.py 2").expect_code(0);
+    run(project.path(), "sim --seed 1 -- python3 test.py 2")
+        .expect_code(0)
+        .expect_words(&["in recorded histories, the model is"]);
+    fs::write(project.path().join("twice.py"), test.replace("('write', 1), ('write', 2)", "('add', 1)"))
+        .unwrap();
+    run(project.path(), "sim --seed 1 --model counter -- python3 twice.py 1").expect_code(0);
+    run(project.path(), "sim --seed 1 --model counter -- python3 twice.py 2")
+        .expect_code(UNKNOWN)
+        .expect_words(&["unless its keys had values before"]);
     run(project.path(), "sim --seed 1 -- python3 test.py 1")
         .expect_code(INVALID)
         .expect_words(&["recorded an invalid history", "Stale read"]);
@@ -243,12 +235,12 @@ fn eventually_waits_for_late_work_and_fails_if_that_never_comes() {
     }
 }
 
-#[requires("etcd", "psql", "/usr/lib/rabbitmq/bin/rabbitmq-server")]
+#[requires("etcd", "psql", "mariadb-install-db", "/usr/lib/rabbitmq/bin/rabbitmq-server")]
 #[test]
 #[ignore = "slow: RabbitMQ starts twice"]
 fn each_shipped_role_starts_and_returns_after_a_kill() {
-    let roles =
-        ["postgresql", "redis", "etcd", "rabbitmq"].map(|name| format!("roles.{name}.system = '{name}'\n"));
+    let roles = ["postgresql", "mariadb", "redis", "etcd", "rabbitmq"]
+        .map(|name| format!("roles.{name}.system = '{name}'\n"));
     let faults = "faults = [{ at-ms = 0, duration-ms = 500, kind = 'kill', target = 'all' }]";
     let project = project(&[("system.toml", &roles.concat()), ("faults.toml", faults)]);
     run(
@@ -256,4 +248,64 @@ fn each_shipped_role_starts_and_returns_after_a_kill() {
         &format!("test {BRIEFLY} --workload none --recovery-timeout 120s --faults faults.toml"),
     )
     .expect_code(0);
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_compose_file_runs_without_images() {
+    let compose =
+        "services:\n  cache: { image: 'redis:7-alpine' }\n  worker: { build: ., depends_on: [cache] }";
+    let dockerfile = "FROM debian\nWORKDIR /app\nENV WORD=hello\nCMD [\"sh\", \"/app/work.sh\"]";
+    let work =
+        "echo $WORD > own-file && redis-cli -h cache set word $(cat own-file)$(cat end.txt); exec sleep 99";
+    let test = "until [ \"$(redis-cli -h cache get word)\" = hello! ]; do sleep 0.1; done";
+    let project = project(&[
+        ("compose.yaml", compose),
+        ("Dockerfile", dockerfile),
+        ("work.sh", work),
+        ("end.txt", "!"),
+        ("test.sh", test),
+    ]);
+    run(project.path(), "system new shop --from compose.yaml")
+        .expect_code(0)
+        .expect_words(&["the installed redis stands for"]);
+    for testbed in ["sim", "test"] {
+        run(
+            project.path(),
+            &format!("{testbed} --system shop --seed 1 --time-limit 1ms --nemesis none -- sh test.sh"),
+        )
+        .expect_code(0);
+    }
+    assert!(!project.path().join("own-file").exists());
+}
+
+#[requires("python3")]
+#[test]
+fn a_story_blames_a_power_cut_only_for_what_the_disk_has_lost() {
+    let server = "import http.server, os, sys
+file = os.open(sys.argv[1] + '/values', os.O_RDWR | os.O_CREAT | FLAGS)
+os.fsync(file)
+class Api(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        _, key, *value = self.path.split('/')
+        if value: os.pwrite(file, value[0].encode().ljust(16), 16 * int(key))
+        found = os.pread(file, 16, 16 * int(key)).strip(b' \\0')
+        self.send_response(200 if found else 404); self.end_headers(); self.wfile.write(found)
+    do_PUT = do_GET
+    def log_message(*_): pass
+http.server.HTTPServer(('', 8080), Api).serve_forever()";
+    let system = "port = 8080\nstart = ['python3', '{system}/server.py', '{data}']\nclient.http = { read = 'GET /{key}', write = 'PUT /{key}/{value}' }";
+    let campaign = "system = '.'\nnodes = 1\nconcurrency = 2\nrate = 100.0\ntime-limit = '1s'\n\
+                    faults = [{ at-ms = 900, duration-ms = 100, kind = 'power-cut', target = 'n1', loss = 'everything' }]";
+    for (flags, is_lost) in [("0", true), ("os.O_SYNC | os.O_TRUNC", false)] {
+        let project = project(&[
+            ("server.py", &server.replace("FLAGS", flags)),
+            ("system.toml", system),
+            ("campaign.toml", campaign),
+        ]);
+        let output =
+            run(project.path(), "sim campaign.toml --test-count 8 --jobs 1").expect_code(INVALID).stdout;
+        assert!(output.contains("data/values"), "{output}");
+        assert_eq!(output.contains("loses unsynced data"), is_lost, "{output}");
+    }
 }

@@ -15,7 +15,7 @@ const OPTIONS: &str =
     "--system ./db --swarm false --nemesis none --concurrency 2 --key-count 1 --rate 100 --json";
 
 /// Logs what a program can learn about where it is.
-const CURIOUS: &str = "print(__file__, dict(os.environ), os.uname(), os.listdir(sys.path[0]), open(sys.path[0] + '/../../beside').read(), flush=True)\n";
+const CURIOUS: &str = "print(__file__, dict(os.environ), os.uname(), os.stat('/usr').st_uid, os.listdir(sys.path[0]), open(sys.path[0] + '/../../beside').read(), flush=True)\n";
 
 /// Creates the example in `top/NAME/db`, with a change to its server.
 fn check_out(top: &Path, name: &str, old: &str, new: &str) -> std::path::PathBuf {

@@ -41,8 +41,12 @@ const SERVERS: &[Package] = &[
 ];
 
 /// Servers that only the slow tests start. Debian keeps `postgres` itself out of `PATH`.
-const SERVERS_OF_SLOW_TESTS: &[Package] =
-    &[("postgresql", "pg_ctlcluster"), ("rabbitmq-server", "rabbitmqctl"), ("tarantool", "tarantool")];
+const SERVERS_OF_SLOW_TESTS: &[Package] = &[
+    ("mariadb-server", "mariadb-install-db"),
+    ("postgresql", "pg_ctlcluster"),
+    ("rabbitmq-server", "rabbitmqctl"),
+    ("tarantool", "tarantool"),
+];
 
 /// Storage engines and an exerciser for the fault-injecting disk, tests for the simulator, and the tools for virtual machines and a bare system.
 const FOR_SLOW_TESTS: &[Package] = &[

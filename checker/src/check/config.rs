@@ -10,8 +10,8 @@ use crate::builtin::declaration::{Declaration, Property, Time};
 use crate::builtin::inference::FromInitial;
 use crate::builtin::transactions::Isolation;
 use crate::run::invariants::{
-    COMMANDS_PASS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
-    RecordedFinding, has_commands,
+    NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
+    RecordedFinding, command_checkers,
 };
 use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
@@ -78,7 +78,7 @@ impl<'a> CheckConfig<'a> {
         if observations(history).any(|(_, seen)| matches!(seen, Observation::Attached { .. })) {
             config.checkers.retain(|checker| checker.name() != NO_CRASHES.name());
         }
-        let config = if has_commands(history) { config.with(COMMANDS_PASS) } else { config };
+        let config = command_checkers(history).into_iter().fold(config, CheckConfig::with);
         RecordedFinding::all_in(history).fold(config, CheckConfig::with)
     }
 

@@ -32,7 +32,7 @@ use labrys_history::{Event, History, Operation, Process};
 
 use crate::builtin::transactions::Isolation;
 use crate::run::coverage;
-use crate::run::invariants::{Available, has_commands};
+use crate::run::invariants::{Available, add_command_scope, has_commands};
 use crate::run::statistics::Statistics;
 use crate::types::checker::{CheckError, Context};
 use crate::types::model::ModelError;
@@ -171,6 +171,7 @@ fn check_without_clients(
         (!has_commands(history)).then(|| "consistency, because the run had no clients".to_owned()),
     );
     let mut verdict = Verdict { spec: spec.clone(), not_checked, ..verdict };
+    add_command_scope(&mut verdict, history);
     coverage::add_to(&mut verdict, history, &[], context);
     Ok(verdict)
 }

@@ -22,8 +22,34 @@ pub struct Coverage {
     pub unknown_outcomes: u64,
     /// Number of writes that clients retried after an attempt with an unknown outcome. Null if the clients do not count them.
     pub retried_writes: Option<u64>,
+    /// The distinct errors of commands that count as unknown outcomes, because `--finally` judges instead.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excused_errors: Vec<ExcusedError>,
     /// What the run did not test. The gaps that keep it from being valid come first.
     pub gaps: Vec<Gap>,
+}
+
+/// Errors of tests or commands that differ only in their numbers and identifiers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExcusedError {
+    /// The words that their messages share, and the place of an assertion.
+    pub kind: String,
+    /// The test or the command that had the first one.
+    pub source: String,
+    /// Its message.
+    pub message: String,
+    /// Their number.
+    pub count: u64,
+}
+
+impl ExcusedError {
+    /// Adds it to a list of distinct errors. O(n).
+    pub fn add_to(self, errors: &mut Vec<ExcusedError>) {
+        match errors.iter_mut().find(|other| other.kind == self.kind) {
+            Some(same) => same.count += self.count,
+            None => errors.push(self),
+        }
+    }
 }
 
 /// The operations of one function, by the time of their invocation.

@@ -130,8 +130,10 @@ anomalies! {
     Unavailable "unavailable" "Unavailable" "The cluster was unavailable for longer, or more often, than the run allows.",
 
     // Reported by a node, or by a user's command or checker.
-    FailedCommand "failed-command" "Failed command" "A command of the workload exited with an error, or recorded an invalid history, after a fault.",
-    FailsWithoutFaults "fails-without-faults" "Fails without faults" "A command of the workload failed before any fault had taken effect.",
+    FailedCommand "failed-command" "Failed command" "A command of the workload exited with an error after a fault, and reported no failed test.",
+    FailsWithoutFaults "fails-without-faults" "Fails without faults" "A command of the workload exited with an error before any fault had taken effect, and reported no failed test.",
+    FailedTest "failed-test" "Failed test" "A command of the workload reported a failed test after a fault.",
+    TestFailsWithoutFaults "test-fails-without-faults" "Test fails without faults" "A command of the workload reported a failed test before any fault had taken effect.",
     BrokenInvariant "broken-invariant" "Broken invariant" "A node, or a checker of your own, reported that an invariant does not hold.",
 }
 

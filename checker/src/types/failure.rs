@@ -45,6 +45,30 @@ impl FailureId {
         text == self.checker || text == without_name.to_string() || text == self.to_string()
     }
 
+    /// Returns whether only the exit code of a command is known. The same identity may then stand for quite different errors.
+    #[must_use]
+    pub fn is_bare_exit_code(&self) -> bool {
+        matches!(self.anomaly, Some(Anomaly::FailedCommand | Anomaly::FailsWithoutFaults))
+    }
+
+    /// Returns the checker of consistency that objects, if one does. One bug can show to it in many ways.
+    #[must_use]
+    pub fn consistency_checker(&self) -> Option<&str> {
+        let others = [
+            Anomaly::NodeCrash,
+            Anomaly::NoRecovery,
+            Anomaly::Unavailable,
+            Anomaly::BrokenInvariant,
+            Anomaly::FailedTest,
+            Anomaly::TestFailsWithoutFaults,
+        ];
+        if self.is_bare_exit_code() || others.contains(&self.anomaly?) {
+            return None;
+        }
+        // A violation in a history that a command has recorded is named after the checker of that history.
+        Some(self.name.as_deref().unwrap_or(&self.checker))
+    }
+
     /// Returns whether two failures can be taken for symptoms of one cause. Which anomaly the clients see depends on what they happen to
     /// do next, so that may differ. But a crash or a broken invariant must be the same one.
     #[must_use]

@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
+
+use super::failure::FailureId;
 use serde_json::{Value as Json, json};
 
 use crate::types::checker::CheckError;
@@ -60,15 +62,16 @@ pub enum Observation {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_restarted: bool,
     },
-    /// A command of the workload has ended, after `took_ms`. Unless it has passed, `log` is the tail of its output, which is in `log_file`.
+    /// A command of the workload has ended, after `took_ms`. Its output is in `log_file`. It has passed if it has no `problems`.
     Command {
         name: String,
         phase: CommandPhase,
-        outcome: CommandOutcome,
+        problems: Vec<CommandProblem>,
         took_ms: u64,
-        log: Vec<String>,
         log_file: String,
     },
+    /// What the outcomes of the commands rest on, and what they leave out, in the words of a verdict.
+    CommandScope { assumptions: Vec<String>, not_checked: Vec<String> },
     /// What has become of an assertion of an Antithesis SDK in one process. `kind` is e.g. `always`.
     Assertion { name: String, kind: String, outcome: AssertionOutcome },
     /// How far the node's clock is ahead of its machine's. Negative if it is behind.
@@ -88,6 +91,9 @@ pub enum Observation {
         line: Option<u64>,
         #[serde(skip_serializing_if = "Option::is_none")]
         age_ms: Option<u64>,
+        /// The name of the assertion, if it has one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
     },
     /// What the run is meant to test. It precedes the first operation.
     Planned(Planned),
@@ -144,22 +150,64 @@ pub enum CommandPhase {
     First,
     /// Before the history began, and after it had passed once.
     Repeated,
-    /// During the faults.
+    /// During the faults, which it must withstand.
     Main,
+    /// During the faults, under which its tests may fail, because another command judges the outcome.
+    Driving,
+    /// While the system was still catching up, so it was run again.
+    Retried,
     /// After the system had recovered.
     Final,
 }
 
-/// How a command ended. The texts complete a sentence that begins with the command's name.
+/// Why a command has not passed. The texts complete a sentence that begins with the command's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum CommandOutcome {
-    /// It exited with 0, and the histories that it recorded are valid.
-    Passed,
-    /// It was cut off, or a history that it recorded could not be decided.
+pub enum CommandProblem {
+    /// It was cut off, has tested nothing, or has left results that could not be decided.
     Undecided(String),
-    /// It exited with another code, or a history that it recorded is invalid.
-    Failed(String),
+    /// It has failed.
+    Failed(CommandFailure),
+}
+
+/// One way in which a command has failed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CommandFailure {
+    /// It exited with an error that no failed test explains.
+    Exit {
+        /// The exit code, or 128 plus a signal.
+        code: i32,
+        /// The end of its output.
+        log: Vec<String>,
+    },
+    /// It has reported a failed test.
+    Test {
+        /// The exact name, with those of its suites.
+        name: String,
+        /// The kind and the place of the error, e.g. `AssertionError@test_shop.py:12`.
+        error: String,
+        /// What the error says.
+        message: String,
+    },
+    /// It has recorded a history with a violation.
+    History {
+        /// Which violation it is.
+        violates: FailureId,
+        /// The violation in words.
+        message: String,
+    },
+}
+
+impl CommandFailure {
+    /// Returns whether it may only mean that a request has an unknown outcome. A history records that itself.
+    #[must_use]
+    pub fn may_be_transient(&self) -> bool {
+        match self {
+            CommandFailure::Exit { .. } | CommandFailure::Test { .. } => true,
+            CommandFailure::History { .. } => false,
+        }
+    }
 }
 
 /// What has become of an assertion. Over a run, the greatest counts.
@@ -433,7 +481,13 @@ mod tests {
             Observation::RetriedWrites(3),
             Observation::Core(vec![node()]),
             Observation::Clock { node: node(), offset_us: -4 },
-            Observation::Invariant { node: node(), what: "{}".to_owned(), line: Some(1), age_ms: Some(2) },
+            Observation::Invariant {
+                name: None,
+                node: node(),
+                what: "{}".to_owned(),
+                line: Some(1),
+                age_ms: Some(2),
+            },
             Observation::recovery(8, None),
             Observation::finding("oracles", Validity::Unknown, "why"),
         ] {

@@ -14,9 +14,8 @@ def redis(command):
 
 class Api(BaseHTTPRequestHandler):
     def do_PUT(self):
-        is_new = redis(f"SADD orders {self.path}") == ":1"
-        if is_new:
-            redis(f"RPUSH queue {self.path}")
+        redis(f"SADD orders {self.path}")
+        redis(f"RPUSH queue {self.path}")
         self.reply(200)
 
     def do_GET(self):

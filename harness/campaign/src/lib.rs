@@ -25,6 +25,7 @@ mod series;
 pub mod server;
 mod shard;
 pub mod shrink;
+mod sweep;
 pub mod system_check;
 
 use labrys_recorded::{problems, result};
@@ -38,3 +39,4 @@ pub use run::{Message, RunRequest, configure};
 pub use runner::Runner;
 pub use series::{Seeds, Series, first_seed, random_seed, validity_of};
 pub use shard::Shard;
+pub use sweep::SweepLimits;

@@ -3,18 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_harness::config::{Sweep, TestConfig, TestOptions};
 use labrys_reports::Problem;
+use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 
 use crate::run::{self, Listener, Message, RunRequest, child};
-use crate::{Ledger, RunResult, Series, fix, job_count, runs};
+use crate::sweep::{SweepLimits, Sweeper};
+use crate::{Ledger, RunResult, Series, Shard, fix, job_count, runs};
 
 /// Performs runs, each in a child process.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Runner {
     /// The `labrys` binary.
     pub program: PathBuf,
@@ -22,6 +24,8 @@ pub struct Runner {
     pub log: fn(&str),
     /// What it adds to the [`results`](RunRequest::results) of each request.
     pub results: Vec<PathBuf>,
+    /// The limits of a request that stands for a sweep.
+    pub sweep: SweepLimits,
     /// The warnings that have been logged. Most apply to every run of a series.
     warned: Arc<Mutex<BTreeSet<String>>>,
     ledger: Option<Arc<Ledger>>,
@@ -30,7 +34,14 @@ pub struct Runner {
 impl Runner {
     /// Creates a runner.
     pub fn new(program: PathBuf, log: fn(&str)) -> Runner {
-        Runner { program, log, results: Vec::new(), warned: Arc::default(), ledger: None }
+        Runner {
+            program,
+            log,
+            results: Vec::new(),
+            sweep: SweepLimits::default(),
+            warned: Arc::default(),
+            ledger: None,
+        }
     }
 
     /// Returns a runner whose series go through `ledger`.
@@ -57,10 +68,20 @@ impl Runner {
     ) -> RunResult {
         let perform = || {
             let (config, _) = request.configure()?;
+            if config.sweep == Sweep::WHOLE && request.options.failure.is_none() {
+                return self.run_sweep(request, config.seed, deadline, listener);
+            }
             let result = self.call(request, &config, deadline, listener)?;
             match &request.options.failure {
                 Some(failure) if config.capabilities().replays => {
-                    let perform = |request: &RunRequest| self.run_until(request, deadline, &|_| ());
+                    // Only a whole sweep shows a fix.
+                    let whole = Runner {
+                        sweep: SweepLimits { shard: Shard::default(), deadline: None, ..self.sweep.clone() },
+                        ..self.clone()
+                    };
+                    let perform = |request: &RunRequest, listener: Listener<'_>| {
+                        whole.run_until(request, deadline, listener)
+                    };
                     fix::Replay { request, config: &config, perform: &perform, listener }
                         .verify(failure.clone(), result)
                 }
@@ -69,6 +90,46 @@ impl Runner {
         };
         perform()
             .unwrap_or_else(|error| RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error))
+    }
+
+    fn run_sweep(
+        &self,
+        request: &RunRequest,
+        Seed(seed): Seed,
+        deadline: Option<Instant>,
+        listener: Listener<'_>,
+    ) -> anyhow::Result<RunResult> {
+        // The first seeds of the shards are consecutive, but all must list the same points.
+        let request = &request.clone().with_seed(seed.saturating_sub(self.sweep.shard.number - 1));
+        let perform = |request: &RunRequest, listener: Listener<'_>| {
+            let call = || self.call(request, &request.configure()?.0, deadline, listener);
+            call().unwrap_or_else(|error| RunResult::failed(seed, &error))
+        };
+        let logged = Mutex::new(Instant::now());
+        let listener = &|message: Message| {
+            self.log_progress(&message, &mut lock(&logged));
+            listener(message);
+        };
+        let sweeper = Sweeper {
+            request,
+            config: &request.configure()?.0,
+            limits: &self.sweep,
+            perform: &perform,
+            listener,
+        };
+        Ok(RunResult { seed, ..sweeper.sweep()? })
+    }
+
+    /// A series shows only how many runs are done, but a sweep is a long one.
+    fn log_progress(&self, message: &Message, logged: &mut Instant) {
+        const INTERVAL: Duration = Duration::from_secs(20);
+        if let Message::Progress(line) = message
+            && self.ledger.is_some()
+            && logged.elapsed() >= INTERVAL
+        {
+            *logged = Instant::now();
+            (self.log)(line);
+        }
     }
 
     fn call(

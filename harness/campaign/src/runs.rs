@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use anyhow::Context;
-use labrys_harness::config::TestOptions;
+use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions};
 use labrys_harness::output::{self, Content};
+use labrys_harness::run_directory::RunDirectory;
 pub use labrys_recorded::runs::*;
 use labrys_reports::runs::RunSummary;
 use labrys_seed::Seed;
@@ -37,4 +38,18 @@ pub fn write_list(
     let unrecorded = runs.iter().filter(|run| !run.run_directory.as_ref().is_some_and(|path| path.is_dir()));
     output::create(directory, Content::Runs).with_context(|| directory.display().to_string())?;
     write_file(&directory.join(LIST), serde_json::to_vec(&unrecorded.map(summary).collect::<Vec<_>>())?)
+}
+
+/// Moves a run from a temporary directory to the output directory of `config`, and writes its report. Returns its new path.
+pub(crate) fn keep(config: &TestConfig, result: &RunResult) -> anyhow::Result<std::path::PathBuf> {
+    let kept = RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)?;
+    kept.replace_with(result.directory()?.path())
+        .with_context(|| format!("keeping a run that is {result}"))?;
+    let failure = result.violates.first().map(|first| RecordedFailure::of(&first.id));
+    write_file(
+        &kept.config(),
+        failure.map_or(config.to_toml(), |failure| failure.added_to(&config.to_toml())),
+    )?;
+    RecordedRun::read(config, &kept)?.write_report()?;
+    Ok(kept.path().to_owned())
 }

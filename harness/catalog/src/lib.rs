@@ -28,8 +28,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_harness::config::{
-    ClockControl, Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind,
-    invalid,
+    ClockControl, Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, Sweep, TestConfig, TestOptions,
+    TestbedKind, invalid,
 };
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
@@ -199,7 +199,7 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
 /// Returns the descriptions of the built-in systems that can be a role of another system, by name.
 fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
     let role = |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
-    names().into_iter().filter_map(role).collect()
+    DIRECTORIES.dirs().filter_map(|directory| directory.path().to_str()).filter_map(role).collect()
 }
 
 /// Returns the names and contents of a built-in system's files.
@@ -325,6 +325,8 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
         };
     } else {
         defaults.command = None;
+        defaults.finally = None;
+        defaults.sweep = None;
     }
     Ok(system)
 }
@@ -345,6 +347,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     }
     let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
+    settle_sweep(&mut options, &system)?;
     system.description.register_secrets(&options)?;
     // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
     // does not fit into the fault plan is dropped at the end of this function.
@@ -397,6 +400,37 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
+}
+
+/// Returns whether a sweep is possible. A test template is not one execution that could be repeated for each point.
+pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
+    let is_plain = match options.command.as_deref().unwrap_or_default() {
+        [] => false,
+        // A template may be in an image.
+        [word] => !Path::new(word).is_dir() && (!word.starts_with('/') || Path::new(word).exists()),
+        [_, ..] => true,
+    };
+    is_plain && options.capabilities().sees_messages && !system.description.roles.is_empty()
+}
+
+/// Gives `sweep` its default, and keeps random faults out of a sweep.
+fn settle_sweep(options: &mut TestOptions, system: &System) -> Result<(), ConfigError> {
+    let is_possible = can_sweep(options, system);
+    let has_chosen_faults = options.nemesis.is_some()
+        || options.faults.is_some()
+        || options.nemesis_interval.is_some()
+        || options.require_effect.is_some();
+    if *options.sweep.get_or_insert(Sweep::All(is_possible && !has_chosen_faults)) == Sweep::OFF {
+        return Ok(());
+    }
+    if !is_possible {
+        return Err(invalid(
+            "sweep",
+            "it needs `labrys sim`, a system with roles, and a command that is not a template".to_owned(),
+        ));
+    }
+    options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
+    Ok(())
 }
 
 /// Gives `date` its default, unless it is set.

@@ -143,6 +143,11 @@ impl RunDirectory {
         output::mark_run(&self.path)
     }
 
+    /// Returns the files with the messages of the two executions from which a sweep takes its points.
+    pub fn messages(&self) -> [PathBuf; 2] {
+        ["messages-1.jsonl", "messages-2.jsonl"].map(|name| self.internal().join(name))
+    }
+
     /// Points `OUT/latest` to this run, although later ones have begun.
     pub fn make_latest(&self) -> Result<()> {
         let out = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?;

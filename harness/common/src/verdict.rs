@@ -77,10 +77,15 @@ pub fn check_within_limits(
     own_checkers: &[Arc<dyn Checker>],
     history: &History,
 ) -> anyhow::Result<Verdict> {
+    within_limits(config, |budget| check_run_with(config, own_checkers, history, budget))
+}
+
+/// Calls `check` with the time limit of the run and the memory of this machine.
+pub fn within_limits<T>(config: &TestConfig, check: impl FnOnce(Budget<'_>) -> T) -> T {
     let started = Instant::now();
     let clock = || started.elapsed();
     let budget = Budget::unlimited()
         .with_time_limit(&clock, config.check_time_limit)
         .with_memory_limit_bytes(memory_budget_bytes());
-    check_run_with(config, own_checkers, history, budget)
+    check(budget)
 }

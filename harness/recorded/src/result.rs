@@ -19,6 +19,43 @@ use crate::files::from_here;
 /// The name of the check that a replay of a failure gets if it passes.
 pub const FIXED: &str = "fixed";
 
+/// The name of the check that a run gets if it has listed the points of a sweep.
+pub const SWEEP: &str = "sweep";
+
+/// How far a sweep has come, or one shard's part of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Swept {
+    /// The number of points at which the fault has fired.
+    pub tried: u64,
+    /// The number of points whose message did not come again.
+    pub missed: u64,
+    /// The number of points that have not had their turn.
+    pub left: u64,
+    /// The run that shows each failure.
+    pub runs: Vec<(FailureId, PathBuf)>,
+}
+
+/// For example `all 84 points tried`.
+impl fmt::Display for Swept {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Swept { tried, missed, left, .. } = *self;
+        if [tried, missed, left] == [0; 3] {
+            return formatter.write_str("no point tried");
+        }
+        if missed == 0 && left == 0 {
+            return write!(formatter, "all {tried} points tried");
+        }
+        write!(formatter, "{tried} of {} points tried", tried.saturating_add(missed).saturating_add(left))?;
+        if missed > 0 {
+            write!(formatter, ", {missed} not reached")?;
+        }
+        if left > 0 {
+            write!(formatter, ", {left} left")?;
+        }
+        Ok(())
+    }
+}
+
 /// The outcome of one run: a verdict or an error.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
@@ -27,7 +64,7 @@ pub struct RunResult {
     /// The verdict; `None` if the run failed with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validity: Option<Validity>,
-    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show a fix.
+    /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show a fix or stand for a sweep.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The run's distinct violations: [`Failure::all`].
@@ -60,6 +97,9 @@ pub struct RunResult {
     /// Whether the run is unknown only because its faults have met no operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_missed_operations: bool,
+    /// What the sweep has tried, if the result stands for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sweep: Option<Swept>,
 }
 
 impl RunResult {
@@ -67,7 +107,7 @@ impl RunResult {
     pub fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
         let decides = |check: &&CheckVerdict| {
             check.validity == verdict.validity
-                && (check.validity != Validity::Valid || check.checker == FIXED)
+                && (check.validity != Validity::Valid || [FIXED, SWEEP].contains(&&*check.checker))
         };
         let deciding = verdict.checks.iter().find(decides);
         let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
@@ -115,6 +155,12 @@ impl RunResult {
         Err(kind.wrap(anyhow::anyhow!("{message}")))
     }
 
+    /// Returns the directory of the run that shows one of the violations, if it was kept.
+    pub fn directory_of(&self, failure: &FailureId) -> Option<&Path> {
+        let own = self.sweep.iter().flat_map(|sweep| &sweep.runs).find(|(id, _)| id == failure);
+        own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
+    }
+
     /// Returns whether the run has this verdict.
     pub fn is(&self, validity: Validity) -> bool {
         self.validity == Some(validity)
@@ -138,20 +184,32 @@ impl fmt::Display for RunResult {
     }
 }
 
-/// Makes the verdict of a `replay` of a failure unknown if it has passed, until other runs decide the check [`FIXED`]. Returns whether it has.
-pub fn await_fix(replay: &RunDirectory, result: &RunResult) -> anyhow::Result<bool> {
+/// Makes the verdict of a run unknown if it has passed, until other runs decide the check [`FIXED`] or [`SWEEP`]. Returns whether it has.
+pub fn await_other_runs(
+    run: &RunDirectory,
+    result: &RunResult,
+    check: &str,
+    reason: &str,
+) -> anyhow::Result<bool> {
     // A fault that meets no operation is common in a shrunk run. The variations decide instead, and each of those must meet one.
     if !result.is(Validity::Valid) && !result.has_missed_operations {
         return Ok(false);
     }
-    let mut verdict = Verdict { validity: Validity::Unknown, ..replay.read_verdict()? };
+    let mut verdict = Verdict { validity: Validity::Unknown, ..run.read_verdict()? };
     verdict.checks.retain(|check| check.validity == Validity::Valid);
     if let Some(coverage) = &mut verdict.coverage {
         coverage.gaps.retain(|gap| !gap.is_decisive());
     }
-    let reason = "not shown to be fixed: only the replay has passed".to_owned();
-    verdict.checks.push(CheckVerdict::new(FIXED, Validity::Unknown, reason, Vec::new()));
-    replay.write_verdict(&verdict).map(|()| true)
+    verdict.checks.push(CheckVerdict::new(check, Validity::Unknown, reason.to_owned(), Vec::new()));
+    run.write_verdict(&verdict).map(|()| true)
+}
+
+/// Returns the verdict that a run had before [`await_other_runs`], if it is still waiting for this `check`.
+pub fn verdict_awaiting(run: &RunDirectory, check: &str) -> anyhow::Result<Option<Verdict>> {
+    let mut verdict = run.read_verdict()?;
+    let is_pending = verdict.checks.pop().is_some_and(|last| last.checker == check);
+    Ok((is_pending && verdict.checks.iter().all(|other| other.validity == Validity::Valid))
+        .then_some(verdict))
 }
 
 /// Formats the time to detection of each run, e.g. `2.0 s, –`.

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow, ensure};
 use labrys_checker::observer::applied_faults;
-use labrys_checker::verdict::Verdict;
+use labrys_checker::verdict::{CheckVerdict, Verdict};
 use labrys_common::config::{TestConfig, TestbedKind};
 use labrys_common::error::usage;
 use labrys_common::run_directory::RunDirectory;
@@ -91,6 +91,21 @@ impl<'a> RecordedRun<'a> {
     }
 }
 
+/// Adds a `check` that other runs have decided to the verdict and the report of a run that has `passed` all others.
+pub fn conclude(
+    config: &TestConfig,
+    directory: &RunDirectory,
+    passed: Verdict,
+    check: CheckVerdict,
+) -> anyhow::Result<RunResult> {
+    let mut verdict = Verdict { validity: check.validity, ..passed };
+    verdict.checks.push(check);
+    directory.write_verdict(&verdict)?;
+    let run = RecordedRun::read(config, directory)?;
+    run.write_report()?;
+    Ok(run.result())
+}
+
 /// Returns the description of a recorded run, without its logs.
 pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription {
     let table: toml::Table = config.to_toml().parse().unwrap_or_default();
@@ -119,7 +134,9 @@ pub fn describe_config(config: &TestConfig) -> RunDescription {
         TestbedKind::Netns => "real".to_owned(),
         TestbedKind::Ssh | TestbedKind::Attached => format!("real ({})", config.testbed),
     };
-    let faults = if config.faults.0.is_empty() {
+    let faults = if config.sweep != labrys_common::config::Sweep::OFF {
+        vec!["a sweep".to_owned()]
+    } else if config.faults.0.is_empty() {
         config.nemesis.iter().filter(|kind| *kind != "none").cloned().collect()
     } else {
         vec!["a given schedule".to_owned()]

@@ -234,7 +234,9 @@ fn lost(before: &Listing, after: &Listing) -> Lost {
             continue;
         };
         let bytes = old.bytes.unwrap_or(0).saturating_sub(new.bytes.unwrap_or(0));
-        lost.files += u64::from(bytes > 0);
+        if bytes > 0 {
+            lost.files.push(path.display().to_string());
+        }
         lost.bytes += bytes;
     }
     lost.names += after.keys().filter(|path| !before.contains_key(*path)).count() as u64;
@@ -323,7 +325,10 @@ mod tests {
             ("removed", 9, Some(1)),
             ("synced-meanwhile", 7, Some(3)),
         ]);
-        assert_eq!(lost(&before, &after), Lost { files: 1, bytes: 12, names: 3, ..Lost::default() });
+        assert_eq!(
+            lost(&before, &after),
+            Lost { files: vec!["shorter".to_owned()], bytes: 12, names: 3, ..Lost::default() }
+        );
         assert_eq!(lost(&before, &before), Lost::default());
     }
 

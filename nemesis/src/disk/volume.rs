@@ -258,7 +258,9 @@ impl Volume {
         for (ino, log) in &mut self.logs {
             if self.tree.has_name(*ino) && !log.is_empty() {
                 let lost_bytes = log.lose_power(self.tree.file(*ino)?, loss, rng)?;
-                lost.files += u64::from(lost_bytes > 0);
+                if lost_bytes > 0 {
+                    lost.files.push(self.tree.name(*ino).display().to_string());
+                }
                 lost.bytes += lost_bytes;
             }
         }

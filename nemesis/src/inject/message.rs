@@ -21,12 +21,13 @@ impl Injector for Message {
             MessageAction::Kill => TrapAction::Kill,
             MessageAction::Stall => TrapAction::Stop,
         };
-        let MessagePoint { is_after, message } = point.clone();
+        let MessagePoint { is_after, message, skipped } = point.clone();
         let daemon_file = node.daemon()?.directory.join(DAEMON_FILE);
         request(&Request::Arm(Trap {
             name: node.fault_id().to_string(),
             daemon_file,
             message,
+            skipped,
             is_after,
             action,
         }))?;
@@ -34,9 +35,17 @@ impl Injector for Message {
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
-        let Fault::Message { action, .. } = node.fault.resolved else { return Ok(()) };
+        let Fault::Message { action, point, .. } = &node.fault.resolved else { return Ok(()) };
         request(&Request::Repair(node.fault_id().to_string()))?;
-        let Some(pid) = daemon_hit_at_message(node.fault_id()) else { return Ok(()) };
+        let Some(pid) = daemon_hit_at_message(node.fault_id()) else {
+            if let Some(point) = point {
+                node.record_once(Effect::Other {
+                    description: format!("never reached `{point}`"),
+                    is_effect: false,
+                });
+            }
+            return Ok(());
+        };
         node.record_once(Effect::MessagesAffected {
             messages: u64::from(node.fault.resolved.nodes()[0] == node.name),
         });

@@ -180,7 +180,7 @@ pub fn expect_loss(stage: &mut Stage<'_>, is_new_synced: bool, expected: Lost) {
 
 pub fn lost(report: &FaultReport) -> Lost {
     let lost = effects(report).into_iter().find_map(|effect| match effect {
-        Effect::UnsyncedLost { lost, .. } => Some(*lost),
+        Effect::UnsyncedLost { lost, .. } => Some(lost.clone()),
         _ => None,
     });
     lost.unwrap_or_else(|| panic!("{report:?}"))
@@ -240,7 +240,13 @@ fn a_write_to_a_file_opened_with_o_sync_survives_a_power_cut() {
 
 #[test]
 fn a_power_cut_loses_what_was_not_synced_and_kills_only_the_process_of_the_node() {
-    on_a_disk(|stage| expect_loss(stage, true, Lost { files: 1, bytes: 8, names: 2, ..Lost::default() }));
+    on_a_disk(|stage| {
+        expect_loss(
+            stage,
+            true,
+            Lost { files: vec!["log".to_owned()], bytes: 8, names: 2, ..Lost::default() },
+        )
+    });
 }
 
 #[test]

@@ -39,7 +39,11 @@ fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
     with_ext4(|stage| {
         assert_eq!(loop_files(&stage.host.directory).len(), 1);
         assert_eq!(std::fs::read_dir(&stage.directory).unwrap().count(), 0, "an empty disk");
-        expect_loss(stage, false, Lost { files: 1, bytes: 8, names: 3, ..Lost::default() });
+        expect_loss(
+            stage,
+            false,
+            Lost { files: vec!["log".to_owned()], bytes: 8, names: 3, ..Lost::default() },
+        );
         append(&stage.path("log"), b", and loses again");
         let report = stage.cut_power(1, PowerLoss::Everything);
         assert_eq!(lost(&report).bytes, 17);

@@ -106,6 +106,6 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
             }
             @if !checks.is_empty() { (tile(count(passed), "checks passed", format!("of {}", checks.len()))) }
         }
-        ul.coverage { @for line in crate::coverage::lines(facts) { li { (line) } } }
+        ul.coverage { @for line in [crate::coverage::lines(facts), crate::coverage::excused_errors(facts)].concat() { li { (line) } } }
     }
 }

@@ -3,12 +3,14 @@
 //! `select` chooses them from all that the nodes did, and `trail` recognizes the violation's data in a step. The choice is a heuristic, and
 //! no verdict depends on it.
 
+mod requests;
 mod select;
 mod trail;
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::net::SocketAddrV4;
+use std::path::PathBuf;
 
 use labrys_checker::failure::FailureId;
 use maud::{Markup, html};
@@ -55,6 +57,9 @@ pub struct Step {
     pub data: String,
     /// The size of the data, if it is binary.
     pub binary_bytes: Option<usize>,
+    /// The file that it changes or syncs.
+    #[serde(skip)]
+    pub file: Option<PathBuf>,
 }
 
 /// What a [`Step`] concerns.
@@ -76,6 +81,9 @@ pub enum StepKind {
         /// The client's end of the connection, if it is one of a client.
         #[serde(skip)]
         client: Option<SocketAddrV4>,
+        /// What it is for, if it is a request.
+        #[serde(skip)]
+        access: Option<Access>,
     },
     /// A message to this receiver, on a link that a partition has cut.
     Blocked(String),
@@ -90,6 +98,17 @@ pub enum StepKind {
     Fault(Vec<String>),
     /// Another event of the history.
     Event,
+}
+
+/// What a request does with data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Access {
+    /// It changes some.
+    Write,
+    /// Its words do not tell.
+    Unknown,
+    /// It only reads.
+    Read,
 }
 
 impl Step {
@@ -221,6 +240,7 @@ mod tests {
     fn binary_data_is_shown_by_its_size_and_its_words() {
         let text = |data: &str, binary_bytes| {
             let step = Step {
+                file: None,
                 time_ns: 0,
                 node: "n1".to_owned(),
                 thread: None,

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use labrys_checker::failure::{FailureId, gist};
-use labrys_checker::verdict::{Anomaly, Evidence};
+use labrys_checker::observer::{CommandPhase, Observation};
+use labrys_checker::verdict::Evidence;
 use labrys_history::{EventKind, Operation};
 
 use super::trail::{Trail, find_word};
@@ -55,6 +56,8 @@ pub struct Subject<'a> {
     /// The nodes that the evidence names.
     nodes: BTreeSet<String>,
     trails: Vec<Trail>,
+    /// When the command ran that has failed, if one has.
+    phase: Option<CommandPhase>,
 }
 
 impl<'a> Subject<'a> {
@@ -75,12 +78,19 @@ impl<'a> Subject<'a> {
         };
         let proof = proof.cloned().unwrap_or(Proof { at_ns: facts.end_ns, ..Proof::default() });
         let events = evidence.and_then(Evidence::statement).map_or(Vec::new(), |(_, events)| events);
+        let phase = events.iter().find_map(|index| {
+            let Observation::Command { phase, .. } = Observation::of(inputs.history.event(*index)?).ok()?
+            else {
+                return None;
+            };
+            Some(phase)
+        });
         let trails = match evidence {
             Some(Evidence::Broken(broken)) if !broken.follow.is_empty() => {
                 broken.follow.iter().map(|text| Trail::named(text)).collect()
             }
             // What a test complains about is often an identifier that it has made up.
-            Some(Evidence::Broken(broken)) if broken.anomaly == Anomaly::FailedCommand => {
+            Some(Evidence::Broken(broken)) if phase.is_some() => {
                 let words = broken.what.split(|it: char| !it.is_alphanumeric());
                 words
                     .filter(|word| word.len() >= IDENTIFIER_CHARS && word.contains(char::is_numeric))
@@ -92,14 +102,29 @@ impl<'a> Subject<'a> {
                 proof.operations.iter().flat_map(|shown| Trail::of(&all[shown.position], all)).collect()
             }
         };
-        Subject { nodes: facts.nodes_of(&proof, &events), facts, failure, proof, trails }
+        Subject { nodes: facts.nodes_of(&proof, &events), facts, failure, proof, trails, phase }
+    }
+
+    /// Returns whether the failure is that of a command which ran before the history began.
+    #[must_use]
+    pub fn precedes_history(&self) -> bool {
+        matches!(self.phase, Some(CommandPhase::First | CommandPhase::Repeated))
+    }
+
+    /// Returns the last fault at a message that has fired before a command's failure.
+    fn last_trap(&self) -> Option<&Fault> {
+        self.phase?;
+        self.facts.faults.iter().rfind(|it| {
+            it.family == Family::Message && it.took_effect == Some(true) && it.apply_ns <= self.proof.at_ns
+        })
     }
 
     /// Returns the period whose steps the story needs.
     #[must_use]
     pub fn period_ns(&self) -> RangeInclusive<u64> {
         let end_ns = self.moments_ns().iter().map(|it| *it.end()).fold(self.proof.at_ns, u64::max);
-        self.proof.from_ns.saturating_sub(PRELUDE_NS)..=end_ns
+        let from_ns = self.proof.from_ns.saturating_sub(PRELUDE_NS);
+        self.last_trap().map_or(from_ns, |trap| from_ns.min(trap.apply_ns))..=end_ns
     }
 
     /// Returns the periods whose stalls it needs: those of the operations, or else that of the violation.
@@ -129,6 +154,10 @@ impl<'a> Subject<'a> {
         let teller = Teller { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
         let carriers = teller.carriers();
         let work = teller.work(carriers.is_empty());
+        let requests =
+            if self.phase.is_some() { super::requests::ranked(steps, &self.trails) } else { Vec::new() };
+        // A database repeats in its replies and its files what the requests say better.
+        let carriers = if requests.is_empty() { carriers } else { requests };
         let unusual = teller.unusual();
         let alarming = unusual.iter().copied().filter(|at| is_alarming(&steps[*at])).collect();
         let rankings = [
@@ -182,7 +211,7 @@ impl Call<'_> {
         let mut start = event(*self.period_ns.start(), CLIENTS, format!("#{index} begins: {request}"));
         let mut end = event(*self.period_ns.end(), CLIENTS, format!("#{index} {outcome}"));
         if let Some(reply) = self.reply {
-            start.kind = StepKind::Message { to: reply.node.clone(), client: None };
+            start.kind = StepKind::Message { to: reply.node.clone(), client: None, access: None };
             end = Step { what: end.what, ..reply.clone() };
         }
         if names_thread && let Some(thread) = end.thread {
@@ -203,6 +232,7 @@ fn event(time_ns: u64, node: &str, what: String) -> Step {
         what,
         data: String::new(),
         binary_bytes: None,
+        file: None,
     }
 }
 
@@ -336,7 +366,9 @@ impl Teller<'_> {
             let is_raced = is_hit || self.calls.iter().any(is_concurrent);
             let matters = (is_overtaken && !is_clear)
                 || (is_serving && is_raced)
-                || (self.calls.is_empty() && self.subject.trails.is_empty());
+                || (self.calls.is_empty()
+                    && self.subject.trails.is_empty()
+                    && self.subject.last_trap().is_none());
             // With nothing else to go by, a stall close to a line of the program itself is the best guess.
             let depth = if self.calls.is_empty() { library_frames } else { 0 };
             matters.then_some((depth, Reverse((is_serving, is_overtaken, length_ns))))
@@ -355,7 +387,7 @@ impl Teller<'_> {
         };
         let is_candidate = |step: &Step| {
             matches!(step.kind, StepKind::Log | StepKind::Error)
-                || (step.kind == StepKind::Disk && step.data.is_empty())
+                || (step.kind == StepKind::Disk && step.data.is_empty() && self.subject.last_trap().is_none())
         };
         let mut times: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         for step in self.steps.iter().filter(|step| is_candidate(step)) {
@@ -407,8 +439,9 @@ impl Teller<'_> {
         // A fault at a message is a step of its own, at the moment when it fires.
         faults.retain(|fault| fault.family != Family::Message);
         let fired = self.ranked(|step| {
-            let distances_ns =
-                carried.iter().chain([&proof.from_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
+            // A command runs for long, and nothing but the data says when it went wrong. Then the last fault is the best guess.
+            let moment_ns = if self.subject.phase.is_some() { &proof.at_ns } else { &proof.from_ns };
+            let distances_ns = carried.iter().chain([moment_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
             if let StepKind::Fault(_) = step.kind { distances_ns.min() } else { None }
         });
         let mut around = BTreeSet::from_iter(fired.iter().copied().take(most_faults));
@@ -456,8 +489,9 @@ impl Teller<'_> {
         step.receiver().is_some_and(|to| faults.iter().any(|fault| fault.drops(&step.node, to)))
     }
 
-    /// Returns whether a step changes a file, and its node then loses power without having synced any.
+    /// Returns whether a step changes a file that is not synced until a power cut, in which the disk loses data of that file.
     fn is_unsynced(&self, step: &Step) -> bool {
+        let (StepKind::Disk, Some(file)) = (&step.kind, &step.file) else { return false };
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
         let is_cut = |it: &&Fault| {
             it.family == Family::PowerCut && it.nodes.contains(&step.node) && it.apply_ns >= step.time_ns
@@ -465,23 +499,36 @@ impl Teller<'_> {
         let Some(cut) = later.into_iter().find(is_cut) else { return false };
         let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
         let is_sync =
-            |it: &Step| it.kind == StepKind::Sync && it.node == step.node && period_ns.contains(&it.time_ns);
-        step.kind == StepKind::Disk && !self.steps.iter().any(is_sync)
+            |it: &Step| it.kind == StepKind::Sync && it.file == step.file && period_ns.contains(&it.time_ns);
+        cut.lost_files.iter().any(|(node, lost)| *node == step.node && file.ends_with(lost))
+            && !self.steps.iter().any(is_sync)
     }
 
     /// Returns a step with what it means for the violation, and without the data that lies far before the followed words.
     fn explained(&self, step: &Step) -> Step {
         let mut told = step.clone();
-        if let Some(at) = self.subject.trails.iter().find_map(|trail| trail.find(&step.data)) {
-            let before: Vec<char> = step.data[..at].chars().collect();
+        // The framing of a query says nothing, and its quotes take room.
+        if self.subject.phase.is_some() && step.binary_bytes.is_some() && !step.is_unreadable() {
+            (told.data, told.binary_bytes) =
+                (super::readable_parts(&step.data).trim().replace('"', ""), None);
+        }
+        // So do the lengths in the protocol of Redis.
+        if self.subject.phase.is_some() && told.data.starts_with('*') {
+            let is_length = |word: &&str| {
+                word.strip_prefix(['*', '$']).is_some_and(|number| number.parse::<u32>().is_ok())
+            };
+            told.data = Vec::from_iter(told.data.split(' ').filter(|word| !is_length(word))).join(" ");
+        }
+        if let Some(at) = self.subject.trails.iter().find_map(|trail| trail.find(&told.data)) {
+            let before: Vec<char> = told.data[..at].chars().collect();
             if before.len() > 2 * CONTEXT {
                 let [head, tail] =
                     [&before[..CONTEXT], &before[before.len() - CONTEXT..]].map(String::from_iter);
-                told.data = format!("{head}…{tail}{}", &step.data[at..]);
+                told.data = format!("{head}…{tail}{}", &told.data[at..]);
             }
         }
         if self.is_unsynced(step) {
-            told.what += " (no fsync follows before the power cut)";
+            told.what += " (the power cut loses unsynced data of this file)";
         }
         if let Some(to) = step.receiver()
             && self.is_blocked(step)

@@ -132,7 +132,7 @@ pub fn supervise(
         costs: scheduler.world.costs.into_iter().collect(),
         programs: scheduler.world.programs,
         missing: scheduler.world.missing,
-        effects: scheduler.world.effects,
+        effects: scheduler.world.effects.kept.into(),
     })
 }
 
@@ -495,7 +495,10 @@ impl Scheduler {
         // A device holds a thread by a signal.
         let may_be_held = matches!(stop, Stop::Event(Event::Signal(libc::SIGSTOP)));
         if !may_be_held && let Some((effect, result)) = self.world.thread(tid).effect.take() {
-            self.world.effects[effect].result = self.world.since_origin().zip(result);
+            let result = self.world.time_of_effect().zip(result);
+            if let Some(effect) = self.world.effects.get_mut(effect) {
+                effect.result = result;
+            }
         }
         Ok(stop)
     }

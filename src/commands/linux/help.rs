@@ -14,7 +14,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
     (
         "Checks",
-        "fail-fast consistency checks check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
+        "finally fail-fast consistency checks check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
     ),
     ("Machines", "testbed hosts attach"),
     ("Many runs", "test-count budget repeat jobs shard keep-going resume"),
@@ -33,7 +33,7 @@ pub fn apply(command: Command) -> Command {
         })
         .mut_subcommand("sim", |sim| {
             let common =
-                "system nodes workload nemesis time-limit seed option defect test-count keep-going out";
+                "system nodes workload nemesis time-limit seed option defect finally test-count keep-going out";
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {

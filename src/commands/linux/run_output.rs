@@ -5,8 +5,9 @@ use std::path::Path;
 use labrys_campaign::files::from_here;
 use labrys_campaign::runs::{self, RecordedRun};
 use labrys_campaign::{CampaignFile, RunResult};
-use labrys_checker::verdict::Validity;
-use labrys_harness::config::{TestConfig, TestOptions, TestbedKind};
+use labrys_checker::failure::Failure;
+use labrys_checker::verdict::{Anomaly, Validity};
+use labrys_harness::config::{Sweep, TestConfig, TestOptions, TestbedKind};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
@@ -49,10 +50,29 @@ pub fn print_defects(config: &TestConfig) {
     }
 }
 
+/// Returns the configuration of the run that is reported for `config`. A sweep reports one of its own.
+pub fn as_performed(config: TestConfig, run: &RunDirectory) -> anyhow::Result<TestConfig> {
+    if !config.has_command() || !config.capabilities().replays {
+        return Ok(config);
+    }
+    Ok(TestConfig { groups: config.groups, ..run.read_config()? })
+}
+
+/// Prints how far a sweep has come, unless its verdict says so.
+pub fn print_sweep(result: &RunResult) {
+    if let Some(swept) = &result.sweep
+        && !result.is(Validity::Valid)
+    {
+        println!("sweep: {swept}");
+    }
+}
+
 /// Prints the options that were randomized from the seed.
 pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
     let drawn = given_to_swarm(options, system).map(|given| swarm::describe_randomized(&given, config));
-    if let Some(drawn) = drawn.filter(|drawn| !drawn.is_empty()) {
+    if let Some(drawn) = drawn.filter(|drawn| !drawn.is_empty())
+        && config.sweep == Sweep::OFF
+    {
         eprintln!("randomized from seed {}: {drawn}", config.seed);
     }
 }
@@ -77,7 +97,7 @@ pub fn print_reached(runs: &[TestConfig], system: &System) {
             labrys_harness::faults::planned(run).into_iter().flat_map(|plan| plan.schedule.faults);
         faults.any(|planned| matches!(planned.fault, Fault::IoPoint { .. } | Fault::Message { .. }))
     };
-    if !io_points.is_empty() && runs.iter().any(has_points) {
+    if !io_points.is_empty() && runs.iter().filter(|run| run.sweep == Sweep::OFF).any(has_points) {
         println!("I/O points so far: {}", io_points.join(", "));
     }
 }
@@ -85,6 +105,10 @@ pub fn print_reached(runs: &[TestConfig], system: &System) {
 /// After valid runs, suggests more seeds if those would test more.
 pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &System) {
     let Some(given) = given_to_swarm(options, system) else { return };
+    if runs.iter().all(|run| run.sweep == Sweep::WHOLE) {
+        println!("next    add --test-count {RECOMMENDED_RUNS}: random faults then follow the sweep");
+        return;
+    }
     let not_drawn = swarm::not_drawn(
         &given,
         runs,
@@ -136,7 +160,16 @@ pub fn report(
         print_json(&RunSummary::of(&run, directory))?;
     }
     if run.verdict.validity == Validity::Invalid {
-        println!("next    labrys shrink {}", from_here(directory.path()));
+        let is_of_test =
+            |it: &Failure| matches!(it.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand));
+        if !config.has_finally() && Failure::all(&run.verdict).iter().any(is_of_test) {
+            println!(
+                "next    if the tests do not retry, they fail under any fault. Then add --finally COMMAND, which checks your promise after the recovery"
+            );
+        }
+        if config.sweep == Sweep::OFF {
+            println!("next    labrys shrink {}", from_here(directory.path()));
+        }
     }
     Ok(exit::of(run.verdict.validity))
 }

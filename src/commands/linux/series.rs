@@ -1,13 +1,15 @@
 //! A series of runs of `labrys test` or `labrys sim`: its options, progress and summary.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
 use labrys_campaign::runs::{self, write_list};
 use labrys_campaign::{
-    Ledger, RunRequest, RunResult, Seeds, Series, Shard, Subject, configure, first_seed, validity_of,
+    Ledger, RunRequest, RunResult, Runner, Seeds, Series, Shard, Subject, SweepLimits, configure, first_seed,
+    validity_of,
 };
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions};
@@ -26,7 +28,7 @@ use crate::output::print_json;
 use crate::pipeline::{Pipeline, after_writing};
 
 /// The options that every command with many runs has.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct Limits {
     /// Number of runs, with consecutive seeds
     #[arg(long, value_name = "N", value_parser = at_least_one)]
@@ -45,7 +47,7 @@ pub struct Limits {
     pub resume: bool,
 }
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct SeriesArguments {
     #[command(flatten)]
     limits: Limits,
@@ -59,11 +61,11 @@ pub struct SeriesArguments {
 
 impl SeriesArguments {
     /// Returns whether several runs are requested.
-    pub fn is_series(&self) -> anyhow::Result<bool> {
+    pub fn is_series(&self, may_sweep: bool) -> anyhow::Result<bool> {
         let Limits { test_count, budget, jobs, shard, resume } = self.limits;
         if test_count.is_none() && budget.is_none() && self.repeat.is_none() {
             let unused = [
-                ("--jobs", jobs > Some(1)),
+                ("--jobs", jobs > Some(1) && !may_sweep),
                 ("--shard", shard.is_some()),
                 ("--keep-going", self.keep_going),
                 ("--resume", resume),
@@ -74,6 +76,29 @@ impl SeriesArguments {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Returns the limits of a sweep that starts now.
+    pub fn sweep_limits(&self, budget: Option<Duration>) -> SweepLimits {
+        let keep_going = self.keep_going;
+        SweepLimits {
+            jobs: self.limits.jobs,
+            shard: self.limits.shard.unwrap_or_default(),
+            deadline: budget.and_then(|budget| Instant::now().checked_add(budget)),
+            goes_on_after: Arc::new(move |_| keep_going),
+        }
+    }
+
+    /// Returns the arguments for a request that is a sweep. That is one run for each shard, unless more are asked for.
+    pub fn for_sweep(&self) -> SeriesArguments {
+        let mut arguments = self.clone();
+        if self.limits.budget.is_none()
+            && self.repeat.is_none()
+            && (self.limits.shard.is_some() || self.keep_going)
+        {
+            arguments.limits.test_count.get_or_insert(self.limits.shard.unwrap_or_default().count);
+        }
+        arguments
     }
 
     fn seeds(&self, first: u64) -> Result<Seeds, Failure> {
@@ -120,12 +145,18 @@ pub fn run(
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     let options = &request.options;
+    if request.is_sweep() && arguments.repeat.is_some() {
+        return Err(Failure::usage(anyhow!("--repeat: a sweep is the same each time. Remove the option")));
+    }
     let (series, ledger) = arguments.open(options)?;
     let first_seed = series.seeds.clone().next().unwrap_or_default();
     let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
-    execute(request, &series, &first.name, &ledger, pipeline)?;
+    let mut runner = pipeline.runner()?.with_ledger(&ledger);
+    runner.sweep = arguments.sweep_limits(series.budget);
+    execute(&runner, request, series, &first.name, &ledger, pipeline);
+    let options = &if request.is_sweep() { options.clone().after_sweep() } else { options.clone() };
     let notes = ledger.conclude();
     let runs = ledger.results(&first.name);
     let elapsed = ledger.spent();
@@ -148,8 +179,7 @@ pub fn run(
         runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0)).collect();
     println!("");
     run_output::print_reached(&configs, &system);
-    let summaries: Vec<RunSummary> =
-        runs.iter().filter_map(|run| runs::recorded(run.run_directory.as_ref()?)).collect();
+    let summaries: Vec<RunSummary> = runs.iter().flat_map(directories).filter_map(runs::recorded).collect();
     print!("{}\n{}{notes}", summary_line(&runs, elapsed), problems(&summaries));
     if validity == Validity::Valid {
         run_output::print_more_seeds(options, &configs, &system);
@@ -179,13 +209,13 @@ pub fn run(
 
 /// Shows the progress. After each run, saves the results and prints a line.
 fn execute(
+    runner: &Runner,
     request: &RunRequest,
-    series: &Series,
+    mut series: Series,
     name: &str,
-    ledger: &Arc<Ledger>,
+    ledger: &Ledger,
     pipeline: &Pipeline<'_>,
-) -> anyhow::Result<()> {
-    let runner = pipeline.runner()?.with_ledger(ledger);
+) {
     let save = || {
         if pipeline.is_wanted() {
             ledger.save(|| {
@@ -195,14 +225,38 @@ fn execute(
     };
     save();
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
-    runner.run_series(request, series, |run| {
-        save();
-        progress::suspend(|| println!("seed {}: {run}", run.seed));
-        if !series.stops_at(run) {
-            progress.add(run);
+    let run_all = |request: &RunRequest, series: &Series| {
+        runner.run_series(request, series, |run| {
+            save();
+            progress::suspend(|| {
+                println!("seed {}: {run}", run.seed);
+                run_output::print_sweep(run);
+            });
+            if !series.stops_at(run) {
+                progress.add(run);
+            }
+        })
+    };
+    let mut request = request.clone();
+    // A sweep uses all jobs by itself.
+    if request.is_sweep() {
+        let first = Series { seeds: series.seeds.take_next(1), ..series };
+        if run_all(&request, &first).iter().any(|run| series.stops_at(run)) {
+            return;
         }
-    });
-    Ok(())
+        request.options = request.options.after_sweep();
+        series.budget = ledger.budget_left();
+    }
+    run_all(&request, &series);
+}
+
+/// Returns the directory of a run, and those of the other failures of its sweep.
+fn directories(run: &RunResult) -> BTreeSet<&Path> {
+    run.violates
+        .iter()
+        .filter_map(|failure| run.directory_of(&failure.id))
+        .chain(run.run_directory.as_deref())
+        .collect()
 }
 
 /// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
@@ -238,9 +292,10 @@ fn show(
     pipeline: &mut Pipeline<'_>,
 ) -> Result<RunDirectory, Failure> {
     let (config, system) = configure(options, Seed(seed)).map_err(Failure::usage)?;
+    let directory = RunDirectory::open(path)?;
+    let config = run_output::as_performed(config, &directory)?;
     println!("");
     run_output::print_randomized(options, &config, &system);
-    let directory = RunDirectory::open(path)?;
     run_output::report(&config, &directory, None, false, pipeline)?;
     directory.write_campaign(options)?;
     directory.make_latest()?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use labrys_campaign::files::from_here;
 use labrys_campaign::shrink::{Explained, Limits, Shrinker, Shrunk, Size};
 use labrys_campaign::{CampaignFile, RunRequest};
-use labrys_harness::config::TestOptions;
+use labrys_harness::config::{Sweep, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::cause::{Cause, Rate};
@@ -86,6 +86,11 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let arguments = &arguments;
     let request = request(arguments).map_err(Failure::usage)?;
     let (config, _) = request.configure().map_err(Failure::usage)?;
+    if config.sweep != Sweep::OFF {
+        return Err(Failure::usage(anyhow::anyhow!(
+            "nothing to shrink: a sweep has narrowed its failure down already. `sweep` in the run's test.toml names the fault, and `labrys sim` replays that file"
+        )));
+    }
     // Some shrinking steps, such as dropping an option, leave the size unchanged. Do not print the same size twice.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {

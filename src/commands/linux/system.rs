@@ -218,7 +218,14 @@ fn translate(compose_file: &Path, directory: &Path) -> Outcome {
         println!("\nNot translated, or to be checked:");
         translation.notes.iter().for_each(|note| println!("  - {note}"));
     }
-    println!("\nEdit the client in this file, then run: labrys system check {}", directory.display());
+    if translation.is_service {
+        println!(
+            "\nTell your tests where the service is, under [environment]. Then run: labrys sim --system {} -- YOUR TESTS",
+            directory.display()
+        );
+    } else {
+        println!("\nEdit the client in this file, then run: labrys system check {}", directory.display());
+    }
     Ok(0)
 }
 

@@ -115,7 +115,9 @@ pub(super) fn execute(
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     interrupt::install()?;
-    if arguments.series.is_series().map_err(Failure::usage)? {
+    let is_sweep = RunRequest::new(options.clone()).is_sweep();
+    let limits = if is_sweep { arguments.series.for_sweep() } else { arguments.series.clone() };
+    if limits.is_series(is_sweep || options.failure.is_some()).map_err(Failure::usage)? {
         if options.failure.is_some() && options.capabilities().replays {
             warning!(
                 "a series does not decide whether this file's failure is fixed. For that, run it without --test-count, --repeat and --budget"
@@ -125,7 +127,7 @@ pub(super) fn execute(
             Some(file) => file.request(options),
             None => RunRequest::new(options),
         };
-        return series::run(&request, &arguments.series, arguments.json, pipeline);
+        return series::run(&request, &limits, arguments.json, pipeline);
     }
     options.seed.get_or_insert_with(random_seed);
     let request = match file {
@@ -136,7 +138,8 @@ pub(super) fn execute(
     run_output::print_randomized(&request.options, &config, &system);
     run_output::print_missing_faults(&request.options, &config, &system);
     run_output::print_defects(&config);
-    let runner = pipeline.runner()?;
+    let mut runner = pipeline.runner()?;
+    runner.sweep = limits.sweep_limits(None);
     let result = progress::of_run(|listener| runner.run(&request, listener));
     if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
         // What was recorded before the error has been checked.
@@ -147,8 +150,9 @@ pub(super) fn execute(
     let config = if request.options.failure.is_some() {
         TestConfig { groups: config.groups, ..directory.read_config()? }
     } else {
-        config
+        run_output::as_performed(config, &directory)?
     };
+    run_output::print_sweep(&result);
     let exit_code = match run_output::report(&config, &directory, file, arguments.json, pipeline) {
         Err(failure) if result.is(Validity::Invalid) && !directory.verdict().exists() => {
             println!("{result}");

@@ -432,7 +432,8 @@ impl World {
     fn invariant_broken(&mut self, node: usize, what: String) {
         let name = self.nodes[node].name.clone();
         self.record(
-            Observation::Invariant { node: name, what: what.clone(), line: None, age_ms: None }.draft(),
+            Observation::Invariant { name: None, node: name, what: what.clone(), line: None, age_ms: None }
+                .draft(),
         );
         // Like the server, keep running if a defect is enabled.
         if self.config.defect.is_empty() {

@@ -23,7 +23,9 @@ use std::sync::Arc;
 use labrys_history::{EventKind, History};
 
 use self::run::{Run, is_ok};
-pub use crate::types::account::{Attempts, Coverage, FaultCoverage, FunctionCoverage, Gap, Missed, Tally};
+pub use crate::types::account::{
+    Attempts, Coverage, ExcusedError, FaultCoverage, FunctionCoverage, Gap, Missed, Tally,
+};
 use crate::types::checker::{Checker, Context};
 use crate::types::observer::{Observation, groups, observations};
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
@@ -66,6 +68,7 @@ pub fn of(history: &History) -> Option<Coverage> {
             let Observation::RetriedWrites(count) = seen else { return None };
             Some(*count)
         }),
+        excused_errors: super::invariants::excused_errors(history),
         gaps,
     };
     coverage.gaps.extend(missed_situations(&run, &coverage));

@@ -4,75 +4,179 @@ use labrys_history::History;
 
 use super::{Observed, crash, verdict};
 use crate::support::gist::gist;
+use crate::types::account::ExcusedError;
 use crate::types::checker::CheckError;
+use crate::types::failure::FailureId;
 use crate::types::observer::{
-    CommandOutcome, CommandPhase, Observation, applied_faults, first_host_lost, observations, well_formed,
+    CommandFailure, CommandPhase, CommandProblem, Observation, applied_faults, first_host_lost, observations,
+    well_formed,
 };
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
+use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
 
 /// Every command passes. One that was cut off makes the verdict *unknown*.
 pub const COMMANDS_PASS: Observed = Observed { name: "commands-pass", check: commands_pass };
 
-/// The starts of the lines in which test runners name a test that has failed: pytest, unittest, Go, TAP, Jest, Node.js and Rust.
-const FAILED_TESTS: [&str; 8] =
-    ["FAILED ", "FAIL: ", "ERROR: test", "--- FAIL: ", "not ok ", "● ", "✖ ", "---- "];
-
-/// Returns whether a test runner says in this line of its output that a test has failed.
-#[must_use]
-pub fn names_failed_test(line: &str) -> bool {
-    FAILED_TESTS.iter().any(|start| line.trim().starts_with(start))
-}
+/// Says that a command was undecided although another has failed. Otherwise a waiver for that failure would excuse both.
+pub const COMMANDS_DECIDED: Observed = Observed { name: "commands-decided", check: commands_decided };
 
 pub(crate) fn has_commands(history: &History) -> bool {
     observations(history).any(|(_, seen)| matches!(seen, Observation::Command { .. }))
 }
 
-fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
-    let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect != Some(false));
-    let first_fault_ns = effective.map(|fault| fault.began_ns).min().unwrap_or(u64::MAX);
-    let lost_ns = first_host_lost(history, false).map_or(u64::MAX, |(time_ns, _)| time_ns);
-    let (mut passed, mut undecided, mut failures) = (0_u64, None, Vec::new());
-    for (event, observation) in well_formed(history)? {
-        let Observation::Command { name, phase, outcome, log, log_file, .. } = observation else { continue };
-        match outcome {
-            CommandOutcome::Passed => passed += 1,
-            CommandOutcome::Undecided(how) => {
-                undecided = undecided.or(Some(format!("`{name}` {how}; see {log_file}")))
-            }
-            CommandOutcome::Failed(how) if event.time_ns >= lost_ns => {
-                undecided.get_or_insert(format!("`{name}` {how} after a machine was lost; see {log_file}"));
-            }
-            CommandOutcome::Failed(how) => {
-                let (anomaly, when) = match phase {
-                    CommandPhase::Repeated => (
-                        Anomaly::FailsWithoutFaults,
-                        " without any fault, when it was run a second time on the same data",
-                    ),
-                    _ if event.time_ns < first_fault_ns => {
-                        (Anomaly::FailsWithoutFaults, " without any fault")
-                    }
-                    CommandPhase::Final => (Anomaly::FailedCommand, " after the faults had ended"),
-                    CommandPhase::First | CommandPhase::Main => (Anomaly::FailedCommand, ""),
-                };
-                let words = complaint(&log).unwrap_or_else(|| "it printed nothing".to_owned());
-                let what = format!("`{name}` {how}{when}: {}. See {log_file}", words.trim_end_matches('.'));
-                let identity = format!("{} {}", gist(&name), gist(&words)).replace(' ', "-");
-                failures.push(Evidence::named(anomaly, Some(identity), what, vec![event.index]));
-            }
+/// Returns the checkers that have something to say about the commands of a run.
+pub(crate) fn command_checkers(history: &History) -> Vec<Observed> {
+    if !has_commands(history) {
+        return Vec::new();
+    }
+    match Outcomes::of(history) {
+        Ok(outcomes) if outcomes.undecided.is_some() && !outcomes.failures.is_empty() => {
+            vec![COMMANDS_PASS, COMMANDS_DECIDED]
+        }
+        Ok(_) | Err(_) => vec![COMMANDS_PASS],
+    }
+}
+
+/// Adds what the outcomes of the commands rest on, and what they leave out.
+pub(crate) fn add_command_scope(verdict: &mut Verdict, history: &History) {
+    for (_, seen) in observations(history) {
+        if let Observation::CommandScope { assumptions, not_checked } = seen {
+            verdict.assumptions.extend(assumptions);
+            verdict.not_checked.extend(not_checked);
         }
     }
+}
+
+/// Returns the failures of commands that are no violations.
+pub(crate) fn excused_errors(history: &History) -> Vec<ExcusedError> {
+    // `COMMANDS_PASS` reports a malformed event.
+    Outcomes::of(history).map_or(Vec::new(), |outcomes| outcomes.excused)
+}
+
+#[derive(Default)]
+struct Outcomes {
+    passed: u64,
+    /// The first reason.
+    undecided: Option<String>,
+    failures: Vec<Evidence>,
+    excused: Vec<ExcusedError>,
+}
+
+impl Outcomes {
+    fn of(history: &History) -> Result<Outcomes, CheckError> {
+        let effective = applied_faults(history).into_iter().filter(|fault| fault.took_effect != Some(false));
+        let first_fault_ns = effective.map(|fault| fault.began_ns).min().unwrap_or(u64::MAX);
+        let lost_ns = first_host_lost(history, false).map_or(u64::MAX, |(time_ns, _)| time_ns);
+        let mut outcomes = Outcomes::default();
+        for (event, observation) in well_formed(history)? {
+            let Observation::Command { name, phase, problems, log_file, .. } = observation else { continue };
+            let follows_fault = phase != CommandPhase::Repeated && event.time_ns >= first_fault_ns;
+            let may_fail = phase == CommandPhase::Retried || phase == CommandPhase::Driving && follows_fault;
+            outcomes.passed += u64::from(problems.is_empty());
+            for problem in problems {
+                match problem {
+                    CommandProblem::Undecided(how) => {
+                        outcomes.undecided.get_or_insert(format!("`{name}` {how}; see {log_file}"));
+                    }
+                    CommandProblem::Failed(_) if event.time_ns >= lost_ns => {
+                        outcomes.undecided.get_or_insert(format!(
+                            "`{name}` failed after a machine was lost; see {log_file}"
+                        ));
+                    }
+                    CommandProblem::Failed(failure) if may_fail && failure.may_be_transient() => {
+                        excuse(&name, failure).add_to(&mut outcomes.excused)
+                    }
+                    CommandProblem::Failed(failure) => {
+                        let (anomaly, identity) = identify(&name, &failure, follows_fault);
+                        let sentence = describe(&name, &failure, phase, follows_fault);
+                        let mut what = format!("{}. See {log_file}", sentence.trim_end_matches('.'));
+                        if phase == CommandPhase::Main && follows_fault && failure.may_be_transient() {
+                            what += ". If the tests do not retry, let --finally judge instead";
+                        }
+                        outcomes.failures.push(Evidence::named(
+                            anomaly,
+                            Some(identity),
+                            what,
+                            vec![event.index],
+                        ));
+                    }
+                }
+            }
+        }
+        Ok(outcomes)
+    }
+}
+
+fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
+    // Assertions may differ only in their numbers, and a wrong balance must not be counted among the wrong statuses.
+    let place = match &failure {
+        CommandFailure::Test { error, .. } if error.contains("Assert") => error.clone(),
+        CommandFailure::Test { .. } | CommandFailure::Exit { .. } | CommandFailure::History { .. } => {
+            String::new()
+        }
+    };
+    let (source, message) = match failure {
+        CommandFailure::Exit { log, .. } => (command.to_owned(), last_words(&log)),
+        CommandFailure::Test { name, message, .. } => (name, message),
+        CommandFailure::History { message, .. } => (command.to_owned(), message),
+    };
+    ExcusedError { kind: gist(&message) + &place, source, message, count: 1 }
+}
+
+fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
+    let Outcomes { passed, undecided, failures, excused } = Outcomes::of(history)?;
     let mut verdict = verdict(checker, vec![("passed", passed.into())], failures);
     match undecided {
         _ if verdict.validity == Validity::Invalid => {}
         Some(reason) => (verdict.validity, verdict.reason) = (Validity::Unknown, reason),
-        None => verdict.reason = format!("{passed} of {passed} passed"),
+        None if excused.is_empty() => verdict.reason = format!("{passed} of {passed} passed"),
+        None => verdict.reason = format!("{passed} passed, and the errors of the others are excused"),
     }
     Ok(verdict)
 }
 
-/// Returns what the output of a command says about its failure. That names all tests that have failed, so that a known failure cannot
-/// hide a new one.
-fn complaint(log: &[String]) -> Option<String> {
-    let failed = Vec::from_iter(log.iter().filter(|line| names_failed_test(line)).map(|line| line.trim()));
-    if failed.is_empty() { crash::last_words(log) } else { Some(failed.join("; ")) }
+fn commands_decided(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
+    let reason = Outcomes::of(history)?.undecided;
+    let validity = if reason.is_some() { Validity::Unknown } else { Validity::Valid };
+    Ok(CheckVerdict::new(checker, validity, reason.unwrap_or_default(), Vec::new()))
+}
+
+/// Returns the anomaly and the name of a failure.
+fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (Anomaly, String) {
+    match failure {
+        // The words help a shrinker to stay with one failure. No waiver rests on them.
+        CommandFailure::Exit { log, .. } => (
+            if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
+            format!("{}-{}", gist(command), gist(&last_words(log))),
+        ),
+        CommandFailure::Test { name, error, .. } => (
+            if follows_fault { Anomaly::FailedTest } else { Anomaly::TestFailsWithoutFaults },
+            format!("{name}/{error}"),
+        ),
+        CommandFailure::History { violates, .. } => (
+            violates.anomaly.unwrap_or(Anomaly::BrokenInvariant),
+            FailureId { anomaly: None, ..violates.clone() }.to_string(),
+        ),
+    }
+}
+
+fn describe(command: &str, failure: &CommandFailure, phase: CommandPhase, follows_fault: bool) -> String {
+    let when = match phase {
+        CommandPhase::Repeated => " without any fault, when it was run a second time on the same data",
+        _ if !follows_fault => " without any fault",
+        CommandPhase::Final => " after the faults had ended",
+        CommandPhase::First | CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => "",
+    };
+    match failure {
+        CommandFailure::Exit { code, log } => {
+            format!("`{command}` exited with code {code}{when}: {}", last_words(log))
+        }
+        CommandFailure::Test { name, message, .. } => format!("`{name}` failed{when}: {message}"),
+        CommandFailure::History { message, .. } => {
+            format!("`{command}` recorded an invalid history{when}: {message}")
+        }
+    }
+}
+
+fn last_words(log: &[String]) -> String {
+    crash::last_words(log).unwrap_or_else(|| "it printed nothing".to_owned())
 }

@@ -13,8 +13,8 @@ mod nodes;
 mod run;
 
 pub use available::{Available, COUNTED_OUTAGE};
-pub(crate) use commands::has_commands;
-pub use commands::{COMMANDS_PASS, names_failed_test};
+pub use commands::{COMMANDS_DECIDED, COMMANDS_PASS};
+pub(crate) use commands::{add_command_scope, command_checkers, excused_errors, has_commands};
 pub use crash::report_position;
 pub use nodes::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY, REPLICAS_AGREE, environment_exit,

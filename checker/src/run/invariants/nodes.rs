@@ -134,6 +134,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
     let [lost_ns, absent_ns] = [true, false]
         .map(|only_final| first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns));
     let mut doubt = None;
+    let mut last_exits_ns = BTreeMap::new();
     for (event, observation) in well_formed(history)? {
         events += u64::from(matches!(observation, Observation::Exit { .. }));
         let Observation::Exit {
@@ -148,11 +149,19 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         else {
             continue;
         };
-        let is_explained_by = |periods| {
+        let is_explained_by = |periods: &[(u64, u64)]| {
             is_restarted
                 && overlaps((event.time_ns, event.time_ns), periods)
                 && !crash::SURPRISES.contains(&status.as_str())
         };
+        // A process that has lived through a fault may notice a broken connection only when it next uses it.
+        let began_ns = last_exits_ns.insert(node.clone(), event.time_ns).unwrap_or(0);
+        let survived = Vec::from_iter(
+            aftermaths
+                .iter()
+                .find(|(from_ns, _)| *from_ns >= began_ns)
+                .map(|(from_ns, _)| (*from_ns, u64::MAX)),
+        );
         if is_explained_by(&aftermaths) {
             *restarts.entry(node).or_default() += 1;
         } else if is_explained_by(&doubtful) {
@@ -161,6 +170,8 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
             ));
         } else if event.time_ns >= lost_ns || is_restarted && event.time_ns >= absent_ns {
             doubt.get_or_insert(format!("{node} exited ({status}) after a machine was lost"));
+        } else if is_explained_by(&survived) {
+            doubt.get_or_insert(format!("{node} exited ({status}) long after a fault, and was restarted. If it needs so long to notice one, raise --failover-time"));
         } else {
             crashed.push(crash::evidence(&node, &status, &log, log_file.as_deref(), event.index));
         }
@@ -198,8 +209,8 @@ pub fn environment_exit(history: &History) -> Option<String> {
 fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let mut violations = Vec::new();
     for (event, observation) in well_formed(history)? {
-        if let Observation::Invariant { node, what, line, .. } = observation {
-            let name = Some(gist(&what)).filter(|name| !name.is_empty());
+        if let Observation::Invariant { node, what, line, name, .. } = observation {
+            let name = name.or_else(|| Some(gist(&what))).filter(|name| !name.is_empty());
             let place = line.map(|line| format!(" (line {line} of its log)")).unwrap_or_default();
             let what = format!("{node} says: {what}{place}");
             violations.push(Evidence::named(Anomaly::BrokenInvariant, name, what, vec![event.index]));

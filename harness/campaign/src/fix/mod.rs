@@ -6,20 +6,19 @@ mod variations;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::SystemTime;
 
-use anyhow::{Context, Result};
-use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions};
+use anyhow::Result;
+use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_harness::config::{RecordedFailure, Sweep, TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::EventKind;
 
 use self::variations::{Before, Conclusion, Variation, Variations};
 use crate::files::write_file;
-use crate::result::FIXED;
-use crate::run::{Experiment, Listener, Message, Purpose, RunRequest, unless_invalid};
-use crate::runs::RecordedRun;
-use crate::shrink::with_faults_of;
+use crate::result::{FIXED, SWEEP, verdict_awaiting};
+use crate::run::{Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid};
+use crate::runs;
+use crate::shrink::{with_faults, with_faults_of};
 use crate::{RunResult, configure};
 
 /// A function that the failing run has invoked less often could be missing from a replay by chance.
@@ -30,23 +29,18 @@ pub(crate) struct Replay<'a> {
     pub request: &'a RunRequest,
     pub config: &'a TestConfig,
     /// Performs further runs.
-    pub perform: &'a (dyn Fn(&RunRequest) -> RunResult + Sync),
+    pub perform: Perform<'a>,
     pub listener: Listener<'a>,
 }
 
 impl Replay<'_> {
     /// Returns the result to report: that of a variation which fails, or else that of the replay, which then says whether `failure` is fixed.
-    pub fn verify(&self, mut failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
+    pub fn verify(&self, failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
         if !result.is(Validity::Unknown) {
             return Ok(result);
         }
         let replay = result.directory()?;
-        let mut passed = replay.read_verdict()?;
-        // See `await_fix`.
-        let is_pending = passed.checks.pop().is_some_and(|check| check.checker == FIXED);
-        if !is_pending || passed.checks.iter().any(|check| check.validity != Validity::Valid) {
-            return Ok(result);
-        }
+        let Some(mut passed) = verdict_awaiting(&replay, FIXED)? else { return Ok(result) };
         if let Some(why) = self.doubt(&replay)? {
             return self.conclude(
                 &replay,
@@ -54,21 +48,73 @@ impl Replay<'_> {
                 &Conclusion::Undecided(format!("the replay passes, but {why}")),
             );
         }
+        if labrys_catalog::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
+            let swept = self.sweep();
+            let points = swept.sweep.clone().unwrap_or_default();
+            // The user may have chosen the faults just because the messages are of no use.
+            let is_impossible = self.config.sweep == Sweep::OFF
+                && swept.is(Validity::Unknown)
+                && points.left == 0
+                && (points.tried == 0 || points.missed > points.tried);
+            if !swept.is(Validity::Valid) && !is_impossible {
+                self.note(if swept.is(Validity::Invalid) {
+                    "not fixed: the sweep has found a failure"
+                } else {
+                    "not shown to be fixed"
+                });
+                return Ok(swept);
+            }
+            replay.make_latest()?;
+            let covered = format!("a sweep of the changed system finds no failure: {points}");
+            if is_impossible {
+                passed
+                    .not_checked
+                    .push(format!("whether the bug has only moved to another message ({})", swept.reason));
+            } else if self.config.sweep == Sweep::OFF {
+                passed.checks.push(CheckVerdict::new(SWEEP, Validity::Valid, covered, Vec::new()));
+            } else {
+                passed.coverage = swept.directory()?.read_verdict()?.coverage;
+                return self.conclude(&replay, &passed, &Conclusion::Fixed(covered));
+            }
+        }
+        self.vary(failure, &replay, &passed)
+    }
+
+    /// Sweeps the system as it is now. A change often moves a bug to another message, where the old faults would not find it.
+    fn sweep(&self) -> RunResult {
+        self.note(
+            "the replay passes, but the change may only have moved the bug: sweeping the changed system",
+        );
+        let config = TestConfig {
+            sweep: Sweep::WHOLE,
+            out: self.config.out.clone(),
+            ..with_faults(self.config, Vec::new())
+        };
+        (self.perform)(&self.request.related(&config, Purpose::Test), self.listener)
+    }
+
+    /// Tries the faults of a `replay` that has `passed` in variations.
+    fn vary(
+        &self,
+        mut failure: RecordedFailure,
+        replay: &RunDirectory,
+        passed: &Verdict,
+    ) -> Result<RunResult> {
         self.note("the replay passes, which may be luck: trying the same faults in other runs");
         let out = tempfile::tempdir_in(replay.internal())?;
         let perform = |config: &TestConfig, experiment: &Experiment| {
             self.try_variation(&TestConfig { out: out.path().to_owned(), ..config.clone() }, experiment)
         };
-        let listed = with_faults_of(self.config, &replay)?;
+        let listed = with_faults_of(self.config, replay)?;
         let conclusion = Variations::new(&perform, self.listener, self.config, &listed, &mut failure)
-            .conclude(|| self.before(&replay));
+            .conclude(|| self.before(replay));
         let concluded = write_file(&replay.config(), failure.added_to(&self.config.to_toml()))
-            .and_then(|()| self.conclude(&replay, &passed, &conclusion));
+            .and_then(|()| self.conclude(replay, passed, &conclusion));
         let Conclusion::Failed(what, variation) = conclusion else { return concluded };
         unless_invalid(Validity::Invalid, concluded.map(drop), self.listener)?;
         self.note(&what);
         let Variation { config, mut result } = *variation;
-        if let Err(error) = self.report(config, &mut result, &failure) {
+        if let Err(error) = self.report(config, &mut result) {
             (self.listener)(Message::Warning(format!("{error:#}")));
             // The run may still be there.
             let _ = out.keep();
@@ -83,7 +129,7 @@ impl Replay<'_> {
     /// Performs a variation. Only one that is invalid keeps its directory.
     fn try_variation(&self, config: &TestConfig, experiment: &Experiment) -> RunResult {
         let mut result =
-            (self.perform)(&self.request.related(config, Purpose::Experiment(experiment.clone())));
+            (self.perform)(&self.request.related(config, Purpose::Experiment(experiment.clone())), &|_| ());
         if !result.is(Validity::Invalid)
             && let Some(directory) = result.run_directory.take()
             && let Err(error) = fs::remove_dir_all(&directory)
@@ -144,20 +190,14 @@ impl Replay<'_> {
         passed: &Verdict,
         conclusion: &Conclusion,
     ) -> Result<RunResult> {
-        let check = conclusion.check();
-        let mut verdict = Verdict { validity: check.validity, ..passed.clone() };
-        verdict.checks.push(check);
-        replay.write_verdict(&verdict)?;
-        let run = RecordedRun::read(self.config, replay)?;
-        run.write_report()?;
-        Ok(run.result())
+        runs::conclude(self.config, replay, passed.clone(), conclusion.check())
     }
 
     /// Repeats a variation that has failed as an ordinary run, which has a story. If it does not fail again, moves the first
     /// one among the other runs. Updates `result`.
-    fn report(&self, config: TestConfig, result: &mut RunResult, failure: &RecordedFailure) -> Result<()> {
+    fn report(&self, config: TestConfig, result: &mut RunResult) -> Result<()> {
         let config = TestConfig { out: self.config.out.clone(), ..config };
-        let again = (self.perform)(&self.request.related(&config, Purpose::Test));
+        let again = (self.perform)(&self.request.related(&config, Purpose::Test), &|_| ());
         if again.is(Validity::Invalid) {
             *result = again;
             return Ok(());
@@ -165,12 +205,8 @@ impl Replay<'_> {
         (self.listener)(Message::Warning(format!(
             "the run that has failed does not replay. Its repetition: {again}"
         )));
-        let kept = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
-        kept.replace_with(result.directory()?.path())
-            .with_context(|| format!("keeping a run that is {result}"))?;
-        result.run_directory = Some(kept.path().to_owned());
-        write_file(&kept.config(), failure.added_to(&config.to_toml()))?;
-        RecordedRun::read(&config, &kept)?.write_report()
+        result.run_directory = Some(runs::keep(&config, result)?);
+        Ok(())
     }
 }
 

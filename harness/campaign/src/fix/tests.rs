@@ -26,7 +26,8 @@ fn fake_run(request: &RunRequest, outcome: Outcome) -> RunResult {
         Outcome::Misses => Validity::Unknown,
         Outcome::Crashes => return RunResult::failed(config.seed.0, &anyhow::anyhow!("n1 did not start")),
     };
-    let run = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed).unwrap();
+    let run =
+        RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed).unwrap();
     run.write_config(&config).unwrap();
     fs::write(run.history(), "").unwrap();
     let verdict = Verdict::of(vec![CheckVerdict::new("linearizable", validity, String::new(), Vec::new())]);
@@ -48,8 +49,9 @@ fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync
     let original = Original { options, directory: None, is_same_test: true, is_elsewhere: false };
     let request = RunRequest::default().related(&config, Purpose::Replay(Box::new(original)));
     let count = AtomicU64::new(0);
-    let perform =
-        |request: &RunRequest| fake_run(request, outcome(request, count.fetch_add(1, Ordering::Relaxed)));
+    let perform = |request: &RunRequest, _: Listener<'_>| {
+        fake_run(request, outcome(request, count.fetch_add(1, Ordering::Relaxed)))
+    };
     let failure = RecordedFailure {
         checker: "linearizable".to_owned(),
         name: None,
@@ -57,8 +59,16 @@ fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync
         runs: runs_before,
     };
     let replay = Replay { request: &request, config: &config, perform: &perform, listener: &|_| () };
-    let passed = perform(&request);
-    assert!(crate::result::await_fix(&passed.directory().unwrap(), &passed).unwrap());
+    let passed = perform(&request, &|_| ());
+    assert!(
+        crate::result::await_other_runs(
+            &passed.directory().unwrap(),
+            &passed,
+            FIXED,
+            "only the replay has passed"
+        )
+        .unwrap()
+    );
     let pending = RunResult { validity: Some(Validity::Unknown), ..passed };
     expect(&pending, Validity::Unknown, "");
     (replay.verify(failure, pending).unwrap(), out)

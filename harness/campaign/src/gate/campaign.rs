@@ -8,18 +8,19 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{RecordedFailure, TestOptions};
+use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::output::{self, Content};
+use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 
-use super::findings::signature;
+use super::findings::{Findings, signature};
 use super::results::Reproduction;
-use super::{GateFile, QueuedRun};
+use super::{GateFile, QueuedRun, QueuedSweep};
 use crate::files::write_file;
 use crate::runner::jobs_for;
 use crate::series::MAX_CONSECUTIVE_ERRORS;
-use crate::{RunRequest, RunResult, Runner, Seeds, Series, configure};
+use crate::{RunRequest, RunResult, Runner, Seeds, Series, Shard, configure};
 
 /// A campaign and its progress.
 pub struct Campaign {
@@ -29,6 +30,8 @@ pub struct Campaign {
     options: TestOptions,
     /// The seeds that have not run yet.
     seeds: Seeds,
+    /// The seed of the first run, if that is a sweep. The others have random faults.
+    pub sweep_seed: Option<u64>,
     jobs: Option<u64>,
     repetitions: u64,
     directory: PathBuf,
@@ -52,7 +55,10 @@ impl Campaign {
             (Some(_), Some(seed)) => Seeds::repeated(seed.0, 1),
             _ => seeds,
         };
+        let sweep_seed =
+            if RunRequest::new(options.clone()).is_sweep() { seeds.clone().next() } else { None };
         Ok(Campaign {
+            sweep_seed,
             name: name.to_owned(),
             spent: Duration::ZERO,
             options: TestOptions { out: Some(out.to_owned()), ..options.clone() },
@@ -62,6 +68,11 @@ impl Campaign {
             directory,
             consecutive_errors: 0,
         })
+    }
+
+    fn options_of(&self, seed: u64) -> TestOptions {
+        let follows_sweep = self.sweep_seed.is_some_and(|first| first != seed);
+        if follows_sweep { self.options.clone().after_sweep() } else { self.options.clone() }
     }
 
     pub fn has_more_runs(&self) -> bool {
@@ -81,8 +92,14 @@ impl Campaign {
     /// Executes the next batch of runs: as many as may run concurrently.
     pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
         let started = Instant::now();
-        let batch = self.seeds.take_next(jobs_for(&self.options, self.jobs, self.seeds.remaining()));
-        let runs = run_and_prune(&self.options, batch, self.jobs, runner);
+        let Some(seed) = self.seeds.clone().next() else { return Vec::new() };
+        // A sweep uses all jobs by itself.
+        let count = if self.sweep_seed == Some(seed) {
+            1
+        } else {
+            jobs_for(&self.options, self.jobs, self.seeds.remaining())
+        };
+        let runs = run_and_prune(&self.options_of(seed), self.seeds.take_next(count), self.jobs, runner);
         for run in &runs {
             self.consecutive_errors = if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
         }
@@ -97,9 +114,18 @@ impl Campaign {
     }
 
     /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
-    pub fn queued_runs(&self) -> Vec<QueuedRun> {
-        let request = serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options.clone() }));
-        let run = |seed| QueuedRun { campaign: self.name.clone(), seed, request: request.clone() };
+    pub fn queued_runs(&self, known: &Findings, shard: Shard) -> Vec<QueuedRun> {
+        let request =
+            |seed| serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options_of(seed) }));
+        let run = |seed| QueuedRun {
+            campaign: self.name.clone(),
+            seed,
+            request: request(seed),
+            sweep: (self.sweep_seed == Some(seed)).then(|| QueuedSweep {
+                known: known.clone(),
+                shard: format!("{}/{}", shard.number, shard.count),
+            }),
+        };
         self.seeds.clone().map(run).collect()
     }
 
@@ -111,11 +137,18 @@ impl Campaign {
         new: &[Failure],
         runner: &Runner,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
-        let repeated = if interrupt::received().is_some() {
+        let options = self.options_of(run.seed);
+        // A sweep has repeated its failures already.
+        let shown_by = |run: &RunResult, failure: &Failure| {
+            run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&failure.id)?).ok())
+        };
+        let repeated = if interrupt::received().is_some()
+            || new.iter().all(|failure| shown_by(run, failure).is_some())
+        {
             Vec::new()
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
-            vec![runner.run_quietly(&RunRequest::new(self.options.clone()).with_seed(run.seed))]
+            vec![runner.run_quietly(&RunRequest::new(options.clone()).with_seed(run.seed))]
         } else {
             run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
         };
@@ -123,11 +156,14 @@ impl Campaign {
             run.run_directory = repeated.iter().find_map(|repetition| repetition.run_directory.clone());
         }
         // The file includes the randomized options, so that it describes the same run even if a later release randomizes differently.
-        let (config, _) = configure(&TestOptions { out: None, ..self.options.clone() }, Seed(run.seed))?;
+        let (config, _) = configure(&TestOptions { out: None, ..options }, Seed(run.seed))?;
         let mut reproductions = BTreeMap::new();
         for violation in new {
-            let file = self.directory.join(format!("{}.toml", violation.id.to_string().replace('/', "-")));
-            let mut campaign = config.to_toml();
+            let file = self.directory.join(file_name(violation));
+            let mut campaign = match shown_by(run, violation) {
+                Some(own) => TestConfig { out: config.out.clone(), ..own.read_config()? }.to_toml(),
+                None => config.to_toml(),
+            };
             if config.capabilities().replays {
                 let failure =
                     self.options.failure.clone().unwrap_or_else(|| RecordedFailure::of(&violation.id));
@@ -154,9 +190,10 @@ pub fn run_and_prune(
 ) -> Vec<RunResult> {
     let mut runs =
         runner.run_series(&RunRequest::new(options.clone()), &Series { jobs, ..Series::of(seeds) }, |_| ());
-    // A run that has left something on a machine is needed to clean up there.
+    // A run that has left something on a machine is needed to clean up there. That of a sweep lists its points and what was excused.
     let is_fetched = |run: &RunResult| run.directory().is_ok_and(|directory| !directory.unfetched().exists());
-    let valid = runs.iter_mut().filter(|run| run.is(Validity::Valid) && is_fetched(run));
+    let valid =
+        runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none() && is_fetched(run));
     for directory in valid.filter_map(|run| run.run_directory.take()) {
         if let Err(error) = fs::remove_dir_all(&directory) {
             runner.warn(&format!("{}: {error}", directory.display()));
@@ -167,4 +204,17 @@ pub fn run_and_prune(
         let _ = fs::remove_file(latest);
     }
     runs
+}
+
+/// Returns the name of the file that repeats a failure. A test's name may have any length, and any characters.
+fn file_name(failure: &Failure) -> String {
+    const MAX_CHARS: usize = 180;
+    let whole = failure.id.to_string();
+    let plain = |it: char| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' };
+    let name: String = whole.chars().take(MAX_CHARS).map(plain).collect();
+    if name == whole.replacen('/', "-", 2) {
+        format!("{name}.toml")
+    } else {
+        format!("{name}-{:08x}.toml", crc32c::crc32c(whole.as_bytes()))
+    }
 }

@@ -6,10 +6,14 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
+use labrys_checker::Checker as _;
 use labrys_checker::failure::FailureId;
+use labrys_checker::invariants::{COMMANDS_DECIDED, COMMANDS_PASS};
 use labrys_harness::config::ConfigError;
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
+
+use crate::result::SWEEP;
 
 /// The known failures, by [`signature`].
 pub type Findings = BTreeMap<String, Finding>;
@@ -50,6 +54,26 @@ impl TryFrom<RawFinding> for Finding {
 /// Returns the name under which a findings file lists a failure, e.g. `CAMPAIGN/CHECKER/ANOMALY`.
 pub fn signature(campaign: &str, failure: &FailureId) -> String {
     format!("{campaign}/{failure}")
+}
+
+/// Returns the entry that covers a failure of a campaign, with its key. The failure's own comes before that of its checker.
+pub fn covering<'a>(
+    findings: &'a Findings,
+    campaign: &str,
+    failure: &FailureId,
+) -> Option<(&'a String, &'a Finding)> {
+    if !can_be_known(failure) {
+        return None;
+    }
+    let entry = |failure: &FailureId| findings.get_key_value(&signature(campaign, failure));
+    entry(failure).or_else(|| entry(&FailureId::of_checker(failure.consistency_checker()?)))
+}
+
+/// Returns whether the name of a failure, or of a check that is unknown, says enough for an entry. These stand for many different ones.
+pub fn can_be_known(failure: &FailureId) -> bool {
+    let is_doubt_about_commands = failure.anomaly.is_none()
+        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP].contains(&&*failure.checker);
+    !failure.is_bare_exit_code() && !is_doubt_about_commands
 }
 
 /// Reads a findings file. A missing file counts as empty unless `is_required`.

@@ -25,7 +25,7 @@ use labrys_harness::interrupt;
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
-use self::findings::{Day, signature};
+use self::findings::{Day, Findings, covering, signature};
 pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};
@@ -56,6 +56,16 @@ pub(crate) struct QueuedRun {
     seed: u64,
     /// A [`RunRequest`]. It is parsed later, so that a worker can answer one that it does not understand.
     request: serde_json::Value,
+    #[serde(default)]
+    sweep: Option<QueuedSweep>,
+}
+
+/// What a worker must know of the gate to perform a sweep.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+struct QueuedSweep {
+    known: Findings,
+    /// As for `--shard`.
+    shard: String,
 }
 
 /// Results by campaign and seed.
@@ -83,7 +93,7 @@ impl Gate {
     ///
     /// # Errors
     /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O errors.
-    pub fn new(file: GateFile, settings: &Settings, runner: Runner) -> anyhow::Result<Gate> {
+    pub fn new(file: GateFile, settings: &Settings, mut runner: Runner) -> anyhow::Result<Gate> {
         let day = Day::of(SystemTime::now());
         let seeds_of =
             |seed: u64| Seeds::consecutive(seed.saturating_mul(1_000_000), file.test_count, settings.shard);
@@ -102,7 +112,9 @@ impl Gate {
         let seeds = seeds_of(seed)?;
         let out = fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
         let campaign = |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
-        let campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<_>>()?;
+        let mut campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
+        // Sweeps may take all the time that the first turns of the others leave.
+        campaigns.sort_by_key(|campaign| campaign.sweep_seed.is_some());
         let results = Results {
             schema: Results::SCHEMA,
             seed,
@@ -115,6 +127,8 @@ impl Gate {
             reproductions: BTreeMap::new(),
         };
         (runner.log)(&format!("seed {seed}  {}", out.display()));
+        runner.sweep.jobs = settings.jobs;
+        runner.sweep.shard = settings.shard;
         let gate = Gate { campaigns, runner: runner.with_ledger(&ledger), ledger, results, out };
         // If this gate were killed, an earlier `gate.json` would be mistaken for its result.
         gate.results().write(&gate.out)?;
@@ -150,7 +164,11 @@ impl Gate {
     /// The gate must have a test count.
     pub fn run_on_workers(&mut self, server: &ServerAddr, observer: &Observer<'_>) -> anyhow::Result<()> {
         let log = self.runner.log;
-        let mut runs: Vec<QueuedRun> = self.campaigns.iter().flat_map(Campaign::queued_runs).collect();
+        let mut runs: Vec<QueuedRun> = self
+            .campaigns
+            .iter()
+            .flat_map(|campaign| campaign.queued_runs(&self.known(), self.runner.sweep.shard))
+            .collect();
         self.save(observer);
         let earlier = self.results().campaigns;
         runs.retain(|run| earlier[&run.campaign].binary_search_by_key(&run.seed, |done| done.seed).is_err());
@@ -170,9 +188,19 @@ impl Gate {
             log,
             on_result,
         );
-        let results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
+        let mut results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
         if results.len() < runs.len() {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
+        }
+        // The random runs that were quicker do not stand for it.
+        for QueuedRun { campaign, seed, .. } in runs.iter().filter(|run| run.sweep.is_some()) {
+            let reason = "no worker has finished the sweep. Raise the budget".to_owned();
+            results.entry((campaign.clone(), *seed)).or_insert(RunResult {
+                seed: *seed,
+                validity: Some(Validity::Unknown),
+                reason,
+                ..RunResult::default()
+            });
         }
         for ((name, _), run) in results {
             if let Some(index) = self.campaigns.iter().position(|campaign| campaign.name == name) {
@@ -226,9 +254,27 @@ impl Gate {
         campaigns.try_for_each(|campaign| campaign.write_list(&results.campaigns[&campaign.name]))
     }
 
+    /// Returns the findings that have not expired.
+    fn known(&self) -> Findings {
+        let mut known = self.results.findings.clone();
+        known.retain(|_, finding| finding.expires >= self.results.day);
+        known
+    }
+
+    /// Returns a runner whose sweep ends at a new failure of this campaign, and shares the rest of the budget with the later sweeps.
+    fn runner_of(&self, index: usize) -> Runner {
+        let (name, known) = (self.campaigns[index].name.clone(), self.known());
+        let share = self.ledger.budget_left().map(|left| left.div_f64((self.campaigns.len() - index) as f64));
+        let mut runner = self.runner.clone();
+        runner.sweep.deadline = share.and_then(|share| Instant::now().checked_add(share));
+        runner.sweep.goes_on_after = Arc::new(move |failure| covering(&known, &name, failure).is_some());
+        runner
+    }
+
     /// Executes the next batch of a campaign.
     fn turn(&mut self, index: usize, observer: &Observer<'_>) -> Vec<RunResult> {
-        let runs = self.campaigns[index].run_batch(&self.runner);
+        let runner = self.runner_of(index);
+        let runs = self.campaigns[index].run_batch(&runner);
         self.save(observer);
         for run in &runs {
             self.log_run(index, run);
@@ -243,7 +289,7 @@ impl Gate {
         for mut run in runs {
             let (campaign, new) = (&self.campaigns[index], self.new_violations(index, &run));
             if !new.is_empty() {
-                match campaign.reproduce(&mut run, &new, &self.runner) {
+                match campaign.reproduce(&mut run, &new, &self.runner_of(index)) {
                     // Discard interrupted repetitions: they do not show how often the violation recurs.
                     _ if interrupt::received().is_some() => {}
                     Ok(reproductions) => self.results.reproductions.extend(reproductions),
@@ -259,9 +305,9 @@ impl Gate {
     /// Returns the violations of `run` that are neither known nor reproduced yet.
     fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Failure> {
         let is_new = |violation: &&Failure| {
-            let signature = signature(&self.campaigns[index].name, &violation.id);
-            self.results.status(&signature) != Status::Known
-                && !self.results.reproductions.contains_key(&signature)
+            let campaign = &self.campaigns[index].name;
+            self.results.status(campaign, &violation.id) != Status::Known
+                && !self.results.reproductions.contains_key(&signature(campaign, &violation.id))
         };
         run.violates.iter().filter(is_new).cloned().collect()
     }
@@ -285,7 +331,15 @@ fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Resul
     let RunRequest { options, .. } =
         serde_json::from_value(run.request.clone()).context("reading the queued run")?;
     let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
-    run_and_prune(&options, Seeds::repeated(run.seed, 1), None, runner).pop().context("the run has no result")
+    let mut runner = runner.clone();
+    if let Some(QueuedSweep { known, shard }) = run.sweep.clone() {
+        let campaign = run.campaign.clone();
+        runner.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
+        runner.sweep.goes_on_after = Arc::new(move |failure| covering(&known, &campaign, failure).is_some());
+    }
+    run_and_prune(&options, Seeds::repeated(run.seed, 1), None, &runner)
+        .pop()
+        .context("the run has no result")
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use labrys_checker::failure::FailureId;
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Day, Findings};
+use super::findings::{Day, Findings, covering};
 use super::summary::{Report, Summary};
 use crate::RunResult;
 use crate::files::write_file;
@@ -112,7 +113,10 @@ impl Results {
 
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let runs = self.campaigns.values_mut().flatten();
-        let run_directories = runs.filter_map(|run| run.run_directory.as_mut());
+        let run_directories = runs.flat_map(|run| {
+            let of_sweep = run.sweep.iter_mut().flat_map(|sweep| &mut sweep.runs).map(|(_, path)| path);
+            run.run_directory.iter_mut().chain(of_sweep)
+        });
         run_directories.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }
 
@@ -145,10 +149,10 @@ impl Results {
         Ok(())
     }
 
-    pub(super) fn status(&self, signature: &str) -> Status {
-        match self.findings.get(signature) {
+    pub(super) fn status(&self, campaign: &str, failure: &FailureId) -> Status {
+        match covering(&self.findings, campaign, failure) {
             None => Status::New,
-            Some(finding) if finding.expires < self.day => Status::Expired,
+            Some((_, finding)) if finding.expires < self.day => Status::Expired,
             Some(_) => Status::Known,
         }
     }

@@ -12,10 +12,10 @@ use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
 use serde::Serialize;
 
-use super::findings::{Finding, signature};
+use super::findings::{Finding, can_be_known, covering, signature};
 use super::results::{Reproduction, Results, Status};
 use crate::files::from_here;
-use crate::result::evidence;
+use crate::result::{Swept, evidence};
 
 /// The exit code if results are missing because the harness or the environment failed.
 pub(super) const INCOMPLETE: u8 = 255;
@@ -40,7 +40,9 @@ pub struct Summary<'a> {
     /// Known failures that occurred in no run. Empty if shards or verdicts are missing, because the failures may have occurred there.
     pub(super) not_seen: Vec<&'a str>,
     /// Checks that were unknown in runs with only known failures, by signature, with the first reason. Such a run counts as unknown.
-    undecided: BTreeMap<String, &'a str>,
+    undecided: BTreeMap<String, String>,
+    /// How far the sweep of each campaign that has one has come, over all shards.
+    sweeps: BTreeMap<&'a str, Swept>,
     missing_shards: Vec<u64>,
     first_error: Option<String>,
     #[serde(skip)]
@@ -131,7 +133,9 @@ impl<'a> Summary<'a> {
                 let mut is_known = !run.violates.is_empty();
                 for violation in &run.violates {
                     let signature = signature(name, &violation.id);
-                    let status = results.status(&signature);
+                    let status = results.status(name, &violation.id);
+                    let (key, finding) = covering(&results.findings, name, &violation.id).unzip();
+                    excused.extend(key.cloned());
                     is_known &= status == Status::Known;
                     let new = FailureKind {
                         campaign: name,
@@ -140,9 +144,9 @@ impl<'a> Summary<'a> {
                         runs: 0,
                         first_seed: run.seed,
                         reason: &violation.message,
-                        finding: results.findings.get(&signature),
+                        finding,
                         reproduction: results.reproductions.get(&signature),
-                        run_directory: run.run_directory.as_deref(),
+                        run_directory: run.directory_of(&violation.id),
                     };
                     failures.entry(signature).or_insert(new).runs += 1;
                 }
@@ -150,10 +154,15 @@ impl<'a> Summary<'a> {
                 if is_known {
                     for check in &run.undecided {
                         let signature = signature(name, &check.id);
-                        if results.status(&signature) == Status::Known {
+                        if results.status(name, &check.id) == Status::Known {
                             excused.push(signature);
                         } else {
-                            undecided.entry(signature).or_insert(check.message.as_str());
+                            let advice = if can_be_known(&check.id) {
+                                ". If a known failure causes this, list it in the findings too"
+                            } else {
+                                ""
+                            };
+                            undecided.entry(signature).or_insert(format!("{}{advice}", check.message));
                             validity = Some(Validity::Unknown);
                         }
                     }
@@ -164,7 +173,10 @@ impl<'a> Summary<'a> {
                 }
             }
         }
-        let is_complete = results.missing_shards().is_empty() && first_error.is_none();
+        let sweeps = sweeps(results);
+        let is_complete = sweeps.values().all(|sweep| sweep.left == 0)
+            && results.missing_shards().is_empty()
+            && first_error.is_none();
         let not_seen = results
             .findings
             .keys()
@@ -176,6 +188,7 @@ impl<'a> Summary<'a> {
             failures,
             not_seen,
             undecided,
+            sweeps,
             missing_shards,
             first_error,
             interrupted: results.interrupted,
@@ -201,19 +214,26 @@ impl<'a> Summary<'a> {
             let _ = writeln!(text, "missing shards: {}", comma_separated(&self.missing_shards));
         }
         let _ = writeln!(text, "{}\n\n{}", self.headline(), self.table());
+        for (campaign, swept) in &self.sweeps {
+            let _ = writeln!(text, "sweep of {campaign}: {swept}");
+        }
         for (signature, kind) in &self.failures {
             text.push_str(&kind.text(signature));
         }
         for (signature, reason) in &self.undecided {
             let reason = labrys_sanitize::text::line(reason);
-            let _ = writeln!(
-                text,
-                "unknown  {signature}: {reason}\n  If a known failure causes this, list it in the findings too"
-            );
+            let _ = writeln!(text, "unknown  {signature}: {reason}");
         }
         for signature in &self.not_seen {
-            let _ =
-                writeln!(text, "not seen again: {signature}. If it is fixed, remove it from the findings");
+            let prefix = format!("{signature}/");
+            let is_refused = |(name, kind): (&String, &FailureKind<'_>)| {
+                name.starts_with(&prefix) && kind.status == Status::New
+            };
+            let _ = if self.failures.iter().any(is_refused) {
+                writeln!(text, "too wide: {signature} excuses nothing. List each failure by its whole name")
+            } else {
+                writeln!(text, "not seen again: {signature}. If it is fixed, remove it from the findings")
+            };
         }
         text
     }
@@ -222,6 +242,11 @@ impl<'a> Summary<'a> {
     pub fn suites(&self) -> Vec<Suite> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
             let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
+            if let Some(swept) = self.sweeps.get(name) {
+                let validity =
+                    if swept.left == 0 && swept.tried > 0 { Validity::Valid } else { Validity::Unknown };
+                cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
+            }
             let own = self.failures.iter().filter(|(_, kind)| kind.campaign == *name);
             cases.extend(own.map(|(signature, kind)| kind.case(signature)));
             Suite::of_campaign(name, cases)
@@ -242,6 +267,10 @@ impl<'a> Summary<'a> {
             2 if self.interrupted => {
                 format!("{}: no new failure, but the gate was interrupted", word(Validity::Unknown))
             }
+            2 if self.sweeps.values().any(|sweep| sweep.left > 0) => format!(
+                "{}: no new failure, but a sweep has not tried all its points",
+                word(Validity::Unknown)
+            ),
             2 => format!("{}: no new failure, but some results are unknown", word(Validity::Unknown)),
             _ if self.first_error.is_none() => "no verdict: the results are not complete".to_owned(),
             _ => "no verdict: the environment failed, so some results are missing".to_owned(),
@@ -264,6 +293,19 @@ impl<'a> Summary<'a> {
         text.push('\n');
         text
     }
+}
+
+fn sweeps(results: &Results) -> BTreeMap<&str, Swept> {
+    let mut sums: BTreeMap<&str, Swept> = BTreeMap::new();
+    for (campaign, runs) in &results.campaigns {
+        for part in runs.iter().filter_map(|run| run.sweep.as_ref()) {
+            let sum = sums.entry(campaign).or_default();
+            sum.tried = sum.tried.saturating_add(part.tried);
+            sum.missed = sum.missed.saturating_add(part.missed);
+            sum.left = sum.left.saturating_add(part.left);
+        }
+    }
+    sums
 }
 
 /// Returns the exit code. A new failure takes precedence over missing results, because the gate would fail whatever the missing results
@@ -290,7 +332,12 @@ impl FailureKind<'_> {
             return format!("{title}\n");
         }
         let evidence: String = self.evidence().lines().map(|line| format!("  {line}\n")).collect();
-        format!("{title}\n  {}\n{evidence}{}", self.reason, self.next_steps())
+        let advice = if self.violates.is_bare_exit_code() {
+            "  An exit code cannot be listed as known. For the names of tests, have the command write JUnit XML to {results}/junit.xml\n"
+        } else {
+            ""
+        };
+        format!("{title}\n  {}\n{evidence}{advice}{}", self.reason, self.next_steps())
     }
 
     fn case(&self, signature: &str) -> Case {
@@ -313,6 +360,7 @@ impl FailureKind<'_> {
             }
             _ => "new".to_owned(),
         };
+        let signature = labrys_sanitize::text::line(signature);
         format!("{status}: {signature}, runs: {runs}, first seed: {first_seed}")
     }
 
@@ -324,9 +372,11 @@ impl FailureKind<'_> {
     /// Returns a line for each of these that is known: the reproduction rate, the path of the report, and the command that repeats the
     /// failure.
     fn next_steps(&self) -> String {
-        let repeated = self.reproduction.map(|Reproduction { repetitions, failed, .. }| {
-            format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")
-        });
+        let repeated = self.reproduction.filter(|it| it.repetitions > 0).map(
+            |Reproduction { repetitions, failed, .. }| {
+                format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")
+            },
+        );
         let page = self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
         let report = page.map(|page| format!("  report  {page}\n"));
         let repeat = self.reproduction.map(|again| {

@@ -4,7 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::anyhow;
 use labrys_checker::failure::FailureId;
-use labrys_checker::verdict::Validity;
+use labrys_checker::verdict::{Anomaly, Validity};
 
 use super::findings::Finding;
 use super::results::Reproduction;
@@ -84,6 +84,40 @@ fn a_run_is_known_only_if_all_its_violations_are() {
     let summary = Summary::of(&results, Vec::new());
     assert_eq!((summary.exit_code, summary.campaigns["a"].new_failures), (1, 1));
     assert!(summary.text().contains("new: a/replicas-agree"), "{}", summary.text());
+}
+
+#[test]
+fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
+    // The exit codes with an entry for the failure, and with one for its checker.
+    let table = [
+        ("linearizable", Anomaly::StaleRead, None, [0, 0]),
+        ("isolation", Anomaly::G2, None, [0, 0]),
+        ("recovery", Anomaly::NoRecovery, None, [0, 1]),
+        ("no-crashes", Anomaly::NodeCrash, Some("signal-11"), [0, 1]),
+        ("node-invariants", Anomaly::BrokenInvariant, Some("status is 404"), [0, 1]),
+        ("commands-pass", Anomaly::FailedTest, Some("test_a/KeyError@a.py:1"), [0, 1]),
+        ("commands-pass", Anomaly::StaleRead, Some("linearizable"), [0, 1]),
+        ("commands-pass", Anomaly::FailedCommand, Some("make-error"), [1, 1]),
+        ("commands-pass", Anomaly::FailsWithoutFaults, Some("make-error"), [1, 1]),
+    ];
+    for (checker, anomaly, name, codes) in table {
+        let id = FailureId {
+            anomaly: Some(anomaly),
+            name: name.map(str::to_owned),
+            ..FailureId::of_checker(checker)
+        };
+        let run = RunResult {
+            violates: vec![Failure { id: id.clone(), message: String::new() }],
+            ..invalid(1, &[])
+        };
+        for (entry, code) in [id.to_string(), checker.to_owned()].iter().zip(codes) {
+            let results = whole(vec![run.clone()], &[(&format!("a/{entry}"), 10)]);
+            assert_eq!(exit_code(&results), code, "{id} with {entry}");
+            let text = Summary::of(&results, Vec::new()).text();
+            assert!(text.contains(&format!(": a/{id}, runs: 1")) && !text.contains("not seen"), "{text}");
+            assert_eq!(exit_code(&whole(vec![run.clone()], &[(&format!("b/{entry}"), 10)])), 1);
+        }
+    }
 }
 
 #[test]

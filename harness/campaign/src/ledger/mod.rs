@@ -160,7 +160,7 @@ impl Ledger {
             }
         }
         drop(state);
-        for attempt in unended.into_iter().filter(Attempt::has_history) {
+        for attempt in unended.into_iter().filter(Attempt::has_result) {
             match attempt.check(&self.campaigns[&attempt.campaign]) {
                 // A valid run is repeated, because it may have been only one step in showing that a failure is fixed.
                 Ok(result)
@@ -241,7 +241,7 @@ impl Ledger {
         let mut state = lock(&self.state);
         state.count(campaign, result.clone());
         let is_decided = result.is(Validity::Valid) || result.is(Validity::Invalid);
-        if !is_decided && interrupt::received().is_some() {
+        if (!is_decided || result.sweep.is_some()) && interrupt::received().is_some() {
             return;
         }
         let (campaign, result) = (campaign.to_owned(), Box::new(result.clone()));

@@ -42,6 +42,11 @@ impl Attempt {
             .is_ok_and(|run| run.history().metadata().is_ok_and(|it| it.len() > 0))
     }
 
+    /// Returns whether its history can give the result of its seed. That of a sweep has only listed the points.
+    pub fn has_result(&self) -> bool {
+        self.has_history() && RunDirectory::open(&self.directory).is_ok_and(|run| !run.messages()[0].exists())
+    }
+
     /// Returns whether the run has reached its end with all its machines.
     pub fn was_undisturbed(&self) -> bool {
         let Ok(history) = RunDirectory::open(&self.directory).and_then(|run| run.read_history()) else {
@@ -105,7 +110,7 @@ impl Attempt {
         if let Ok(run) = RunDirectory::open(&self.directory) {
             let is_unfetched = run.unfetched().exists();
             let is_checkable = run.verdict().exists() || !options.capabilities().is_local;
-            let needs_report = self.has_history() && is_checkable && (is_unfetched || !run.suite().exists());
+            let needs_report = self.has_result() && is_checkable && (is_unfetched || !run.suite().exists());
             if is_unfetched || needs_report {
                 let (config, _) = configure(options, Seed(self.seed))?;
                 let result = needs_report.then(|| self.check(options)).transpose();

@@ -27,6 +27,9 @@ pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, s
 use crate::RunResult;
 use crate::runs::RecordedRun;
 
+/// Performs a run.
+pub(crate) type Perform<'a> = &'a (dyn Fn(&RunRequest, Listener<'_>) -> RunResult + Sync);
+
 /// The hidden command that calls [`serve`].
 pub const COMMAND: &str = "run-process";
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
 use labrys_checker::failure::FailureId;
-use labrys_harness::config::{ConfigError, TestConfig, TestOptions, invalid};
+use labrys_harness::config::{ConfigError, Sweep, TestConfig, TestOptions, invalid};
 use labrys_harness::under_test::System;
 use labrys_reports::Problem;
 use labrys_seed::Seed;
@@ -109,6 +109,12 @@ impl RunRequest {
     pub fn with_seed(mut self, seed: u64) -> RunRequest {
         self.options.seed = Some(Seed(seed));
         self
+    }
+
+    /// Returns whether it stands for a whole sweep.
+    pub fn is_sweep(&self) -> bool {
+        self.options.failure.is_none()
+            && configure(&self.options, Seed(0)).is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
     }
 
     /// Returns the request for another run with the same paths and variables.

@@ -18,7 +18,8 @@ pub(super) fn named(here: &Path, config: &TestConfig, system: &System) -> Vec<Pa
     let files =
         programs(system).into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
     let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
-    let named = config.command.iter().map(|word| here.join(word)).filter(|path| path.exists());
+    let words = config.command.iter().map(String::as_str).chain(config.finally.split_whitespace());
+    let named = words.map(|word| here.join(word)).filter(|path| path.exists());
     visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));
     visible.extend([here.join(&system.directory), here.to_owned(), labrys_catalog::cache()]);
     visible

@@ -136,6 +136,7 @@ pub fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
         require_effect: unset.require_effect,
         out: unset.out,
         faults: FaultList(faults),
+        sweep: unset.sweep,
         ..config.clone()
     }
 }

@@ -3,6 +3,8 @@
 //! Each service becomes a role (module `service`). Numbered services, such as `db1` and `db2`, become the members of one role (module
 //! `merge`), so that faults treat them as a replication group. Compose settings that a description cannot express are reported in notes.
 
+mod dockerfile;
+mod installed;
 mod interpolate;
 mod merge;
 mod service;
@@ -25,8 +27,8 @@ use service::{Context, Service};
 const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
 
 /// The order of a role's fields in the description. Tables follow them.
-const FIELDS: [&str; 9] =
-    ["image", "count", "order", "restart", "clients", "port", "host-names", "start", "ready"];
+const FIELDS: [&str; 10] =
+    ["system", "image", "count", "order", "restart", "clients", "port", "host-names", "start", "ready"];
 
 const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace the table by another built-in client, or by a program in any language (docs/clients.md):
 #   client = "etcd"                             # or "redis"
@@ -35,6 +37,11 @@ const CLIENT_TEMPLATE: &str = r#"# Edit these requests for your API. Or replace 
 [client.http]
 read = "GET /{key}"
 write = "PUT /{key} {value}"
+"#;
+
+const TESTS_TEMPLATE: &str = r#"
+# Your tests get these variables. They reach a role by its name, and not at `localhost` (docs/services.md).
+[environment]
 "#;
 
 /// The result of [`translate`].
@@ -46,6 +53,8 @@ pub struct Translation {
     pub roles: Vec<String>,
     /// Notes for the user on settings that were left out or guessed.
     pub notes: Vec<String>,
+    /// Whether it describes a service that its own tests drive, and so has no client.
+    pub is_service: bool,
 }
 
 /// A role, and the services from which it was translated.
@@ -71,17 +80,21 @@ pub fn translate(file: &Path, directory: &Path, environment: Lookup<'_>) -> Resu
     let name =
         compose["name"].as_str().or(project.file_name().and_then(|name| name.to_str())).unwrap_or("system");
     let context = Context { project, name, description: &directory, lookup: &lookup };
-    let mut roles = roles_of(services_of(&compose, &context, &mut notes)?, &mut notes);
+    let mut services = services_of(&compose, &context, &mut notes)?;
+    let is_service = installed::replace_images(&mut services, &compose["services"], &context, &mut notes);
+    let mut roles = roles_of(services, &mut notes);
     set_order(&mut roles);
     let protocol = choose_clients(&mut roles, &mut notes);
-    let mut description = render(name, protocol, &roles);
-    if let Err(error) = Description::parse(&description, Path::new(crate::DESCRIPTION)) {
+    let mut description = render(name, &client_of(protocol, &roles, is_service), &roles);
+    if let Err(error) =
+        Description::parse_with(&description, Path::new(crate::DESCRIPTION), &crate::shipped_roles())
+    {
         notes.push(error.to_string());
     }
     for note in &notes {
         let _ = writeln!(description, "# Note: {}", note.replace(char::is_control, " "));
     }
-    Ok(Translation { description, roles: roles.iter().map(Role::summary).collect(), notes })
+    Ok(Translation { description, roles: roles.iter().map(Role::summary).collect(), notes, is_service })
 }
 
 fn read(file: &Path, lookup: Lookup<'_>, notes: &mut Vec<String>) -> Result<Yaml, String> {
@@ -147,7 +160,7 @@ fn roles_of(services: Vec<Service>, notes: &mut Vec<String>) -> Vec<Role> {
     for service in services {
         let stem = service.name.trim_end_matches(|c: char| c.is_ascii_digit());
         // The trailing space keeps an unnumbered `db` out of the group of `db1` and `db2`.
-        let key = if stem == service.name || service.is_job {
+        let key = if stem == service.name || service.is_job || service.fields.contains_key("system") {
             format!("{} ", service.name)
         } else {
             stem.to_owned()
@@ -228,12 +241,20 @@ fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'stati
     protocol(role)
 }
 
-fn render(name: &str, protocol: Option<&str>, roles: &[Role]) -> String {
-    let client = match protocol {
+fn client_of(protocol: Option<&str>, roles: &[Role], is_service: bool) -> String {
+    match protocol {
+        _ if is_service => {
+let front = roles.iter().find(|role| role.fields.contains_key("clients"));
+let example = front.and_then(|role| Some(format!("# API_URL = \"http://{}:{}\"\n", role.name, role.number("port")?)));
+TESTS_TEMPLATE.to_owned() + &example.unwrap_or_default()
+}
         Some(name) => format!("client = \"{name}\"\n"),
         None if roles.iter().any(|role| role.fields.contains_key("clients") && role.number("port").is_some()) => format!("\n{CLIENT_TEMPLATE}"),
         None => "# A `client` needs a role with a `port`. Without one, give a command as the workload (docs/services.md).\n".to_owned(),
-    };
+    }
+}
+
+fn render(name: &str, client: &str, roles: &[Role]) -> String {
     let mut text = format!(
         "# Translated from a Compose file; see docs/images.md.\nsummary = {}\n\
          # Acknowledged writes must survive a power cut. Remove this line if your system does not promise that.\n\

@@ -114,11 +114,6 @@ impl Translator<'_> {
             self.note("left out, because it has no `image`");
             return None;
         };
-        if is_built {
-            self.note(&format!(
-                "Labrys does not build images. Run `docker compose build`, which creates `{image}`"
-            ));
-        }
         // An archive's path is relative to the Compose file here, but to the description there.
         let (format, file) = image.split_at(image.find("-archive:").map_or(0, |at| at + "-archive:".len()));
         let path = self.context.project.join(file);
@@ -239,7 +234,8 @@ impl Translator<'_> {
                 volumes.push(target.clone());
                 self.service.volume_sources.extend((!source.is_empty()).then_some((source, target)));
             } else if path.is_dir() || path.is_file() {
-                if !is_read_only && path.is_dir() {
+                // A service that is built mounts its sources.
+                if !is_read_only && path.is_dir() && self.yaml["build"].is_null() {
                     self.note(&format!("{source} is mounted read-only. If it is for data, move {target} to `container.volumes`"));
                 }
                 let path = if source.starts_with(['/', '~']) {
@@ -353,7 +349,7 @@ fn volume(entry: &Yaml) -> (String, String, bool) {
 }
 
 /// Returns `path` relative to `directory`. Both are absolute, and `directory` need not exist yet.
-fn relative(path: &Path, directory: &Path) -> PathBuf {
+pub(super) fn relative(path: &Path, directory: &Path) -> PathBuf {
     let real = |path: &Path| {
         let resolved = path
             .ancestors()

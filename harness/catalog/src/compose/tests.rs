@@ -88,9 +88,9 @@ services:
     let notes = [
         "the variable `PORT` is not set",
         "redis1: ignored: `cap_add`",
-        "leader: Labrys does not build images. Run `docker compose build`, which creates `shop-leader`",
         "debug: left out",
         "the volume `files` is shared",
+        "leader: Labrys does not build images. Run `docker compose build`, which creates `shop-leader`",
         "redis1, redis2: separate roles, because `restart` differs",
         "clients connect to `redis2`",
     ];
@@ -124,4 +124,13 @@ fn malformed_files_are_refused_or_reported() {
     let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'], command: \"'\" }, é: { image: b } }";
     let notes = translated(odd).expect("translated").notes;
     assert!(notes.iter().any(|note| note.contains("its quotes do not match")), "{notes:#?}");
+}
+
+#[test]
+fn a_stage_of_a_dockerfile_inherits_only_from_its_base() {
+    let text = "FROM node AS base\nENV A=1 \\\n B=\"x y\" PATH=/bin\nFROM base AS dev\nCMD npm run dev\nEXPOSE 1\nFROM base\nENV C 3\nCMD [\"node\", \"a.js\"]";
+    let last = dockerfile::Dockerfile::parse(text, None);
+    assert_eq!((last.command.join(" "), last.port), ("node a.js".to_owned(), None));
+    assert_eq!(Vec::from_iter(last.environment.into_values()), ["1", "x y", "3"]);
+    assert_eq!(dockerfile::Dockerfile::parse(text, Some("dev")).command, ["sh", "-c", "npm run dev"]);
 }

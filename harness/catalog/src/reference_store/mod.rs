@@ -234,7 +234,7 @@ fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
     let observation = |line| match line {
         Line::Leader { term } => Observation::Leader { node: node(), term },
         Line::InvariantBroken { what } => {
-            Observation::Invariant { node: node(), what, line: None, age_ms: None }
+            Observation::Invariant { name: None, node: node(), what, line: None, age_ms: None }
         }
     };
     parsed.map(observation).collect()
@@ -269,6 +269,7 @@ mod tests {
             [
                 Observation::Leader { node: node(), term: 7 },
                 Observation::Invariant {
+                    name: None,
                     node: node(),
                     what: "two \"leaders\"".to_owned(),
                     line: None,

@@ -48,6 +48,7 @@ impl TestConfig {
         })?;
         self.check_clock_by()?;
         self.check_faults()?;
+        self.check_sweep()?;
         check(
             self.workload != NO_WORKLOAD || self.has_command() || self.has_faults()?,
             "--workload",

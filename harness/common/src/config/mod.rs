@@ -14,6 +14,7 @@ mod disk;
 mod failure;
 mod faults;
 mod secrets;
+mod sweep;
 mod testbed;
 
 use std::path::{Path, PathBuf};
@@ -36,6 +37,7 @@ pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
 pub use self::failure::RecordedFailure;
 pub use self::faults::{ClockControl, InboundCut};
+pub use self::sweep::Sweep;
 pub use self::testbed::{Capabilities, TestbedKind};
 
 use self::faults::read_faults;
@@ -195,6 +197,17 @@ options! {
     /// A command that is the workload, such as a test suite, or a directory of commands in the convention of Antithesis. On the command
     /// line it follows `--`. See docs/services.md
     @skip command: Vec<String> = |_| Vec::new();
+    /// Shell command that checks your promise after the recovery, and prints `examined N`. The tests may then fail under faults
+    ///
+    /// N counts the records that it has looked at, and must grow when the tests run. See docs/services.md
+    [value_name = "COMMAND"]
+    finally: String = |_| String::new();
+    /// Whether to try one fault at a time at each kind of message, or which such points to try
+    ///
+    /// Defaults to true for a simulated command against a system with roles, unless you choose the faults. In a series, only the first
+    /// run is a sweep, and the others have random faults
+    @skip
+    sweep: Sweep = |_| Sweep::OFF;
     /// Model that the history is checked against: a built-in name, or a file with your own model or checker
     ///
     /// For example, total-queue suits a queue that delivers at least once. By default, Labrys uses the model that the system's description

@@ -10,8 +10,8 @@ use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{
-    ClientError, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request, Resolver,
-    RunTag, Schedule, ScheduleWriter, Scheduled, View,
+    ClientError, Effect, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request,
+    Resolver, RunTag, Schedule, ScheduleWriter, Scheduled, View,
 };
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
@@ -224,6 +224,20 @@ impl FaultDriver {
         (value, error)
     }
 
+    /// Executes and records a step whose time no generator decides.
+    pub(crate) async fn step(
+        &self,
+        action: Action,
+        fault: &Scheduled,
+        history: &dyn EventSink,
+    ) -> Result<()> {
+        let op = operation(action, fault);
+        history.record(nemesis_event(&op, op.value.clone(), None))?;
+        let (value, error) = self.invoke(&op).await;
+        history.record(nemesis_event(&op, value, error))?;
+        self.failure().map_or(Ok(()), Err)
+    }
+
     fn request_apply(&self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
         if resolved.family() == Family::Membership {
             lock(&self.state).membership_faults.insert(fault_id);
@@ -410,6 +424,17 @@ fn nemesis_event(op: &Op, value: Value, error: Option<Value>) -> Draft {
     Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value).with_error(error)
 }
 
+/// Returns `[node, file]` for each file that has lost data in a power cut.
+fn lost_files(report: &FaultReport) -> Vec<Value> {
+    let mut pairs = Vec::new();
+    for seen in &report.evidence.details {
+        if let Effect::UnsyncedLost { lost, .. } = &seen.effect {
+            pairs.extend(lost.files.iter().map(|file| Value::vector([&seen.node, file].map(Value::string))));
+        }
+    }
+    pairs
+}
+
 /// Returns the history value of a completed step, in the format that checkers and reports read.
 pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option<&FaultReport>) -> Value {
     let nodes = resolved.nodes().into_iter().map(Value::from).collect();
@@ -428,6 +453,10 @@ pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option
     if let Some(report) = report {
         fields.push(("took_effect", Value::Bool(report.evidence.took_effect)));
         fields.push(("evidence", Value::from(report.evidence.to_string())));
+        let lost = lost_files(report);
+        if !lost.is_empty() {
+            fields.push(("lost_files", Value::vector(lost)));
+        }
     }
     Value::fields(fields)
 }

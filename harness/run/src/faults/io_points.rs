@@ -130,7 +130,7 @@ impl IoPoints {
         for message in sent.values().flatten() {
             for is_after in [false, true] {
                 *points
-                    .entry(MessagePoint { is_after, message: message.clone() }.to_string())
+                    .entry(MessagePoint { is_after, message: message.clone(), skipped: 0 }.to_string())
                     .or_default() += 1;
             }
         }

@@ -22,5 +22,5 @@ pub use io_points::io_point_coverage;
 pub(crate) use kept::kept_faults;
 pub use kept::{note_of_kept, pin};
 pub use link::serve_nemesis;
-pub use planned::{announce, planned, unplanned_faults, without_unplanned_faults};
+pub use planned::{announce, planned, stall_time, unplanned_faults, without_unplanned_faults};
 pub(crate) use start::start_nemesis;

@@ -3,16 +3,44 @@
 use std::time::Duration;
 
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
-use labrys_nemesis::{FaultKind, Plan, PlanConfig, plan};
+use labrys_nemesis::{
+    Fault, FaultKind, MessageAction, Plan, PlanConfig, Schedule, Scheduled, SweepAction, SweepPoint, Target,
+    plan,
+};
 
-use crate::config::{ConfigError, NO_WORKLOAD, TestConfig};
+use crate::config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig};
 
 /// Returns the run's plan: the explicit faults if there are any, otherwise a plan from the seed.
 pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
     if !config.faults.0.is_empty() {
         return Ok(Plan { schedule: config.faults.clone().into(), ..Plan::default() });
     }
+    if let Sweep::Points(points) = &config.sweep {
+        let faults =
+            (1..).zip(points).map(|(id, point)| Scheduled { id, ..fault_at(point, config) }).collect();
+        return Ok(Plan { schedule: Schedule { faults }, ..Plan::default() });
+    }
     Ok(plan(config.seed.fork("nemesis"), &plan_config(config)?))
+}
+
+/// Returns how long a stall of a sweep lasts.
+pub fn stall_time(config: &TestConfig) -> Duration {
+    // With a failover time of a second, it outlasts the usual timeout of 30 s. Tests that must pass meanwhile seldom wait so long, so
+    // for them it only outlasts one of 5 s.
+    config.failover_time.saturating_mul(if config.has_finally() { 35 } else { 6 })
+}
+
+/// Returns the fault of a point. It has no time of its own, and its duration counts from the moment at which it fires.
+fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
+    let (action, duration) = match point.action {
+        SweepAction::Cut => (MessageAction::Cut, Duration::ZERO),
+        SweepAction::Kill => (MessageAction::Kill, config.failover_time),
+        // A worker that polls each second gets its turn.
+        SweepAction::Delay => (MessageAction::Stall, config.failover_time.saturating_mul(3) / 2),
+        SweepAction::Stall => (MessageAction::Stall, stall_time(config)),
+    };
+    let target = Target::Named(vec![point.at.sender().to_owned()]);
+    Scheduled::at(0, milliseconds(duration), Fault::Message { target, action, point: Some(point.at.clone()) })
 }
 
 /// Returns a warning for each requested fault kind that the plan does not contain.
@@ -67,6 +95,13 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
         left_out: None,
     });
     let mut requested: Vec<RequestedFaults> = listed.collect();
+    for (id, point) in (1..).zip(config.sweep.points()) {
+        requested.push(RequestedFaults {
+            name: format!("`{point}`"),
+            ids: vec![id],
+            ..RequestedFaults::default()
+        });
+    }
     let kinds = if requested.is_empty() { config.fault_kinds()? } else { Vec::new() };
     for kind in &kinds {
         // The other steps of a sequence only set the stage.

@@ -9,7 +9,7 @@ use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::Validity;
 use labrys_history::{MonotonicClock, Recorder};
-use labrys_nemesis::Plan;
+use labrys_nemesis::{Plan, Schedule};
 use labrys_programs::Session;
 use labrys_simulator::control::{self, Request};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
@@ -17,7 +17,7 @@ use labrys_workloads::{Workload, WorkloadOptions};
 use tokio::task::JoinHandle;
 
 use super::hosts::HostWatch;
-use crate::config::{InboundCut, TestConfig, TestbedKind};
+use crate::config::{InboundCut, Sweep, TestConfig, TestbedKind};
 use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis};
@@ -151,7 +151,9 @@ impl ActiveRun {
         };
         let (cluster, disks) = (Arc::clone(&deployment.cluster), Arc::clone(&deployment.cluster));
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-        let steps = PlannedFaults::new(schedule, ends_ms, Arc::new(move || cluster.signals()))
+        // In a sweep, the executions decide when the faults come.
+        let timed = if config.sweep == Sweep::OFF { schedule } else { &Schedule::default() };
+        let steps = PlannedFaults::new(timed, ends_ms, Arc::new(move || cluster.signals()))
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
             .closing_at(plan.closing_ms())
@@ -183,10 +185,17 @@ impl ActiveRun {
         Ok(())
     }
 
-    pub async fn run_clients(&mut self, stop: &Stop) -> Result<()> {
+    pub async fn run_clients(&mut self, test: Test<'_>, stop: &Stop) -> Result<()> {
         let driven = async {
             let Some(commands) = &self.commands else { return Ok(None) };
-            stop.unless_requested(Arc::clone(commands).drive()).await
+            if test.config.sweep == Sweep::OFF {
+                stop.unless_requested(Arc::clone(commands).drive()).await
+            } else if let Some(nemesis) = &self.faults {
+                stop.unless_requested(commands.sweep(&test.plan.schedule.faults, nemesis, &*self.recorder))
+                    .await
+            } else {
+                Ok(None)
+            }
         };
         tokio::try_join!(self.interpreter.run(&mut self.generator, stop), driven)?;
         ensure_healthy(self.session.as_ref())?;

@@ -242,7 +242,7 @@ async fn begin(
     }
     let commands = config.has_command().then(|| Commands::find(config, &deployment.cluster)).transpose()?;
     if let Some(commands) = &commands
-        && stop.unless_requested(commands.begin(&mut warnings)).await? == Some(false)
+        && stop.unless_requested(commands.begin(test.directory, &mut warnings)).await? == Some(false)
     {
         stop.request();
     }
@@ -291,7 +291,7 @@ async fn record(
         active.faults.clone(),
     ));
     let started = Instant::now();
-    let result = active.run_clients(stop).await;
+    let result = active.run_clients(test, stop).await;
     let ran_for = started.elapsed();
     reporter.abort();
     result?;

@@ -102,6 +102,7 @@ impl LogPatterns {
             let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_excused();
             if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS && is_news(&line) {
                 findings.push(Observation::Invariant {
+                    name: None,
                     node: node.to_owned(),
                     what: line.trim().chars().take(MAX_LINE_CHARS).collect(),
                     line: Some(number),
@@ -193,7 +194,13 @@ impl Assertion {
             } else {
                 format!("the assertion `{name}` failed")
             };
-            observations.push(Observation::Invariant { node, what, line: None, age_ms: None });
+            observations.push(Observation::Invariant {
+                name: Some(name),
+                node,
+                what,
+                line: None,
+                age_ms: None,
+            });
         } else if must_hit {
             observations.push(Observation::State {
                 node,

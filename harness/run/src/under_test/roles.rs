@@ -17,7 +17,7 @@ use super::{ContainerOptions, Description, List, Question, RestartPolicy, Variab
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Role {
-    /// A shipped system, of which the role is one node: `postgresql`, `redis`, `rabbitmq` or `etcd`. It starts before the other roles.
+    /// A shipped system, of which the role is one node: `postgresql`, `mariadb`, `redis`, `rabbitmq` or `etcd`. It starts before the other roles.
     pub system: Option<String>,
     /// The number of nodes in each group.
     #[serde(default = "one")]
@@ -259,9 +259,9 @@ impl Description {
         for (name, role) in &self.roles {
             let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-            if !is_word || is_reserved(name) {
+            if !is_word || is_reserved(name) || name == "results" {
                 return Err(format!(
-                    "`roles.{name}`: use letters, digits and `-`. Start with a letter, and avoid targets of faults such as `leader`"
+                    "`roles.{name}`: use letters, digits and `-`. Start with a letter, and avoid `results` and targets of faults such as `leader`"
                 ));
             }
             if role.count == 0 || role.groups == 0 || self.node_count() > Some(MAX_NODES) {

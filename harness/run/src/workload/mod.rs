@@ -4,7 +4,9 @@
 //! configuration to run code (SECURITY.md).
 
 mod commands;
-mod skipped;
+mod executor;
+mod judgement;
+mod junit;
 mod template;
 
 use anyhow::{Result, bail};

@@ -27,6 +27,8 @@ pub(super) enum Kind {
     Finally,
     /// A command that is not of a template: twice without faults, then like `Serial`, and after the recovery.
     Plain,
+    /// The command of `--finally`. Like `Finally`, but it must show that it has examined something.
+    Check,
 }
 
 const PREFIXES: [(&str, Kind); 7] = [

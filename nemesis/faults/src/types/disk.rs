@@ -134,10 +134,10 @@ impl fmt::Display for PowerLoss {
 }
 
 /// The result of a power cut. ext4 does not report surviving unsynced changes, so `kept_names` is 0 there.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lost {
-    /// Number of files that lost data.
-    pub files: u64,
+    /// The files that lost data, relative to the disk's root.
+    pub files: Vec<String>,
     /// Unsynced bytes lost.
     pub bytes: u64,
     /// Unsynced directory changes lost.

@@ -24,7 +24,7 @@ pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observa
 pub use fault::{Family, Fault, Lane, Nodes};
 pub use group::{Group, largest_minority, sequence_groups};
 pub use membership::MembershipChange;
-pub use message::{MessageAction, MessagePoint};
+pub use message::{MessageAction, MessagePoint, SweepAction, SweepPoint};
 pub use network::LinkFault;
 pub use partition::{Cut, Link, PartitionShape, PlannedCut};
 pub use protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};

@@ -7,7 +7,8 @@ use std::time::Duration;
 use rustix::fs::FileType;
 
 use super::call::{Call, Descriptor};
-use crate::probe::{Effect, KEPT_BYTES, MOST_EFFECTS, Object};
+use crate::message::{Intent, kind_of, start_without_lengths};
+use crate::probe::{Effect, KEPT_BYTES, Object, Watch};
 use crate::trace::name_of;
 use crate::tracer::stacks::Stacks;
 use crate::tracer::sys::Tid;
@@ -15,8 +16,12 @@ use crate::tracer::world::World;
 
 /// Returns the present time, if it is watched.
 fn watched_now(world: &World) -> Option<Duration> {
-    let (watch, now) = (world.probes.watch.as_ref()?, world.since_origin()?);
-    (watch.contains(&now) && world.effects.len() < MOST_EFFECTS).then_some(now)
+    let now = world.time_of_effect()?;
+    let is_watched = match world.probes.watch.as_ref()? {
+        Watch::Period(period) => period.contains(&now),
+        Watch::Prelude => world.origin_ns.is_none(),
+    };
+    is_watched.then_some(now)
 }
 
 /// Records that a thread begins to stall.
@@ -67,7 +72,7 @@ fn text_of(bytes: &[u8]) -> (String, bool) {
 
 impl Call<'_> {
     pub fn record(&mut self, object: impl FnOnce(&mut Self) -> Option<Object>) {
-        if !self.pending.is_first_attempt {
+        if !self.pending.is_first_attempt && !std::mem::take(&mut self.pending.is_held_back) {
             return;
         }
         let Some(at) = watched_now(self.world) else { return };
@@ -77,9 +82,15 @@ impl Call<'_> {
                 return;
             }
             // Learning the result costs another stop.
-            self.pending.effect = Some(self.world.effects.len());
+            self.pending.effect = Some(self.world.effects.next_position());
         }
-        let (text, is_binary) = text_of(&self.pending.bytes);
+        let (text, is_binary) = match object {
+            // One more byte shows that the text is cut.
+            Object::Link { .. } | Object::Trap(_) => {
+                text_of(&start_without_lengths(&self.pending.bytes, KEPT_BYTES + 1))
+            }
+            Object::Files(_) | Object::Stall { .. } => text_of(&self.pending.bytes),
+        };
         self.world.effects.push(Effect {
             at,
             machine: self.machine,
@@ -105,9 +116,15 @@ impl Call<'_> {
             let network = &mut call.world.network;
             let socket = network.sockets.get(&descriptor.inode)?;
             if let Some(to) = address.or(socket.peer) {
-                return Some(Object::Link { from: socket.bound, to });
+                return Some(Object::Link { from: socket.bound, to, intent: None });
             }
-            network.end(descriptor.inode).map(|(end, to)| Object::Link { from: Some(end.address), to })
+            let intent =
+                network.is_client(descriptor.inode).then(|| Intent::of(&kind_of(&call.pending.bytes)));
+            network.end(descriptor.inode).map(|(end, to)| Object::Link {
+                from: Some(end.address),
+                to,
+                intent,
+            })
         });
     }
 

@@ -104,6 +104,13 @@ impl Files {
         *inodes.entry((device, inode)).or_insert(next)
     }
 
+    /// Returns the user or group of a file. Those of the real machine belong to root, whoever runs Labrys. The kernel would show the files
+    /// of all other users as nobody's. Python allocates an object for so large a number, and Celery names its queues after addresses.
+    fn owner(&self, device: u64, id: u32) -> u32 {
+        const UNMAPPED: u32 = 65_534;
+        if self.is_machine(device) || id == UNMAPPED { 0 } else { id }
+    }
+
     /// Numbers the cookies of inotify(7) in the same way.
     pub fn cookie(&mut self, cookie: u32) -> u32 {
         let next = self.cookies.len() as u32 + 1;
@@ -209,6 +216,7 @@ pub fn fstatat(call: &mut Call<'_>, directory: Fd, path: Address, result: Pointe
         let real = Identity { device: stat.st_dev, inode: stat.st_ino, modified };
         stat.st_dev = makedev(0, call.files.device(real.device));
         stat.st_ino = call.files.inode(real.device, real.inode);
+        [stat.st_uid, stat.st_gid] = [stat.st_uid, stat.st_gid].map(|id| call.files.owner(real.device, id));
         let Timespec { tv_sec, tv_nsec } = modification_time(call, Named { directory, path }, &real);
         [stat.st_atime, stat.st_mtime, stat.st_ctime] = [tv_sec; 3];
         [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] = [tv_nsec; 3];
@@ -239,6 +247,7 @@ pub fn statx(
     stat.stx_dev_major = 0;
     stat.stx_dev_minor = call.files.device(real.device);
     stat.stx_ino = call.files.inode(real.device, real.inode);
+    [stat.stx_uid, stat.stx_gid] = [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(real.device, id));
     let time = modification_time(call, Named { directory, path }, &real);
     for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_ctime, &mut stat.stx_mtime] {
         (stamp.tv_sec, stamp.tv_nsec) = (time.tv_sec, time.tv_nsec as u32);

@@ -39,8 +39,13 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             world.network.set_rule(name, None, now_ns);
         }
         Request::Peers(machine) => {
-            let links = world.network.links.used.iter().filter(|(from, _)| *from == machine);
+            let links = world.network.links.used.keys().filter(|(from, _)| *from == machine);
             return Ok(links.map(|(_, to)| to.to_string()).collect());
+        }
+        Request::BytesTo(address) => {
+            let links =
+                world.network.links.used.iter().filter(|((from, to), _)| *to == address && from != to);
+            return Ok(links.map(|(_, bytes)| bytes).sum::<u64>().into());
         }
         Request::Role { address, role, log } => world.messages.add_role(address, role, log),
         Request::Arm(trap) if world.messages.fired.contains_key(&trap.name) => {}
@@ -71,6 +76,8 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             let started = world.devices.start(&command, &output);
             started.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
         }
+        Request::Journal(file) => world.messages.journal = file,
+        Request::Prelude => world.prelude_ns = Some(now_ns),
         Request::Origin => world.origin_ns = Some(now_ns),
         Request::Note(position) => return Ok((*world.note.get(position).ok_or(Errno::NOENT)?).into()),
         Request::Tick => world.notify_devices(Notice::Tick)?,

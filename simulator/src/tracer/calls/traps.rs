@@ -20,6 +20,7 @@ pub fn around(
     call.world.messages.fired.insert(trap.name.clone(), (daemon, trap.action));
     let outcome = if trap.is_after { write(call) } else { call.retry() };
     call.record(|_| Some(Object::Trap(trap.clone())));
+    call.pending.is_held_back = !trap.is_after && trap.action == TrapAction::Stop;
     match trap.action {
         TrapAction::Reset => call.world.network.reset(socket, call.world.now_ns),
         TrapAction::Kill | TrapAction::Stop => {
@@ -42,7 +43,8 @@ fn reached(call: &mut Call<'_>, socket: SocketId) -> Result<Option<(Trap, Tid)>,
     if !call.pending.is_first_attempt || end.state != State::Established {
         return Ok(None);
     }
-    let traps = world.messages.note(call.machine, *to.ip(), &call.pending.bytes, world.now_ns);
+    let ends = [end.address, to];
+    let traps = world.messages.note(ends, world.network.is_client(socket), &call.pending.bytes, world.now_ns);
     let with_daemon = |trap: Trap| {
         let daemon: serde_json::Value =
             serde_json::from_slice(&std::fs::read(&trap.daemon_file).ok()?).ok()?;

@@ -1,6 +1,6 @@
 //! [`Links`]: the latency between two addresses, and the rules that impair it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use labrys_seed::{Rng, Seed};
@@ -56,8 +56,8 @@ impl Rule {
 
 pub struct Links {
     pub rules: BTreeMap<String, Rule>,
-    /// The links on which anything has been sent.
-    pub used: BTreeSet<Link>,
+    /// The links on which anything has been sent, with the bytes of data.
+    pub used: BTreeMap<Link, u64>,
     seed: Seed,
     /// Each link has its own random numbers, so that traffic on one does not change the latencies on another.
     random: BTreeMap<Link, Rng>,
@@ -65,7 +65,7 @@ pub struct Links {
 
 impl Links {
     pub fn new(seed: Seed) -> Links {
-        Links { rules: BTreeMap::new(), used: BTreeSet::new(), seed, random: BTreeMap::new() }
+        Links { rules: BTreeMap::new(), used: BTreeMap::new(), seed, random: BTreeMap::new() }
     }
 
     /// Takes all further random numbers from `seed`.
@@ -85,7 +85,7 @@ impl Links {
 
     /// Counts a TCP segment with so many bytes of data. Returns its latency, or `None` if it resets its connection.
     pub fn send(&mut self, link: Link, bytes: usize, now_ns: i64) -> Option<i64> {
-        self.used.insert(link);
+        *self.used.entry(link).or_default() += bytes as u64;
         let random = stream(&mut self.random, self.seed, link);
         let mut latency_us = usual_latency_us(link, random);
         for rule in self.rules.values_mut().filter(|rule| rule.covers(link)) {
@@ -111,7 +111,7 @@ impl Links {
 
     /// Counts a datagram. Returns the latency of each copy that arrives.
     pub fn send_datagram(&mut self, link: Link, bytes: usize, now_ns: i64) -> Vec<i64> {
-        self.used.insert(link);
+        *self.used.entry(link).or_default() += bytes as u64;
         let random = stream(&mut self.random, self.seed, link);
         let (mut extra_us, mut copies) = (0_u64, 1);
         for rule in self.rules.values_mut().filter(|rule| rule.covers(link)) {

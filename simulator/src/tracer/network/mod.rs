@@ -156,6 +156,11 @@ impl Network {
         Some((&mut ends[side], peer))
     }
 
+    /// Returns whether a socket is the end of a connection that has opened it.
+    pub fn is_client(&self, id: SocketId) -> bool {
+        self.sockets.get(&id).and_then(|socket| socket.end).is_some_and(|(_, side)| side == CLIENT)
+    }
+
     /// Lets a socket's connection advance at once, because its options have changed.
     pub fn reconsider(&mut self, id: SocketId, now_ns: i64) {
         if let Some((index, _)) = self.sockets[&id].end {

@@ -3,6 +3,7 @@
 //! Between two steps of the scheduler, every thread is in a ptrace stop. Whatever the kernel does in the background, such as ending a
 //! killed process, is awaited here before any other thread runs.
 
+mod effects;
 mod thread;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -28,7 +29,7 @@ use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use crate::device::Notice;
 use crate::error::Doing;
-use crate::probe::{Branch, Effect, Probes};
+use crate::probe::{self, Branch, Probes};
 use crate::{Config, Cost, Error, trace};
 
 /// The unit of times in `/proc`.
@@ -159,9 +160,10 @@ pub struct World {
     pub probes: Probes,
     /// The true time from which they count, once a program has set it.
     pub origin_ns: Option<i64>,
+    pub prelude_ns: Option<i64>,
     /// See [`Request::Note`](crate::control::Request::Note).
     pub note: Vec<i64>,
-    pub effects: Vec<Effect>,
+    pub effects: effects::Effects,
     pub seed: Seed,
     /// Threads whose end has been reported, but which are still in `threads`.
     ended: BTreeMap<Tid, u8>,
@@ -209,8 +211,9 @@ impl World {
             controller: (machine, program),
             probes: config.probes.clone(),
             origin_ns: None,
+            prelude_ns: None,
             note: Vec::new(),
-            effects: Vec::new(),
+            effects: effects::Effects::default(),
             seed: config.seed,
             ended: BTreeMap::new(),
             newborn: BTreeSet::new(),
@@ -250,6 +253,16 @@ impl World {
     /// Returns the time on the scale of the probes, or `None` before its origin.
     pub fn since_origin(&self) -> Option<Duration> {
         Some(Duration::from_nanos((self.now_ns - self.origin_ns?).cast_unsigned()))
+    }
+
+    /// Returns the present time on the clock of the effects.
+    pub fn time_of_effect(&self) -> Option<Duration> {
+        match self.probes.watch.as_ref()? {
+            probe::Watch::Period(_) => self.since_origin(),
+            probe::Watch::Prelude => {
+                Some(Duration::from_nanos((self.now_ns - self.prelude_ns?).cast_unsigned()))
+            }
+        }
     }
 
     /// Takes all further latencies and random numbers from the seed of the branch.

@@ -95,6 +95,8 @@ pub struct Pending {
     pub registers: Registers,
     pub role: Role,
     pub is_first_attempt: bool,
+    /// Whether a trap has paused it before it could send, so that its effect is still to be recorded.
+    pub is_held_back: bool,
     /// When it times out. Computed in the first attempt.
     pub deadline: Option<Deadline>,
     pub futex: Queued,
@@ -114,6 +116,7 @@ impl Pending {
             registers,
             role,
             is_first_attempt: true,
+            is_held_back: false,
             deadline: None,
             futex: Queued::No,
             fifo: None,

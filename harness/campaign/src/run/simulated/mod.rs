@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::{RecordedFailure, TestConfig};
+use labrys_harness::config::{RecordedFailure, Sweep, TestConfig};
 use labrys_harness::faults::{note_of_kept, planned};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::under_test::System;
@@ -30,7 +30,7 @@ pub use self::recording::Recording;
 use super::child::{Message, tell};
 use super::{Continuation, Purpose, RunRequest, harness, unless_invalid};
 use crate::files::write_file;
-use crate::result::await_fix;
+use crate::result::{FIXED, SWEEP, await_other_runs};
 use crate::runs::RecordedRun;
 use crate::{RunResult, problems};
 
@@ -63,10 +63,15 @@ pub(super) fn perform(
     )));
     labrys_harness::reached::move_records(directory.path(), &config.out);
     let outcome = runner::check_later(config, system, directory, recorded)?;
-    let awaits_fix = request.options.failure.is_some()
-        && await_fix(directory, &RunResult::of_verdict(config, &outcome.verdict))?;
+    let result = RunResult::of_verdict(config, &outcome.verdict);
+    let awaits_others = if request.options.failure.is_some() {
+        await_other_runs(directory, &result, FIXED, "not shown to be fixed: only the replay has passed")?
+    } else {
+        config.sweep == Sweep::WHOLE
+            && await_other_runs(directory, &result, SWEEP, "its points have only been listed")?
+    };
     harness::tell_remarks(&outcome);
-    let run = Checked { request, config, system, first, summary, verdict: outcome.verdict, awaits_fix };
+    let run = Checked { request, config, system, first, summary, verdict: outcome.verdict, awaits_others };
     if let Purpose::Determinism = request.purpose {
         return run.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
     }
@@ -94,8 +99,8 @@ struct Checked<'a> {
     first: Execution,
     summary: Summary,
     verdict: Verdict,
-    /// Whether it has passed, and other runs will decide whether its failure is fixed.
-    awaits_fix: bool,
+    /// Whether it has passed, and other runs will decide its verdict.
+    awaits_others: bool,
 }
 
 impl Checked<'_> {
@@ -117,7 +122,7 @@ impl Checked<'_> {
         let mut recording = Recording::of(self.request, self.config, supervision, &self.summary, directory)?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
-        let is_new = self.request.experiment().is_none() && !self.awaits_fix && self.has_new_problem()?;
+        let is_new = self.request.experiment().is_none() && !self.awaits_others && self.has_new_problem()?;
         let is_invalid = self.verdict.validity == Validity::Invalid;
         let comparison = self.compare(&recording);
         let must_repeat = match comparison {

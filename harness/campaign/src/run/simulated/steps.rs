@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use labrys_checker::failure::gist;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_reports::story::{CLIENTS, Step, StepKind, Subject};
+use labrys_reports::story::{Access, CLIENTS, Step, StepKind, Subject};
 use labrys_sanitize::secrets;
 use labrys_simulator::DIRECTORY;
 use labrys_simulator::control::TrapAction;
-use labrys_simulator::probe::{Effect, Frame, Object, Probes};
+use labrys_simulator::message::Intent;
+use labrys_simulator::probe::{Effect, Frame, Object, Probes, Watch};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 
 use crate::files::write_file;
@@ -38,7 +39,9 @@ pub fn probes(subject: &Subject<'_>) -> Probes {
     let period =
         |ns: RangeInclusive<u64>| Duration::from_nanos(*ns.start())..=Duration::from_nanos(*ns.end());
     let stalls = subject.moments_ns().into_iter().map(period).collect();
-    Probes { watch: Some(period(subject.period_ns())), stalls, ..Probes::default() }
+    let watch =
+        if subject.precedes_history() { Watch::Prelude } else { Watch::Period(period(subject.period_ns())) };
+    Probes { watch: Some(watch), stalls, ..Probes::default() }
 }
 
 /// Writes the story and the list of steps into `run`, whose nodes have these names.
@@ -63,7 +66,7 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
     };
     let node = name(effect.machine)?;
     let (kind, what) = match &effect.object {
-        Object::Link { from, to } => {
+        Object::Link { from, to, intent } => {
             let end_at =
                 |address| from.iter().chain([to]).copied().find(|end: &SocketAddrV4| *end.ip() == address);
             // Labrys's own questions are no part of the story.
@@ -71,7 +74,10 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
                 return None;
             }
             let to = name(*to.ip()).unwrap_or(node).to_owned();
-            (StepKind::Message { to, client: end_at(HARNESS_ADDRESS) }, String::new())
+            (
+                StepKind::Message { to, client: end_at(HARNESS_ADDRESS), access: intent.and_then(access_of) },
+                String::new(),
+            )
         }
         Object::Files(paths) => on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?,
         Object::Trap(trap) => {
@@ -99,7 +105,26 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
     let data = if node == CLIENTS { format!("{} bytes", effect.length) } else { secrets::mask(&effect.text) };
     let binary_bytes = (effect.is_binary && node != CLIENTS).then_some(effect.length);
     let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
-    Some(Step { time_ns, node: node.to_owned(), thread: Some(effect.thread), kind, what, data, binary_bytes })
+    let file = if let Object::Files(paths) = &effect.object { paths.first().cloned() } else { None };
+    Some(Step {
+        file,
+        time_ns,
+        node: node.to_owned(),
+        thread: Some(effect.thread),
+        kind,
+        what,
+        data,
+        binary_bytes,
+    })
+}
+
+fn access_of(intent: Intent) -> Option<Access> {
+    match intent {
+        Intent::Write => Some(Access::Write),
+        Intent::Unknown => Some(Access::Unknown),
+        Intent::Read => Some(Access::Read),
+        Intent::Housekeeping => None,
+    }
 }
 
 /// Makes a step of each line that is logged, without its timestamp, and puts other data on one line.

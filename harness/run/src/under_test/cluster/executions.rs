@@ -11,15 +11,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use labrys_checker::invariants::names_failed_test;
+use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
+use walkdir::WalkDir;
 
 use super::Cluster;
 use super::clients::python_path;
 use super::commands::{PREPARE_TIMEOUT, search_path};
+use super::traffic::Replies;
 use crate::config::invalid;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, shared_directory};
@@ -43,28 +45,40 @@ pub(crate) struct Place {
 pub(crate) struct Execution {
     /// Counts the executions of a run.
     pub number: usize,
+    /// Chooses among the nodes that serve clients.
+    pub turn: usize,
     pub words: Vec<String>,
     /// The node on which it runs, and in whose image; `None` for the clients' machine.
     pub node: Option<usize>,
     pub working_directory: PathBuf,
     pub within: Duration,
-    /// The file for its standard output, if that is not to go into its log.
-    pub stdout: Option<PathBuf>,
 }
 
 /// What an [`Execution`] has left.
 pub(crate) struct Executed {
     /// `None` if it was cut off.
     pub exit_code: Option<i32>,
-    pub output: String,
-    /// The end of its output, after the earlier lines that name a failed test.
+    pub output: Vec<u8>,
+    /// The end of its output.
     pub log: Vec<String>,
     /// The file with all of that, in the run directory.
     pub log_file: String,
+    /// Whether a node has sent data to the clients' machine meanwhile.
+    pub has_replies: bool,
+    pub results: Results,
+}
+
+/// What a command has written to `{results}`.
+#[derive(Default)]
+pub(crate) struct Results {
     /// What its assertions add to earlier ones.
     pub assertions: Vec<Observation>,
+    /// Whether it has evaluated an assertion.
+    pub has_asserted: bool,
     /// The histories that it has recorded.
     pub histories: Vec<PathBuf>,
+    /// The content of each file of JUnit XML.
+    pub test_reports: Vec<String>,
 }
 
 impl Cluster {
@@ -85,12 +99,12 @@ impl Cluster {
         Ok(directory)
     }
 
-    /// Runs a job. One with a restart policy is tried again, for as long as `within`. Blocks.
+    /// Runs a job. One with a restart policy of its own is tried again, for as long as `within`. Blocks.
     pub(in crate::under_test) fn run_job(&self, name: &str, job: &Role, within: Duration) -> Result<()> {
         let ((host, directory), description) =
             (self.beside_nodes(name)?, self.system.description.of_role(job));
         let (restart, data_directory, log) =
-            (description.restart, directory.join("data"), directory.join("job.log"));
+            (job.restart.unwrap_or(RestartPolicy::No), directory.join("data"), directory.join("job.log"));
         fs::create_dir_all(&data_directory)?;
         let mut variables = self.variables[0].clone();
         variables.set("directory", directory.to_string_lossy());
@@ -137,17 +151,18 @@ impl Cluster {
     /// Runs a command of the workload. It gets the description's `environment`, and the variables of each node that serves clients in turn.
     /// Blocks.
     pub(crate) fn execute(&self, execution: &Execution) -> Result<Executed> {
-        let Execution { number, node, .. } = *execution;
+        let Execution { number, turn, node, .. } = *execution;
         let (host, directory) = match node.map(|node| &self.processes.nodes[node]) {
             Some(process) => (Arc::clone(&process.host), process.directory.clone()),
             None => self.beside_nodes(CLIENTS)?,
         };
         let output = directory.join(format!("command-{number}"));
         fs::create_dir(&output)?;
-        let variables = &self.endpoints.variables[number % self.endpoints.variables.len()];
+        let mut variables = self.endpoints.variables[turn % self.endpoints.variables.len()].clone();
+        variables.set("results", output.to_string_lossy());
         let (mut words, mut environment) = (
             variables.fill_line(&execution.words),
-            environment(&self.system.description, &output, variables),
+            environment(&self.system.description, &output, &variables),
         );
         refuse_idle(&words)?;
         if node.is_some_and(|node| self.members[node].description.image.is_some()) {
@@ -157,12 +172,12 @@ impl Cluster {
             environment.insert(0, ("PYTHONPATH".to_owned(), path.to_string_lossy().into_owned()));
         }
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
+        environment.extend(pytest_options(&words, &environment, &output)?);
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
-        if let Some(file) = &execution.stdout {
-            command.stdout(create_replacing(file)?);
-        }
+        let replies = Replies::watch().context("watching for replies to the command")?;
         let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
+        let has_replies = replies.have_come()?;
         let text = fs::read(&log)?;
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
@@ -173,13 +188,17 @@ impl Cluster {
                 .write_all(&text)?;
             fs::remove_file(&log)?;
         }
-        let (assertions, histories) = results_in(&output).with_context(|| output.display().to_string())?;
+        let mut results = results_in(&output).with_context(|| output.display().to_string())?;
+        results.has_asserted = results.assertions.iter().any(|seen| {
+            matches!(
+                seen,
+                Observation::Assertion { outcome: AssertionOutcome::Held | AssertionOutcome::Failed, .. }
+            )
+        });
+        results.assertions = self.deduplicate(results.assertions);
         let name = if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
         let log_file = format!("nodes/{}/{name}.log", host.name());
-        let (output, end) = (String::from_utf8_lossy(&text).into_owned(), last_lines(&text));
-        let failed = output.lines().filter(|line| names_failed_test(line)).map(str::to_owned);
-        let log = [failed.filter(|line| !end.contains(line)).collect(), end].concat();
-        Ok(Executed { exit_code, output, log, log_file, assertions: self.deduplicate(assertions), histories })
+        Ok(Executed { exit_code, log: last_lines(&text), output: text, log_file, has_replies, results })
     }
 
     /// Returns the command that executes the first of `words` in `directory`, with its output in `log`. No other program interprets them.
@@ -229,6 +248,25 @@ impl Cluster {
         Ok(outputs?.contains("\"antithesis_setup\"")
             || !roles.is_empty() && roles.values().all(|role| role.system.is_some()))
     }
+}
+
+/// Returns the variable that makes pytest write JUnit XML to `output`, if that is the command. A script does not get it: it may start
+/// pytest twice, and the second report would replace the first.
+fn pytest_options(
+    words: &[String],
+    environment: &[(String, String)],
+    output: &Path,
+) -> Result<Option<(String, String)>> {
+    const VARIABLE: &str = "PYTEST_ADDOPTS";
+    if !words.iter().any(|word| {
+        !word.contains(' ') && ["pytest", "pytest-3"].iter().any(|name| Path::new(word).ends_with(name))
+    }) {
+        return Ok(None);
+    }
+    let described = environment.iter().find(|(name, _)| name == VARIABLE).map(|(_, value)| value.clone());
+    let others = described.or_else(|| std::env::var(VARIABLE).ok()).unwrap_or_default();
+    let option = format!("--junitxml={}/junit.xml", output.display());
+    Ok(Some((VARIABLE.to_owned(), format!("{others} {}", shlex::try_quote(&option)?))))
 }
 
 /// Refuses an empty command, and the usual forms of an `env` without a program, which would succeed.
@@ -314,30 +352,40 @@ fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result
     bail!(invalid("command", problem))
 }
 
-/// Returns the assertions in a command's `output` directory, and moves its histories to where a container cannot replace them.
-fn results_in(output: &Path) -> Result<(Vec<Observation>, Vec<PathBuf>)> {
-    let (mut assertions, mut histories) = (Vec::new(), Vec::new());
-    let mut files = fs::read_dir(output)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "jsonl"));
-    files.sort();
-    for file in files {
+/// Returns the results in a command's `output` directory, and moves its histories to where a container cannot replace them.
+fn results_in(output: &Path) -> Result<Results> {
+    let mut results = Results::default();
+    for entry in WalkDir::new(output).sort_by_file_name() {
+        let file = entry?.into_path();
+        let extension = file.extension().unwrap_or_default();
+        if extension != "jsonl" && extension != "xml" {
+            continue;
+        }
         let mut content = Vec::new();
         File::options()
             .read(true)
             .custom_flags(O_NOFOLLOW | O_NONBLOCK)
             .open(&file)?
             .read_to_end(&mut content)?;
-        if file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-")) {
-            let history = output.with_extension(format!("history-{}.jsonl", histories.len() + 1));
+        if extension == "xml" {
+            let xml = String::from_utf8_lossy(&content);
+            // Other tools write XML too. An empty file is a report that was never finished.
+            if xml.contains("<testsuite") || xml.trim().is_empty() {
+                results.test_reports.push(xml.into_owned());
+                // A pipeline that collects all reports would take it for one of its own.
+                fs::remove_file(file)?;
+            }
+        } else if file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-")) {
+            let history = output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
             fs::write(&history, content).and_then(|()| fs::remove_file(file))?;
-            histories.push(history);
+            results.histories.push(history);
         } else {
-            assertions.extend(oracles::assertions("a command", &String::from_utf8_lossy(&content)));
+            results.assertions.extend(oracles::assertions("a command", &String::from_utf8_lossy(&content)));
         }
     }
     // This fails unless it is empty.
     let _ = fs::remove_dir(output);
-    Ok((assertions, histories))
+    Ok(results)
 }
 
 #[cfg(test)]

@@ -23,12 +23,17 @@ impl Cluster {
     fn host_names(&self, node: usize) -> Vec<String> {
         let mut names = self.variables[node].fill_line(&self.members[node].description.host_names);
         names.push(self.processes.nodes[node].host.name().to_owned());
+        let role = &self.members[node].role;
+        if !role.is_empty() && !names.contains(role) {
+            names.push(role.clone());
+        }
         names
     }
 
-    /// Makes the nodes' host names resolve, if the description has any, or has images.
+    /// Makes the nodes' host names resolve, if the description has any, or has images. The names of roles resolve in any local run.
     pub(crate) fn publish_host_names(&self) -> Result<()> {
-        if !self.system.description.needs_namespaces() {
+        let (description, mounts) = (&self.system.description, OwnMounts::of_this_process());
+        if !description.needs_namespaces() && (description.roles.is_empty() || mounts.is_err()) {
             return Ok(());
         }
         let nodes = self.processes.nodes.iter().enumerate();
@@ -38,7 +43,7 @@ impl Cluster {
             let is_valid = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
             ensure!(is_valid && !name.is_empty(), "`host-names`: `{name}` is not a host name");
         }
-        publish_host_names(OwnMounts::of_this_process()?, &names)
+        publish_host_names(mounts?, &names)
     }
 
     /// Returns what it takes to install the node's image, if it has one.

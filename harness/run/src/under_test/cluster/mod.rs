@@ -36,6 +36,7 @@ pub(super) use commands::CommandLine;
 pub(crate) use executions::{Executed, Execution, Place};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
+pub(crate) use traffic::Replies;
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
 ///

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use labrys_host::{CLIENTS, Host, NETWORK_FILES};
-use labrys_nemesis::Link;
+use labrys_nemesis::{Link, Tap};
 use labrys_simulator::control::{self, Request, request};
 use labrys_testbed::HARNESS_ADDRESS;
 
@@ -14,6 +14,31 @@ use super::Cluster;
 
 /// The file in a node's directory that lists the kinds of messages that it has sent.
 const MESSAGES: &str = "messages.txt";
+
+/// Notices data that the nodes send to the clients' machine. The harness asks its own questions from another address.
+pub(crate) enum Replies {
+    Simulated { bytes_before: i64 },
+    Real(Tap),
+}
+
+impl Replies {
+    pub fn watch() -> Result<Replies> {
+        Ok(if control::is_inside() {
+            Replies::Simulated { bytes_before: request(&Request::BytesTo(HARNESS_ADDRESS))? }
+        } else {
+            Replies::Real(Tap::for_data_to(HARNESS_ADDRESS)?)
+        })
+    }
+
+    pub fn have_come(&self) -> Result<bool> {
+        Ok(match self {
+            Replies::Simulated { bytes_before } => {
+                request(&Request::BytesTo(HARNESS_ADDRESS))? > *bytes_before
+            }
+            Replies::Real(tap) => tap.has_received(),
+        })
+    }
+}
 
 impl Cluster {
     /// Returns the links between nodes that have a connection. Empty in a system without roles, whose nodes all talk to each other. Blocks.

@@ -1,0 +1,60 @@
+//! The options `sweep` and `finally`.
+
+use labrys_faults::types::SweepPoint;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{ConfigError, NO_SYSTEM, TestConfig, TestOptions, check};
+
+/// Where a command meets its faults, one in each execution.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected true, false, or points such as [\"kill after app to db: COMMIT\"]")]
+pub enum Sweep {
+    /// Whether to try all points. The run lists them, and further runs try them.
+    All(bool),
+    /// The points that this run tries, in order.
+    Points(#[schemars(with = "Vec<String>")] Vec<SweepPoint>),
+}
+
+impl Sweep {
+    /// The faults come at their times.
+    pub const OFF: Sweep = Sweep::All(false);
+    /// The run stands for a whole sweep.
+    pub const WHOLE: Sweep = Sweep::All(true);
+
+    /// Returns the points that the run itself tries.
+    pub fn points(&self) -> &[SweepPoint] {
+        match self {
+            Sweep::All(_) => &[],
+            Sweep::Points(points) => points,
+        }
+    }
+}
+
+impl TestOptions {
+    /// Returns the options of the runs that follow the sweep of a series.
+    pub fn after_sweep(self) -> TestOptions {
+        TestOptions { sweep: Some(Sweep::OFF), ..self }
+    }
+}
+
+impl TestConfig {
+    /// Returns whether `--finally` judges, so that tests may fail under faults.
+    pub fn has_finally(&self) -> bool {
+        !self.finally.is_empty()
+    }
+
+    pub(super) fn check_sweep(&self) -> Result<(), ConfigError> {
+        check(!self.has_finally() || self.has_command() && self.system != NO_SYSTEM, "--finally", || {
+            "it judges what a command has done to a system. Add --system, and the command after `--`"
+                .to_owned()
+        })?;
+        check(self.sweep != Sweep::Points(Vec::new()), "sweep", || {
+            "the list is empty. Use true or false".to_owned()
+        })?;
+        check(self.sweep == Sweep::OFF || !self.has_faults()?, "sweep", || {
+            "a sweep has no other faults. Remove this key from the file, or leave out --nemesis and --faults"
+                .to_owned()
+        })
+    }
+}

@@ -1,0 +1,216 @@
+//! Reads the results of tests from JUnit XML.
+//!
+//! Whether a test has passed follows from the elements alone. The format has no field for the place of an error, so that comes from the
+//! stack trace. It only tells failures apart.
+
+use std::sync::LazyLock;
+
+use anyhow::{Result, ensure};
+use labrys_checker::failure::gist;
+use labrys_checker::observer::CommandFailure;
+use labrys_sanitize::secrets;
+use regex::Regex;
+use roxmltree::{Document, Node};
+
+/// The last two are those of a test that Maven or nextest has repeated until it passed. What it saw the first time has still happened.
+const FAILURES: [&str; 4] = ["failure", "error", "flakyFailure", "flakyError"];
+
+/// Marks the frames that are not in the user's code. They change with the versions of libraries, and with timing.
+const LIBRARIES: [&str; 10] = [
+    "-packages/",
+    "/lib/python",
+    "node_modules/",
+    "/gems/",
+    "/rustc/",
+    "at java.",
+    "at jdk.",
+    "at sun.",
+    "at org.junit.",
+    "at org.apache.maven.",
+];
+
+/// Further frames go into a checksum, to keep a waiver short.
+const NAMED_FRAMES: usize = 3;
+
+/// A message becomes a headline. The log has the rest.
+const MAX_MESSAGE_CHARS: usize = 300;
+
+/// The results of one execution of a command.
+#[derive(Default)]
+pub(super) struct Tests {
+    pub passed: usize,
+    pub failures: Vec<CommandFailure>,
+    pub skipped: usize,
+    /// Whether the runner has reported an error with neither a kind nor a place, such as the crash of a whole file.
+    pub has_anonymous_error: bool,
+    is_pytest: bool,
+}
+
+impl Tests {
+    /// Returns whether failed tests are the whole reason for this exit code.
+    pub fn explain(&self, exit_code: i32) -> bool {
+        /// From this code on, a program could not be started, was cut off by `timeout`, or was killed.
+        const FIRST_ABNORMAL_CODE: i32 = 124;
+        // Other runners have codes of their own, or exit with the number of failures.
+        let is_ordinary = if self.is_pytest { exit_code == 1 } else { exit_code < FIRST_ABNORMAL_CODE };
+        !self.has_anonymous_error && (exit_code == 0 || is_ordinary && !self.failures.is_empty())
+    }
+
+    /// Adds the tests of a report.
+    pub fn add(&mut self, xml: &str) -> Result<()> {
+        // Some runners copy the colours of a message into the file, although XML forbids them.
+        let xml = xml.replace(|it: char| it.is_control() && !"\t\n".contains(it), "");
+        let document = Document::parse(&xml)?;
+        let root = document.root_element().tag_name().name();
+        ensure!(matches!(root, "testsuites" | "testsuite"), "it begins with <{root}>");
+        for node in document.descendants() {
+            self.is_pytest |= node.has_tag_name("testsuite") && node.attribute("name") == Some("pytest");
+            // Node.js reports an error after the end of its test only in a comment.
+            self.has_anonymous_error |=
+                node.is_comment() && node.text().is_some_and(|text| text.contains("asynchronous activity"));
+            let skipped = node.children().find(|child| child.has_tag_name("skipped"));
+            // Node.js also reports the error of a test that is expected to fail.
+            if skipped.is_some_and(|it| it.attribute("type") == Some("todo")) {
+                continue;
+            }
+            let errors =
+                Vec::from_iter(node.children().filter(|child| FAILURES.contains(&child.tag_name().name())));
+            let has_run = skipped.is_none()
+                && !matches!(node.attribute("status"), Some("notrun" | "disabled" | "skipped"));
+            let is_test = node.has_tag_name("testcase") && node.has_attribute("name");
+            self.passed += usize::from(is_test && has_run && errors.is_empty());
+            self.skipped += usize::from(is_test && !has_run);
+            for error in errors {
+                match failure(node, error) {
+                    Some(failure) => self.failures.push(failure),
+                    None => self.has_anonymous_error = true,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if nothing tells the error from others.
+fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
+    let trace: String = error.descendants().filter(Node::is_text).filter_map(|node| node.text()).collect();
+    let message = secrets::mask(match error.attribute("message") {
+        // Go's converters give each failure the same message.
+        None | Some("" | "Failed") => trace.trim(),
+        Some(message) => message,
+    });
+    let kind = kind(error, &message, &trace);
+    let place = match place(&trace) {
+        Some(place) => place,
+        None if ["", "test-failed"].contains(&&*kind) => return None,
+        None => gist(&message),
+    };
+    let lines = Vec::from_iter(message.lines().map(str::trim).filter(|line| !line.is_empty()));
+    Some(CommandFailure::Test {
+        name: full_name(test),
+        error: format!("{kind}@{place}"),
+        // Node.js escapes quotes twice.
+        message: lines.join("; ").replace("&quot;", "\"").chars().take(MAX_MESSAGE_CHARS).collect(),
+    })
+}
+
+fn full_name(test: Node<'_, '_>) -> String {
+    let scopes = test.ancestors().filter(|node| !node.has_tag_name("testsuites"));
+    let mut names = Vec::from_iter(
+        scopes.flat_map(|node| [node.attribute("name"), node.attribute("classname")]).flatten(),
+    );
+    names.retain(|name| !name.is_empty());
+    names.dedup();
+    names.reverse();
+    names.join("::")
+}
+
+/// Returns the class of an exception, or else the words of its message.
+fn kind(error: Node<'_, '_>, message: &str, trace: &str) -> String {
+    static CAUSE: LazyLock<Regex> = LazyLock::new(|| compile(r"(?m)^ +cause: ([A-Z]\w+)"));
+    static CLASS: LazyLock<Regex> =
+        LazyLock::new(|| compile(r#"^(?:failed on \w+ with ")?([\w.]+)(?::|"|$)"#));
+    let found = match error.attribute("type") {
+        // Node.js wraps each error in one of its own.
+        Some("testCodeFailure" | "hookFailed") => CAUSE.captures(trace),
+        Some(class) if !class.is_empty() => return class.to_owned(),
+        // pytest leaves out this class.
+        _ if message.starts_with("assert ") => return "AssertionError".to_owned(),
+        _ => CLASS.captures(message),
+    };
+    found.map_or_else(|| gist(message), |class| class[1].to_owned())
+}
+
+/// Returns the frames in the user's code, e.g. `test_shop.py:12+helpers.py:3`. Their directories differ between machines.
+fn place(trace: &str) -> Option<String> {
+    static FRAME: LazyLock<Regex> = LazyLock::new(|| {
+        compile(
+            r#"([\w.-]+\.(?:py|[cm]?[jt]sx?|go|java|kt|scala|clj|rb|rs|cs|php|exs?|cc?|cpp))(?::|", line |:line )([0-9]+)"#,
+        )
+    });
+    let own = trace.lines().filter(|line| !LIBRARIES.iter().any(|library| line.contains(library)));
+    let mut frames = Vec::from_iter(
+        own.filter_map(|line| FRAME.captures(line)).map(|it| format!("{}:{}", &it[1], &it[2])),
+    );
+    frames.dedup();
+    if frames.len() > NAMED_FRAMES {
+        let rest = frames.split_off(NAMED_FRAMES).join("+");
+        frames.push(format!("{:08x}", crc32c::crc32c(rest.as_bytes())));
+    }
+    (!frames.is_empty()).then(|| frames.join("+"))
+}
+
+fn compile(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the patterns are tested")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `tests/e2e/suites.rs` has the reports of real runners.
+    #[test]
+    fn each_form_of_a_test_case_has_its_result() {
+        let java = "\tat org.junit.Assert.fail(Assert.java:89)\n\tat shop.Shop.pays(Shop.java:7)";
+        let table: [(&str, usize, &[&str]); 7] = [
+            ("<system-out>\x1b[31mFAILED</system-out>", 1, &[]),
+            ("<skipped/>", 0, &[]),
+            ("<skipped type='todo'/><failure/>", 0, &[]),
+            ("<skipped/><error message='KeyError: 7'/>", 0, &["KeyError@keyerror"]),
+            (
+                &format!("<flakyFailure type='Late'><stackTrace>{java}</stackTrace></flakyFailure>"),
+                0,
+                &["Late@Shop.java:7"],
+            ),
+            (
+                "<failure><![CDATA[Error: db.example:5432\n at /app/a.test.ts:3:9]]></failure>",
+                0,
+                &["Error@a.test.ts:3"],
+            ),
+            (
+                "<failure type='A'>a.py:1</failure><error type='B'>File \"a.py\", line 2</error>",
+                0,
+                &["A@a.py:1", "B@a.py:2"],
+            ),
+        ];
+        for (content, passed, errors) in table {
+            let mut tests = Tests::default();
+            let xml = format!(
+                "<testsuite name='Shop'><testcase classname='Shop' name='pays[1]'>{content}</testcase></testsuite>"
+            );
+            tests.add(&xml).expect(content);
+            assert_eq!((tests.passed, tests.failures.len()), (passed, errors.len()), "{content}");
+            for (failure, expected) in tests.failures.iter().zip(errors) {
+                let CommandFailure::Test { name, error, .. } = failure else { panic!("{failure:?}") };
+                assert_eq!([name, error], ["Shop::pays[1]", expected]);
+            }
+        }
+    }
+
+    #[test]
+    fn other_files_are_refused() {
+        for xml in ["", "<coverage/>", "<testsuite><testcase/>", &"<testsuite>".repeat(100_000)] {
+            assert!(Tests::default().add(xml).is_err(), "{xml:.30}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Ranks the requests between the roles of a service, for the story of a command that has failed. A command has no operations that
+//! would say when things went wrong, so the story begins at the fault.
+
+use std::collections::BTreeMap;
+
+use labrys_checker::failure::gist;
+
+use super::trail::Trail;
+use super::{Access, CLIENTS, Step, StepKind};
+
+/// So many requests of the faulty node before its fault show what it was in the middle of.
+const LEAD_IN: usize = 3;
+
+/// Returns the positions of the requests that explain most, the best first. O(steps × trails), apart from sorting.
+pub(super) fn ranked(steps: &[Step], trails: &[Trail]) -> Vec<usize> {
+    let access = |at: usize| match steps[at].kind {
+        StepKind::Message { access, .. } if steps[at].node != CLIENTS && !steps[at].is_unreadable() => access,
+        _ => None,
+    };
+    let is_followed = |at: usize| trails.iter().any(|trail| trail.find(&steps[at].data).is_some());
+    let requests = Vec::from_iter((0..steps.len()).filter(|at| access(*at).is_some()));
+    let followed = Vec::from_iter(requests.iter().copied().filter(|at| is_followed(*at)));
+    let faults = Vec::from_iter((0..steps.len()).filter(|at| matches!(steps[*at].kind, StepKind::Fault(_))));
+    // The first fault since the data appeared, or else the last one.
+    let fault =
+        faults.iter().find(|at| followed.first().is_some_and(|first| first < at)).or(faults.last()).copied();
+    let anchor = fault.unwrap_or(steps.len());
+    let is_faulty =
+        |at: &usize| fault.is_some_and(|fault| *at < fault && steps[*at].node == steps[fault].node);
+    let mut ranking = Vec::from_iter(requests.iter().copied().rev().filter(is_faulty).take(LEAD_IN));
+
+    let mut others = if followed.is_empty() { requests } else { followed };
+    others.retain(|at| !ranking.contains(at));
+    // What follows a fault is its effect, so it counts for more than what came before.
+    others.sort_by_key(|at| if *at > anchor { at - anchor } else { 3 * (anchor - at) });
+    let mut counts = BTreeMap::new();
+    let mut ranks = Vec::new();
+    for at in others {
+        let count = counts.entry((steps[at].who(), gist(&steps[at].data))).or_insert(0);
+        *count += 1;
+        // A second write may be the bug. More are a loop.
+        if *count <= if access(at) == Some(Access::Read) { 1 } else { 2 } {
+            ranks.push((access(at), ranks.len(), at));
+        }
+    }
+    ranks.sort();
+    ranking.extend(ranks.into_iter().map(|(.., at)| at));
+    ranking
+}

@@ -1,0 +1,204 @@
+//! What can be said about a message without knowing its protocol.
+//!
+//! A message is what one call writes to a TCP socket. Its *kind* is its first few words, or else its size. Kinds say where faults go, and in
+//! which order. No result is judged by them.
+
+use std::net::SocketAddrV4;
+
+use serde::{Deserialize, Serialize};
+
+/// A message is known by so many words among its first bytes.
+const WORDS: usize = 4;
+const FIRST_BYTES: usize = 200;
+
+const DATES: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
+
+/// Up to this size, messages without words are of one kind only if they are equally long.
+const SHORT_BYTES: usize = 64;
+
+/// The end of a kind that stands for all kinds which begin like it.
+pub const ANY_WORDS: &str = " …";
+
+/// The verbs of SQL, HTTP, Redis, MongoDB and NATS.
+const WRITES: &str = "INSERT UPDATE DELETE UPSERT REPLACE MERGE COMMIT POST PUT PATCH SET SETEX SETNX MSET DEL INCR INCRBY DECR DECRBY HSET \
+                      HDEL HINCRBY LPUSH RPUSH LREM SADD SREM ZADD ZREM XADD XACK EVAL EVALSHA EXEC PUBLISH PUB HPUB findAndModify";
+const READS: &str = "SELECT SHOW SAVEPOINT RELEASE ROLLBACK GET HEAD MGET HGET HMGET HGETALL EXISTS LLEN LRANGE SISMEMBER SMEMBERS WATCH find";
+const BEGINNINGS: &str = "BEGIN START TRANSACTION MULTI";
+
+/// How handshakes and heartbeats begin.
+const HOUSEKEEPING: &str = "PING, PONG, HELLO, AUTH, QUIT, AMQP, isMaster, heartbeat, CLIENT SETINFO, CLIENT SETNAME, \
+                            CLIENT MAINT_NOTIFICATIONS, SET NAMES, SET autocommit, SET TIME ZONE, SELECT set_config";
+/// Words that only occur in them: MariaDB's login, and the events and bindings of Celery.
+const HOUSEKEEPING_WORDS: &str = "mysql_native_password celeryev _kombu";
+
+/// A line of the [journal](crate::control::Request::Journal).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Message {
+    /// The role that sends it.
+    pub sender: String,
+    /// The role that it is sent to.
+    pub receiver: String,
+    /// For example `UPDATE accounts SET balance`.
+    pub kind: String,
+    /// Its size.
+    pub bytes: usize,
+    /// The end that has opened the connection, and the other one.
+    pub connection: [SocketAddrV4; 2],
+    /// Whether the sender has opened the connection.
+    pub is_request: bool,
+    /// When it was sent.
+    pub time_ns: i64,
+}
+
+impl Message {
+    /// Returns the name by which a trap refers to it, e.g. `app to db: COMMIT`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{} to {}: {}", self.sender, self.receiver, self.kind)
+    }
+}
+
+/// Returns whether the message of this `name` is the `wanted` one, which may end in [`ANY_WORDS`].
+#[must_use]
+pub fn matches(wanted: &str, name: &str) -> bool {
+    match wanted.strip_suffix(ANY_WORDS) {
+        Some(start) => name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(' ')),
+        None => name == wanted,
+    }
+}
+
+/// What a request seems to be for, from the most interesting to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Intent {
+    /// It changes data.
+    Write,
+    /// It may change data.
+    Unknown,
+    /// It changes nothing.
+    Read,
+    /// It is a handshake or a heartbeat.
+    Housekeeping,
+}
+
+impl Intent {
+    /// Guesses it from a kind.
+    #[must_use]
+    pub fn of(kind: &str) -> Intent {
+        let words = Vec::from_iter(kind.split(' '));
+        let is_in = |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
+        let begins_with =
+            |start: &str| format!("{kind} ").to_lowercase().starts_with(&format!("{start} ").to_lowercase());
+        let is_login = words.contains(&"user") && words.contains(&"database");
+        let writes = words.iter().any(|word| is_in(WRITES, word));
+        let verb = words.iter().find(|word| !is_in(BEGINNINGS, word));
+        if is_login
+            || HOUSEKEEPING.split(", ").any(begins_with)
+            || words.iter().any(|word| is_in(HOUSEKEEPING_WORDS, word))
+        {
+            Intent::Housekeeping
+        } else if is_in(READS, words[0]) || !writes && verb.is_none_or(|verb| is_in(READS, verb)) {
+            Intent::Read
+        } else if writes {
+            Intent::Write
+        } else {
+            Intent::Unknown
+        }
+    }
+}
+
+/// Returns what stays the same when a message recurs with other data.
+pub(crate) fn kind_of(bytes: &[u8]) -> String {
+    let is_separator = |byte: &u8| !byte.is_ascii_graphic() || b"/\"'`,:;(){}[]?&$.".contains(byte);
+    let is_word = |token: &&[u8]| {
+        DATES.split(' ').all(|date| date.as_bytes() != *token)
+            && token.iter().filter(|byte| byte.is_ascii_alphabetic()).count() >= 3
+            && token.iter().all(|byte| byte.is_ascii_alphabetic() || b"_+".contains(byte))
+    };
+    let start = start_without_lengths(bytes, FIRST_BYTES);
+    let mut tokens = start.split(is_separator);
+    if bytes.len() > FIRST_BYTES {
+        // It may be only the start of a word.
+        tokens.next_back();
+    }
+    let words = Vec::from_iter(tokens.filter(is_word).take(WORDS).map(String::from_utf8_lossy));
+    if !words.is_empty() {
+        words.join(" ")
+    } else if bytes.len() <= SHORT_BYTES {
+        // In text, a number counts as one byte, so that an id which grows does not change the kind.
+        let further_digits =
+            bytes.windows(2).filter(|pair| bytes.is_ascii() && pair.iter().all(u8::is_ascii_digit)).count();
+        format!("{} bytes", bytes.len() - further_digits)
+    } else {
+        format!("up to {} bytes", bytes.len().next_power_of_two())
+    }
+}
+
+/// Returns the first `count` bytes of a message, without its big-endian lengths. Their last byte can be a letter, as in PostgreSQL's `mUPDATE`.
+pub(crate) fn start_without_lengths(bytes: &[u8], count: usize) -> Vec<u8> {
+    let mut start = bytes[..bytes.len().min(count)].to_vec();
+    let mut position = 0;
+    while let Some(field) = start[position..].first_chunk_mut::<4>() {
+        if (1..=bytes.len() - position).contains(&(u32::from_be_bytes(*field) as usize)) {
+            *field = [0; 4];
+            position += field.len();
+        } else {
+            position += 1;
+        }
+    }
+    start
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kind_leaves_out_the_data() {
+        let kinds: [(&[u8], &str); 7] = [
+            (b"Q\0\0\0\x0bCOMMIT\0", "COMMIT"),
+            (b"PUT /orders/9f3c-ab HTTP/1.1\r\nHost: 10.0.0.1\r\nAccept: x", "PUT orders HTTP Host"),
+            (b"*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$5\r\njob17\r\n", "LPUSH jobs"),
+            (b"PUB $KV.done.2216 1\r\n", "PUB done"),
+            (b":1234\r\n", "4 bytes"),
+            (&[1; 21], "21 bytes"),
+            (&[1; 300], "up to 512 bytes"),
+        ];
+        for (message, kind) in kinds {
+            assert_eq!(kind_of(message), kind);
+        }
+    }
+
+    #[test]
+    fn the_length_of_a_query_does_not_change_its_kind() {
+        for length in 30..2_000_u32 {
+            let query = format!("{:1<1$}\0", "UPDATE accounts SET n = ", length as usize - 5);
+            assert_eq!(
+                kind_of(&[b"Q", &length.to_be_bytes()[..], query.as_bytes()].concat()),
+                "UPDATE accounts SET",
+                "{length}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_request_is_harmless_only_if_its_verb_says_so() {
+        let table = [
+            ("UPDATE jobs SET heartbeat", Intent::Write),
+            ("MULTI ZREM unacked", Intent::Write),
+            ("BEGIN INSERT INTO orders", Intent::Write),
+            ("MULTI GET stock DECR", Intent::Write),
+            ("SELECT orders FOR UPDATE", Intent::Read),
+            ("BEGIN", Intent::Read),
+            ("charge user", Intent::Unknown),
+            ("user alice amount", Intent::Unknown),
+            ("21 bytes", Intent::Unknown),
+            ("user postgres database shop", Intent::Housekeeping),
+            ("PUBLISH celeryev worker heartbeat", Intent::Housekeeping),
+            ("SET NAMES", Intent::Housekeeping),
+            ("PING", Intent::Housekeeping),
+        ];
+        for (kind, intent) in table {
+            assert_eq!(Intent::of(kind), intent, "{kind}");
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Sweeps, and the command of `--finally`.
+
+use std::fs;
+use std::path::Path;
+
+use labrys_prerequisites::requires;
+use tempfile::TempDir;
+
+use crate::common::{
+    Finished, INVALID, UNKNOWN, USAGE, eventually, expect_same_verdict_from_check, finish, labrys, run,
+};
+use crate::services::project;
+
+const SYSTEM: &str = "restart = 'always'
+defaults = { failover-time = '100ms', recovery-timeout = '8s' }
+roles.db = { system = 'redis', clients = true }
+roles.worker.start = ['bash', '-c', 'cd {system}; . ./db.sh; . ./worker.sh']";
+
+/// `db COMMAND` sets `reply`, and exits at any error.
+const DB: &str = r#"set -e; exec 3<>/dev/tcp/db/6379
+db() { echo "$*" >&3; read -r reply <&3; case $reply in -*) exit 1 ;; '$'[0-9]*) read -r reply <&3 ;; esac; reply=${reply//[!0-9]/}; }"#;
+
+/// It has no retries, and little patience.
+const TEST: &str = r#". ./db.sh; db EVAL "\"return redis.call('rpush', 'jobs', redis.call('incr', 'ordered'))\"" 0
+sleep 0.3; db LLEN jobs; [ $reply = 0 ] || { echo still queued; exit 1; }"#;
+
+const CHECK: &str = r#". ./db.sh; db GET ordered; ordered=$reply; db LLEN shipped; echo examined $ordered
+[ $reply -le $ordered ] || { echo shipped twice; exit 1; }; [ $reply = $ordered ] || { echo never shipped; exit 1; }"#;
+
+const TWICE: &str = "db RPUSH shipped $job; db LREM jobs 1 $job";
+const NEVER: &str = "db LREM jobs 1 $job; db RPUSH shipped $job";
+const ONCE: &str = "db LMOVE jobs shipped LEFT RIGHT";
+
+fn service(steps: &str) -> TempDir {
+    let service = project(&[("system.toml", SYSTEM), ("db.sh", DB), ("test.sh", TEST), ("check.sh", CHECK)]);
+    set_worker(service.path(), steps);
+    service
+}
+
+fn set_worker(service: &Path, steps: &str) {
+    fs::write(
+        service.join("worker.sh"),
+        format!("while :; do db BLMOVE jobs jobs LEFT LEFT 0; job=$reply; {steps}; done"),
+    )
+    .unwrap();
+}
+
+fn checked_by(check: &str, service: &Path, line: &str) -> Finished {
+    finish(labrys(service, line).args([
+        "--system",
+        ".",
+        "--seed",
+        "1",
+        "--finally",
+        check,
+        "--",
+        "bash",
+        "test.sh",
+    ]))
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_sweep_finds_the_step_refuses_a_wrong_fix_and_accepts_the_right_one() {
+    let service = service(TWICE);
+    let service = service.path();
+    checked_by("bash check.sh", service, "sim").expect_code(INVALID).expect_words(&[
+        "shipped twice",
+        "worker is killed just after it sends: RPUSH shipped",
+        " left",
+    ]);
+    let failed = service.join("labrys-runs/latest").canonicalize().unwrap();
+    expect_same_verdict_from_check(&failed);
+    run(service, "shrink labrys-runs/latest").expect_code(USAGE);
+    let replay = format!("sim {}/test.toml", failed.display());
+    run(service, &replay).expect_code(INVALID).expect_words(&["replayed: identical"]);
+    set_worker(service, NEVER);
+    run(service, &replay).expect_code(INVALID).expect_words(&[
+        "not fixed",
+        "never shipped",
+        "killed just after it sends: LREM jobs",
+    ]);
+    set_worker(service, ONCE);
+    run(service, &replay).expect_code(0).expect_words(&["finds no failure: all ", "× still queued"]);
+    run(service, "sim --system . --seed 1 -- bash test.sh").expect_code(INVALID).expect_words(&["--finally"]);
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_delay_exposes_a_write_that_rests_on_an_old_read() {
+    let service = service(&format!("{ONCE}; db INCRBY stock 0; db SET stock $((reply + 1))"));
+    fs::write(
+        service.path().join("test.sh"),
+        TEST.replace("sleep 0.3;", "sleep 0.1; db INCR stock; db INCR added; sleep 0.2;"),
+    )
+    .unwrap();
+    fs::write(
+        service.path().join("check.sh"),
+        ". ./db.sh; db GET added; n=$reply; echo examined $n; db GET stock; [ $reply = $((2 * n)) ]",
+    )
+    .unwrap();
+    for (point, code) in [
+        ("delay before worker to db: SET stock", INVALID),
+        ("delay after worker to db: SET stock", 0),
+        ("delay before worker to db: SET stock #2", UNKNOWN),
+    ] {
+        fs::write(service.path().join("one.toml"), format!("sweep = ['{point}']")).unwrap();
+        let output = checked_by("bash check.sh", service.path(), "sim one.toml").expect_code(code).stdout;
+        let after_pause = output
+            .split_once("is paused just before")
+            .map(|(_, rest)| rest.contains("worker → db  SET stock"));
+        assert_eq!(after_pause, (code == INVALID).then_some(true), "{output}");
+    }
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_checking_command_must_see_what_the_tests_do() {
+    let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "a", "hit": true, "must_hit": true, "condition": true}}' > {results}/sdk.jsonl"#;
+    let table = [
+        ("bash check.sh", 0, "passed"),
+        (&format!("redis-cli -h db ping; {assertion}"), 0, "held"),
+        ("redis-cli -h db ping", UNKNOWN, "has not shown that it examined anything"),
+        ("echo examined $(redis-cli -h db llen jobs)", UNKNOWN, "has examined nothing"),
+        ("echo examined $(redis-cli -h db exists ordered)", UNKNOWN, "does not see what they do"),
+        ("echo examined $(date +%s%N)", UNKNOWN, "received no data"),
+        ("echo examined 0; seq 200; bash check.sh", UNKNOWN, "has examined nothing"),
+        ("false; bash check.sh", INVALID, "without any fault"),
+    ];
+    let service = service(ONCE);
+    for (check, code, words) in table {
+        checked_by(check, service.path(), "sim --nemesis none --time-limit 1ms")
+            .expect_code(code)
+            .expect_words(&[words]);
+    }
+}
+
+#[requires("redis-server")]
+#[test]
+fn tests_may_fail_under_a_fault_but_must_pass_after_it_on_both_testbeds() {
+    let service = service(ONCE);
+    let service = service.path();
+    fs::write(service.join("test.sh"), ". ./db.sh; db RPUSH rows 1; db EXISTS schema; [ $reply = 1 ]")
+        .unwrap();
+    fs::write(
+        service.join("system.toml"),
+        "roles.db.system = 'redis'\njobs.migrate.start = ['redis-cli', '-h', 'db', 'set', 'schema', '1']",
+    )
+    .unwrap();
+    for (fault, code, words) in
+        [("'kill'", 0, "excused"), ("'restart', data = 'empty'", INVALID, "after the faults had ended")]
+    {
+        fs::write(
+            service.join("faults.toml"),
+            format!("faults = [{{ at-ms = 0, duration-ms = 900, target = 'db', kind = {fault} }}]"),
+        )
+        .unwrap();
+        for testbed in ["sim", "test"] {
+            let line = format!(
+                "{testbed} --faults faults.toml --time-limit 1s --rate 20 --failover-time 100ms --recovery-timeout 3s"
+            );
+            checked_by("echo examined $(redis-cli -h db llen rows)", service, &line)
+                .expect_code(code)
+                .expect_words(&[words]);
+        }
+    }
+}
+
+const GATE: &str = "[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\ncommand = ['bash', 'test.sh', '{results}']\nfinally = 'bash check.sh {results}'\ntime-limit = '2s'";
+
+fn swept(gate: &Finished) -> [u64; 3] {
+    ["tried", "missed", "left"].map(|name| gate.json()["summary"]["sweeps"]["a"][name].as_u64().unwrap())
+}
+
+#[requires("redis-server")]
+#[test]
+fn shards_share_the_points_and_random_faults_follow() {
+    let service = service(ONCE);
+    fs::write(service.path().join("gate.toml"), format!("{GATE}\nswarm = true")).unwrap();
+    let gate = |options: &str| {
+        run(service.path(), &format!("gate gate.toml --seed 1 --json {options}")).expect_code(0)
+    };
+    let whole = gate("--test-count 2");
+    let runs = &whole.json()["campaigns"]["a"];
+    assert!(
+        runs[0]["sweep"].is_object() && runs[1]["sweep"].is_null() && runs[1]["validity"] == "valid",
+        "{runs}"
+    );
+    let [[first, ..], [second, ..]] =
+        [1, 2].map(|shard| swept(&gate(&format!("--test-count 2 --shard {shard}/2"))));
+    assert!(first > 0 && second > 0);
+    assert_eq!(swept(&whole), [first + second, 0, 0]);
+    // The first batch starts in any case. If the budget ends even before the sweep, the gate is unknown too.
+    run(service.path(), "gate gate.toml --seed 1 --jobs 1 --budget 200ms").expect_code(UNKNOWN);
+}
+
+#[requires("redis-server")]
+#[test]
+#[ignore = "slow: four sweeps, in which many points fail"]
+fn a_sweep_goes_on_past_known_failures() {
+    // One test always fails. The worker ships twice after a crash, and drops a job if it cannot announce it.
+    let service = service(&format!("redis-cli -h db get notice || {{ db LPOP jobs; continue; }}; {TWICE}"));
+    let service = service.path();
+    let report =
+        |cases: &str| format!("echo \"<testsuite><testcase name='fine'/>{cases}</testsuite>\" > $1/a.xml");
+    let failed = |name: &str| format!("<testcase name='{name}'><failure type='Wrong'/></testcase>");
+    fs::write(service.join("test.sh"), format!("{TEST}\n{}", report(&failed("broken")))).unwrap();
+    let check = CHECK
+        .replace("echo shipped twice", &report(&failed("twice")))
+        .replace("echo never shipped", &report(&failed("never")));
+    fs::write(service.join("check.sh"), check).unwrap();
+    fs::write(service.join("gate.toml"), GATE).unwrap();
+    let gate = || run(service, "gate gate.toml --seed 1 --test-count 1 --json");
+    let mut findings = String::new();
+    for name in ["test-fails-without-faults/broken", "failed-test/twice", "failed-test/never"] {
+        let name = format!("a/commands-pass/{name}/Wrong@");
+        let failures = gate().expect_code(INVALID).json()["summary"]["failures"].clone();
+        assert_eq!(failures[&name]["status"], "new", "{failures}");
+        findings += &format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n");
+        fs::write(service.join("findings.toml"), &findings).unwrap();
+    }
+    assert_eq!(swept(&gate().expect_code(0))[1..], [0, 0]);
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_failure_before_any_fault_has_a_story() {
+    let service = service("db LPOP jobs");
+    checked_by("bash check.sh", service.path(), "sim")
+        .expect_code(INVALID)
+        .expect_words(&["without any fault", "worker → db  LPOP jobs"]);
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_known_failure_does_not_stand_for_a_sweep_that_was_killed_or_had_no_judge() {
+    const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure type='A'/></testcase></testsuite>\" > $1/a.xml";
+    let service = service(TWICE);
+    let service = service.path();
+    let findings = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
+    for (file, text) in
+        [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("findings.toml", findings)]
+    {
+        fs::write(service.join(file), text).unwrap();
+    }
+    let line = "gate gate.toml --seed 1 --test-count 1";
+    let mut gate = labrys(service, line).spawn().unwrap();
+    let is_listed = || {
+        service
+            .join("labrys-runs/a")
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|run| run.path().join("points.txt").exists())
+    };
+    eventually(120, "the points are listed", || if is_listed() { Ok(()) } else { Err(()) });
+    gate.kill().unwrap();
+    gate.wait().unwrap();
+    run(service, &format!("{line} --resume")).expect_code(INVALID).expect_words(&["shipped twice"]);
+
+    fs::write(
+        service.join("check.sh"),
+        format!("{}\n{CHECK}", REPORT.replace("<testcase name='fine'/>", "")),
+    )
+    .unwrap();
+    run(service, line).expect_code(UNKNOWN).expect_words(&["no test that passes"]);
+}
+
+#[requires("redis-server")]
+#[test]
+fn the_next_point_does_not_hide_late_harm() {
+    let service = service(ONCE);
+    let service = service.path();
+    let late = "if [ -e $OLDPWD/started ] && mkdir $OLDPWD/once; then sleep 5; redis-cli -h db rpush shipped again; fi & sleep 0.01; : > $OLDPWD/started";
+    fs::write(
+        service.join("worker.sh"),
+        format!("{late}\n{}", fs::read_to_string(service.join("worker.sh")).unwrap()),
+    )
+    .unwrap();
+    let points = ["before", "after"].map(|moment| format!("kill {moment} worker to db: LMOVE …"));
+    fs::write(service.join("two.toml"), format!("sweep = {points:?}")).unwrap();
+    checked_by("bash check.sh", service, "sim two.toml")
+        .expect_code(INVALID)
+        .expect_words(&["shipped twice"]);
+}
