@@ -45,7 +45,7 @@ pub const CLOCK_FILE: &str = "/run/labrys-clock";
 pub struct Config {
     /// The source of all choices: the order of threads, latencies, and the programs' random numbers.
     pub seed: Seed,
-    /// What the wall clocks show at the start. The default is [`next_midnight`].
+    /// What the wall clocks show at the start, apart from a seeded fraction of a second. The default is [`next_midnight`].
     #[serde(default = "next_midnight")]
     pub date: SystemTime,
     /// The absolute path of the program.

@@ -78,7 +78,7 @@ fn on_the_real_kernel(arguments: &[&str]) -> String {
 }
 
 #[test]
-#[requires("/usr/bin/python3")]
+#[requires("/usr/bin/python3", "IPv6")]
 fn emulated_calls_behave_as_on_the_real_kernel() {
     for (seed, case) in (0..).zip(on_the_real_kernel(&[]).split_whitespace()) {
         assert_eq!(Run::new(seed, &["calls.py", case]).output(), on_the_real_kernel(&[case]), "{case}");
@@ -126,8 +126,8 @@ fn the_seed_decides_everything_that_varies() {
     assert_eq!(first.digest(), again.digest());
     assert_eq!(first_difference(&first.trace(), &again.trace()).unwrap(), None);
 
-    // The order of the threads, and the random numbers.
-    for (ours, theirs) in first.output().lines().zip(other.output().lines()).take(2) {
+    // The order of the threads, the time of the start, and the random numbers.
+    for (ours, theirs) in first.output().lines().zip(other.output().lines()).take(3) {
         assert_ne!(ours, theirs);
     }
     let difference = first_difference(&first.trace(), &other.trace()).unwrap().unwrap();
@@ -150,6 +150,7 @@ fn what_is_not_simulated_fails_and_is_named() {
     assert_eq!(run.output(), "");
     let missing = Vec::from_iter(run.result.unwrap().missing).join(", ");
     assert!(missing.contains("msgget") && missing.contains("1234"), "{missing}");
+    assert!(missing.contains("resident sizes") && !missing.contains("load"), "{missing}");
 }
 
 #[test]

@@ -186,11 +186,12 @@ fn reach(from: &str, node: &TestbedNode) -> Result<()> {
     Ok(())
 }
 
-/// Disables IPv6 in the current namespace, because neighbour discovery would distort the packet counts of faults. The
+/// Disables IPv6 apart from `::1` in the current namespace, because neighbour discovery would distort the packet counts of faults. The
 /// files are absent on a kernel without IPv6.
 fn disable_ipv6() {
     let _ = std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
     let _ = std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
+    let _ = std::fs::write("/proc/sys/net/ipv6/conf/lo/disable_ipv6", "0");
 }
 
 fn inode(path: &Path) -> Result<u64> {

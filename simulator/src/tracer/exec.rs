@@ -5,10 +5,11 @@ use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-use rand::RngCore;
+use rand::{Rng as _, RngCore};
 use rustix::io::Errno;
 
 use super::clock::Scale;
+use super::layout::{GAP_UNIT_BYTES, Layout};
 use super::memory::Memory;
 use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
@@ -45,6 +46,7 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let mask = sys::swap_signal_mask(tid, u64::MAX).doing(PREPARING)?;
     sys::poke(tid, registers.rip, SYSCALL).doing(PREPARING)?;
     map_vdso(world, tid, registers)?;
+    world.process_of(tid).layout = move_addresses(world, tid, registers)?;
     // Make `cpuid` fault. Where the processor cannot, only repeating a run shows that a program uses `rdrand`.
     let _ = inject(world, tid, registers, libc::SYS_arch_prctl, [sys::ARCH_SET_CPUID, 0, 0, 0, 0, 0])?;
     sys::poke(tid, registers.rip, code).doing(PREPARING)?;
@@ -80,6 +82,33 @@ fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Err
     let executable = (libc::PROT_READ | libc::PROT_EXEC) as u64;
     call(libc::SYS_mprotect, [vdso::ADDRESS, PAGE_BYTES, executable, 0, 0, 0])?;
     call(libc::SYS_close, [file, 0, 0, 0, 0, 0]).map(drop)
+}
+
+/// Moves the heap and all later mappings by seeded distances, so that a pointer does not survive a restart.
+fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<Layout, Error> {
+    // Enough that two starts seldom agree, and little enough not to matter to the size of a process.
+    const MAX_HEAP_PAGES: u64 = 256;
+    const MAX_GAP_UNITS: u64 = 16;
+    let mut random = world.thread(tid).random.for_addresses();
+    let mut call =
+        |number, arguments| inject(world, tid, registers, number, arguments)?.doing("moving addresses");
+    let heap = call(libc::SYS_brk, [0; 6])?;
+    call(libc::SYS_brk, [heap + random.random_range(0..MAX_HEAP_PAGES) * PAGE_BYTES, 0, 0, 0, 0, 0])?;
+
+    // The gap would count against `ulimit -v`.
+    let limit_at = registers.rsp - 256;
+    call(libc::SYS_getrlimit, [libc::RLIMIT_AS as u64, limit_at, 0, 0, 0, 0])?;
+    if Memory(tid).word(limit_at).doing(PREPARING)? != libc::RLIM_INFINITY {
+        return Ok(Layout::default());
+    }
+    // Some kernels would align a large mapping, and leave room above it. So a single page shows where the gap must end.
+    let unused = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
+    let gap_end = call(libc::SYS_mmap, [0, PAGE_BYTES, 0, unused, u64::MAX, 0])?;
+    let gap_bytes = random.random_range(1..=MAX_GAP_UNITS) * GAP_UNIT_BYTES;
+    let gap_start = gap_end.saturating_sub(gap_bytes);
+    // If that place is taken, the kernel chooses another, which moves the later mappings too.
+    let mapped_at = call(libc::SYS_mmap, [gap_start, gap_bytes, 0, unused, u64::MAX, 0])?;
+    Ok(Layout { gap_end: mapped_at + gap_bytes, gap_bytes })
 }
 
 /// Makes the thread execute the `syscall` instruction at its entry point, and returns the call's result.

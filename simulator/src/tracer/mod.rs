@@ -3,7 +3,7 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `clock`, `devices`, `memory`, `mirror`, `network`, `processor`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
+//! | `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
 //! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
 //! | `slow_points`, `watchdog` | where threads stall, and what happens to one that does not stop by itself |
 //! | `calls` | the table of system calls, and their emulations |
@@ -14,6 +14,7 @@ mod clock;
 mod devices;
 mod exec;
 mod instruction;
+mod layout;
 mod memory;
 mod messages;
 mod mirror;

@@ -63,6 +63,11 @@ impl Streams {
         self.lineage.fork_index(self.children)
     }
 
+    /// Returns the numbers that place the memory of a program which the thread executes.
+    pub fn for_addresses(&self) -> Lots {
+        Lots(self.own.fork("addresses"))
+    }
+
     /// Starts the schedule's numbers for a call.
     pub fn begin_call(&mut self, number: u64) {
         let count = self.calls.entry(number).or_default();

@@ -377,8 +377,7 @@ impl Scheduler {
     /// Returns whether a thread that has hit a breakpoint keeps its turn.
     fn at_breakpoint(&mut self, tid: Tid) -> Result<bool, Error> {
         let registers = sys::registers(tid).doing(TRACING)?;
-        let program = self.world.process_of(tid).program;
-        if !self.watchdog.spin_points(program).contains(&registers.rip) {
+        if !self.watchdog.spin_points(self.world.process_of(tid)).contains(&registers.rip) {
             self.world.thread(tid).since_call.hits += 1;
             let visit = self.slow_points.at_breakpoint(&mut self.world, tid, &registers);
             return Ok(self.apply(tid, visit));
@@ -408,7 +407,7 @@ impl Scheduler {
 
     /// Gives a thread the breakpoints in its program's spin loops, and slow points in the remaining slots.
     fn set_breakpoints(&mut self, tid: Tid) {
-        let spin_points = self.watchdog.spin_points(self.world.process_of(tid).program);
+        let spin_points = self.watchdog.spin_points(self.world.process_of(tid));
         let mut wanted = Breakpoints::default();
         if self.world.thread(tid).since_call.hits < MOST_HITS_PER_CALL {
             wanted = self
@@ -418,7 +417,7 @@ impl Scheduler {
             wanted[..spin_points.len()].fill(0);
         }
         if self.world.thread(tid).since_call.spin_hits < MOST_HITS_PER_CALL {
-            wanted[..spin_points.len()].copy_from_slice(spin_points);
+            wanted[..spin_points.len()].copy_from_slice(&spin_points);
         }
         let old = std::mem::replace(&mut self.world.thread(tid).breakpoints, wanted);
         if old != wanted && sys::set_breakpoints(tid, old, wanted).is_err() {

@@ -95,7 +95,7 @@ struct Point {
     until_ns: i64,
 }
 
-/// What is known about one executable, on all machines. Without randomized addresses, its code is at the same place in each process.
+/// What is known about one executable, on all machines. Its addresses are [without the gap](super::layout::Layout::without_gap).
 struct Program {
     seed: Seed,
     places: BTreeMap<Place, Visits>,
@@ -274,15 +274,17 @@ impl SlowPoints {
 
     /// Returns the addresses at which a thread is to stop, with 0 for a free slot.
     pub fn breakpoints(&mut self, world: &World, tid: Tid) -> [u64; 4] {
+        let layout = world.processes[&world.threads[&tid].process].layout;
         if let Some(Stall { site: Site::Instruction { address, code }, .. }) = self.due(world, tid) {
-            return [0, 0, 0, find_code(tid, address, code)];
+            return [0, 0, 0, find_code(tid, layout.with_gap(address), code)];
         }
         if !self.may_break(world, tid) {
             return [0; 4];
         }
         let program = self.programs.of(world, tid);
         program.move_points(world.now_ns);
-        program.points.map(|point| if point.hits < MOST_HITS { point.address } else { 0 })
+
+        program.points.map(|point| if point.hits < MOST_HITS { layout.with_gap(point.address) } else { 0 })
     }
 
     /// Decides what happens to a thread that is about to make a call.
@@ -292,7 +294,7 @@ impl SlowPoints {
         }
         let place = Place::Call {
             number: registers.orig_rax,
-            address: registers.rip,
+            address: world.process_of(tid).layout.without_gap(registers.rip),
             stack_offset: registers.rsp % STACK_BYTES,
         };
         let mut visit = self.visit(world, tid, place);
@@ -315,16 +317,16 @@ impl SlowPoints {
 
     /// Decides what happens to a thread that has hit one of the [`breakpoints`](SlowPoints::breakpoints).
     pub fn at_breakpoint(&mut self, world: &mut World, tid: Tid, registers: &Registers) -> Visit {
+        let address = world.process_of(tid).layout.without_gap(registers.rip);
         let points = &mut self.programs.of(world, tid).points;
-        points.iter_mut().filter(|point| point.address == registers.rip).for_each(|point| point.hits += 1);
-        let address = registers.rip;
+        points.iter_mut().filter(|point| point.address == address).for_each(|point| point.hits += 1);
         let hits_since_call = world.thread(tid).since_call.hits;
         let place = Place::Breakpoint { hits_since_call, address, stack_offset: registers.rsp % STACK_BYTES };
         self.between_calls(
             world,
             tid,
             place,
-            Site::Instruction { address, code: Memory(tid).word(address).unwrap_or(0) },
+            Site::Instruction { address, code: Memory(tid).word(registers.rip).unwrap_or(0) },
         )
     }
 
@@ -379,11 +381,13 @@ impl SlowPoints {
     pub fn survey(&mut self, world: &mut World, tid: Tid, patience: u32) -> Result<Option<Event>, Error> {
         let ambush_one_in = 1 << self.programs.seed.fork("ambush").rng().random_range(AMBUSH_BITS);
         let program = self.programs.of(world, tid);
-        let Ok(Registers { rip: mut address, .. }) = super::sys::registers(tid) else { return Ok(None) };
+        let layout = world.process_of(tid).layout;
+        let Ok(Registers { mut rip, .. }) = super::sys::registers(tid) else { return Ok(None) };
         let (mut known_in_a_row, mut follows_atomic) = (0, false);
         while program.steps_left > 0 {
+            let address = layout.without_gap(rip);
             let is_new = !program.known.contains_key(&address);
-            let instruction = *program.known.entry(address).or_insert_with(|| Instruction::at(tid, address));
+            let instruction = *program.known.entry(address).or_insert_with(|| Instruction::at(tid, rip));
             if !instruction.can_be_stepped() {
                 world.thread(tid).since_call.survey = Some(patience);
                 // The first calls of a thread do not stop it, so a breakpoint after the call lets the survey go on.
@@ -411,8 +415,8 @@ impl SlowPoints {
             known_in_a_row = if is_new { 0 } else { known_in_a_row + 1 };
             follows_atomic = instruction == Instruction::Atomic;
             program.steps_left -= 1;
-            match step(world, tid, address)? {
-                Stepped::To(registers) => address = registers.rip,
+            match step(world, tid, rip)? {
+                Stepped::To(registers) => rip = registers.rip,
                 Stepped::Stopped(event) => return Ok(Some(event)),
             }
         }

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::clock::{MICROSECOND, MILLISECOND, SECOND};
 use super::instruction::{Instruction, Stepped, step};
 use super::sys::{self, Event, Plain, Registers, Tid, Until};
-use super::world::{FileId, Stat, World};
+use super::world::{FileId, Process, Stat, World};
 use crate::Error;
 use crate::error::Doing;
 
@@ -96,8 +96,9 @@ impl Watchdog {
         }
     }
 
-    pub fn spin_points(&self, program: FileId) -> &[u64] {
-        self.spin_points.get(&program).map_or(&[], Vec::as_slice)
+    pub fn spin_points(&self, process: &Process) -> Vec<u64> {
+        let points = self.spin_points.get(&process.program).into_iter().flatten();
+        points.map(|&address| process.layout.with_gap(address)).collect()
     }
 
     /// Returns how long a thread waits that has hit one of the [`spin_points`](Watchdog::spin_points), if it does spin.
@@ -194,8 +195,9 @@ impl Watchdog {
         let Some(is_tight) = walk.go_to_spin(world)? else { return Ok(walk.event.map(Stop::Event)) };
         if is_tight {
             let points = self.spin_points.entry(world.process_of(tid).program).or_default();
-            points.retain(|address| *address != walk.registers.rip);
-            points.insert(0, walk.registers.rip);
+            let address = world.process_of(tid).layout.without_gap(walk.registers.rip);
+            points.retain(|other| *other != address);
+            points.insert(0, address);
             points.truncate(MOST_SPIN_POINTS);
         }
         let thread = world.thread(tid);

@@ -503,6 +503,87 @@ def listening_on_all_addresses_of_both_families():
 
 
 @case
+def each_address_of_each_family_against_the_others():
+    addresses = [("0.0.0.0", 0), ("127.0.0.1", 0), ("::", 0), ("::", 1), ("::1", 0), ("::ffff:127.0.0.1", 0)]
+
+    def new(kind, host, is_only_ipv6=0):
+        created = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind)
+        if ":" in host:
+            created.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, is_only_ipv6)
+        return created
+
+    for host, is_only_ipv6 in addresses:
+        server = new(socket.SOCK_STREAM, host, is_only_ipv6)
+        server.bind((host, 0))
+        server.listen()
+        own, port = server.getsockname()[:2]
+        for other, only in addresses:
+            client = new(socket.SOCK_STREAM, other, only)
+            conflict = attempt(new(socket.SOCK_STREAM, other, only).bind, (other, port))
+            print(own, is_only_ipv6, other, only, conflict, attempt(client.connect, (other, port)) or server.accept()[1][0])
+        server, client = new(socket.SOCK_DGRAM, host, is_only_ipv6), new(socket.SOCK_DGRAM, host)
+        server.bind((host, 0))
+        client.sendto(b"?", server.getsockname())
+        server.sendto(b"!", server.recvfrom(1)[1])
+        print(client.recvfrom(1)[1][0])
+
+
+@case
+def a_stop_interrupts_only_some_waits():
+    space = ctypes.create_string_buffer(128)
+    waits = {
+        "epoll": lambda: raw(libc.epoll_wait, poller.fileno(), space, 1, -1),
+        "poll": lambda: raw(libc.poll, ctypes.create_string_buffer(struct.pack("ihh", ours.fileno(), select.POLLIN, 0)), 1, -1),
+        "read": lambda: raw(libc.read, ours.fileno(), space, 1),
+        "read with a timeout": lambda: ours.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, timespec(99)) or waits["read"](),
+        "sigtimedwait": lambda: raw(libc.sigtimedwait, space, None, timespec(99)),
+    }
+    for name, wait in waits.items():
+        (ours, theirs), poller = pair(), select.epoll()
+        poller.register(ours, select.EPOLLIN)
+        pid = child(lambda: print(name, wait(), flush=True))
+        time.sleep(0.1)
+        until(lambda: state(pid) == "S")
+        os.kill(pid, signal.SIGSTOP)
+        os.waitpid(pid, os.WUNTRACED)
+        theirs.send(b"x")
+        os.kill(pid, signal.SIGCONT)
+        status(pid)
+
+
+@case
+def attributes_have_their_own_time():
+    file = os.open("file", os.O_CREAT | os.O_WRONLY)
+    for target in [file, "file"]:
+        for change, *arguments in [(os.chmod, 0o600), (os.chown, os.getuid(), -1), (os.utime, (5, 5)), (os.stat,)]:
+            before = os.stat("file")
+            time.sleep(0.03)
+            change(target, *arguments)
+            after = os.stat("file")
+            print(after.st_ctime_ns > before.st_ctime_ns, after.st_mtime_ns == before.st_mtime_ns)
+
+
+@case
+def a_new_program_has_other_addresses():
+    program = "import ctypes; print(id(object()), ctypes.CDLL(None).sbrk(0), ctypes.cast(ctypes.CDLL(None).read, ctypes.c_void_p).value)"
+    starts = [subprocess.check_output([sys.executable, "-S", "-c", program]).split() for _ in range(6)]
+    print([len(set(addresses)) > 1 for addresses in zip(*starts)])
+
+
+@case
+def a_large_write_that_does_not_wait():
+    for reader, writer in [os.pipe(), [end.detach() for end in pair()], [end.detach() for end in socket.socketpair()]]:
+        os.set_blocking(writer, False)
+        reading = later(lambda: print(digest_of(lambda size: os.read(reader, size))))
+        rest = memoryview(BIG)
+        while rest:
+            select.select([], [writer], [])
+            rest = rest[os.writev(writer, [rest[:1000], rest[1000:]]):]
+        os.close(writer)
+        reading.join()
+
+
+@case
 def sharing_a_port():
     first = socket.create_server(("127.0.0.1", 0), reuse_port=True)
     second = socket.create_server(first.getsockname(), reuse_port=True)

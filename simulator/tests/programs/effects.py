@@ -166,6 +166,7 @@ def print_what_varies():
     threads = [threading.Thread(target=work, args=(name,)) for name in "abcd"]
     [thread.start() for thread in threads], [thread.join() for thread in threads]
     print("".join(order))
+    print(round(time.time() - time.monotonic(), 3))
     print(random.random(), hash("text"), open("/dev/urandom", "rb").read(8), id(object()), os.getpid())
     print(time.time(), time.monotonic(), time.process_time(), os.times(), os.getloadavg(), ctypes.CDLL(None).sched_getcpu())
     open("file", "w").close()
@@ -178,6 +179,7 @@ def print_what_varies():
 def call_something_unknown():
     assert ctypes.CDLL(None).msgget(0, 0) == -1
     fails_with(OSError, socket.socket().setsockopt, socket.IPPROTO_TCP, 1234, 1)
+    on(A, subprocess.check_call, ["grep", "-q", "VmRSS", "/proc/self/status"])
 
 
 def a_loop_without_end_does_not_stop_the_others():

@@ -17,7 +17,7 @@ use crate::error::Doing;
 use crate::tracer::clock::{Deadline, MILLISECOND, Scale};
 use crate::tracer::memory::{Address, Memory, Pointer};
 use crate::tracer::sys::{self, Event, Plain, Registers, Tid, Until};
-use crate::tracer::world::{Pending, Process, State, Wait, World};
+use crate::tracer::world::{OnStop, Pending, Process, State, Wait, World};
 
 const EMULATING: &str = "emulating a system call";
 
@@ -48,6 +48,15 @@ pub enum Step {
     Block(Wait),
     /// The thread has ended.
     Gone,
+}
+
+/// What varies on a real machine, and is constant here.
+#[derive(Clone, Copy)]
+pub enum Measurement {
+    ResidentSize,
+    FreeMemory,
+    FreeSpace,
+    Load,
 }
 
 pub enum Failure {
@@ -228,6 +237,18 @@ impl<'c> Call<'c> {
         self.world.missing.insert(feature.to_owned());
     }
 
+    /// Notes for the summary that a node gets a constant in place of a measurement. What it does about other values is not tested.
+    pub fn note_made_up(&mut self, measurement: Measurement) {
+        if self.world.is_on_node(self.tid) {
+            self.note_missing(match measurement {
+                Measurement::ResidentSize => "real resident sizes",
+                Measurement::FreeMemory => "real free memory",
+                Measurement::FreeSpace => "real free space",
+                Measurement::Load => "a real load",
+            });
+        }
+    }
+
     /// Returns `errno`, as a kernel without `feature` would, and notes that it is missing.
     pub fn deny(&mut self, feature: &str, errno: Errno) -> Failure {
         self.note_missing(feature);
@@ -338,6 +359,11 @@ impl<'c> Call<'c> {
     /// Waits for the call's timeout or for one of the descriptors.
     pub fn block(&self, descriptors: Vec<(OwnedFd, PollFlags)>) -> Outcome {
         Ok(Step::Block(Wait { deadline: self.pending.deadline, descriptors, ..Wait::default() }))
+    }
+
+    /// Makes the call fail with `EINTR` if its process is stopped during the next wait.
+    pub fn fail_if_stopped(&mut self) {
+        self.pending.on_stop = OnStop::Fails;
     }
 
     /// Tries the call again soon, unless a signal interrupts it.

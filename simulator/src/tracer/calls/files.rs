@@ -11,7 +11,7 @@ use rustix::fs::{FileType, Mode, OFlags, Timespec, fstatfs, makedev};
 use rustix::io::Errno;
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
+use super::call::{Call, Descriptor, Failure, Measurement, Outcome, Step, is_error};
 use super::stamps::{Stamps, timespec};
 use super::{interfaces, requests};
 use crate::control::PREFIX;
@@ -217,9 +217,10 @@ pub fn fstatat(call: &mut Call<'_>, directory: Fd, path: Address, result: Pointe
         stat.st_dev = makedev(0, call.files.device(real.device));
         stat.st_ino = call.files.inode(real.device, real.inode);
         [stat.st_uid, stat.st_gid] = [stat.st_uid, stat.st_gid].map(|id| call.files.owner(real.device, id));
-        let Timespec { tv_sec, tv_nsec } = modification_time(call, Named { directory, path }, &real);
-        [stat.st_atime, stat.st_mtime, stat.st_ctime] = [tv_sec; 3];
-        [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] = [tv_nsec; 3];
+        let modified = modification_time(call, Named { directory, path }, &real);
+        let times = [modified, modified, call.files.stamps.change_time(real.device, real.inode, modified)];
+        [stat.st_atime, stat.st_mtime, stat.st_ctime] = times.map(|time| time.tv_sec);
+        [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] = times.map(|time| time.tv_nsec);
         call.memory.set(result, stat)?;
         Ok(returned)
     })
@@ -249,9 +250,11 @@ pub fn statx(
     stat.stx_ino = call.files.inode(real.device, real.inode);
     [stat.stx_uid, stat.stx_gid] = [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(real.device, id));
     let time = modification_time(call, Named { directory, path }, &real);
-    for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_ctime, &mut stat.stx_mtime] {
+    for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_mtime] {
         (stamp.tv_sec, stamp.tv_nsec) = (time.tv_sec, time.tv_nsec as u32);
     }
+    let changed = call.files.stamps.change_time(real.device, real.inode, time);
+    (stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec) = (changed.tv_sec, changed.tv_nsec as u32);
     call.memory.set(result, stat)?;
     // The ID of the mount is the first of the other fields.
     let others = offset_of!(libc::statx, stx_mnt_id);
@@ -263,6 +266,7 @@ pub fn statx(
 pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) -> Outcome {
     const TOTAL: u64 = 1 << 26;
     call.execute_then(|call, returned| {
+        call.note_made_up(Measurement::FreeSpace);
         let mut system = call.memory.get(result)?;
         let is_full = system.f_type == libc::FUSE_SUPER_MAGIC && system.f_bfree == 0;
         [system.f_blocks, system.f_files] = [TOTAL; 2];

@@ -1,6 +1,6 @@
 //! What programs learn about network interfaces, from rtnetlink(7) and netdevice(7). Every machine has `lo` and `eth0`.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::BorrowedFd;
 
 use rustix::io::Errno;
@@ -91,6 +91,16 @@ impl Interface {
     }
 }
 
+/// Like [`Interface::address_message`], for `::1`.
+fn ipv6_loopback_message(index: u32) -> Vec<u8> {
+    [
+        &[libc::AF_INET6 as u8, 128, libc::IFA_F_PERMANENT as u8, libc::RT_SCOPE_HOST][..],
+        &index.to_le_bytes(),
+        &attribute(libc::IFA_ADDRESS, &Ipv6Addr::LOCALHOST.octets()),
+    ]
+    .concat()
+}
+
 fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let mut bytes = [&(4 + value.len() as u16).to_le_bytes(), &kind.to_le_bytes(), value].concat();
     bytes.resize(bytes.len().next_multiple_of(4), 0);
@@ -112,16 +122,22 @@ pub fn answer(call: &mut Call<'_>, socket: BorrowedFd<'_>) -> Result<(), Failure
         [&start, &header[8..12], &call.process.to_le_bytes(), &body].concat()
     };
     let is_dump = i32::from(u16::from_le_bytes([header[6], header[7]])) & libc::NLM_F_DUMP != 0;
-    let wants_ipv4 = request.get(HEADER_BYTES).is_none_or(|&family| i32::from(family) != libc::AF_INET6);
+    let family = request.get(HEADER_BYTES).map_or(libc::AF_UNSPEC, |&family| family.into());
     let all = interfaces(call.machine);
     let mut reply: Vec<u8> = match u16::from_le_bytes([header[4], header[5]]) {
         libc::RTM_GETLINK if is_dump => {
             all.iter().flat_map(|it| message(libc::RTM_NEWLINK, it.link_message())).collect()
         }
-        libc::RTM_GETADDR if is_dump && wants_ipv4 => {
-            all.iter().flat_map(|it| message(libc::RTM_NEWADDR, it.address_message())).collect()
+        libc::RTM_GETADDR if is_dump => {
+            let mut addresses = Vec::new();
+            if family != libc::AF_INET6 {
+                addresses.extend(all.iter().map(Interface::address_message));
+            }
+            if family != libc::AF_INET {
+                addresses.push(ipv6_loopback_message(all[0].index));
+            }
+            addresses.into_iter().flat_map(|address| message(libc::RTM_NEWADDR, address)).collect()
         }
-        libc::RTM_GETADDR if is_dump => Vec::new(),
         kind => return Err(call.deny(&format!("the netlink request {kind}"), Errno::OPNOTSUPP)),
     };
     reply.extend(message(libc::NLMSG_DONE as u16, vec![0; 4]));

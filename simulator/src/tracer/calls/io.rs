@@ -12,7 +12,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::PollFlags;
 use rustix::fs::FileType;
 use rustix::io::Errno;
-use rustix::net::sockopt::{Timeout, socket_timeout};
+use rustix::net::sockopt::{Timeout, socket_send_buffer_size, socket_timeout};
 use rustix::net::{SendFlags, send};
 
 use super::arguments::Fd;
@@ -167,6 +167,11 @@ pub fn wait_until_ready(call: &mut Call<'_>, descriptor: Descriptor, events: Pol
         let which = if events == PollFlags::IN { Timeout::Recv } else { Timeout::Send };
         let timeout = socket_timeout(&descriptor.file, which)?;
         call.time_out_after(timeout.and_then(|timeout| timeout.as_nanos().try_into().ok()));
+        let moved_bytes =
+            if events == PollFlags::IN { call.pending.bytes.len() } else { call.pending.written };
+        if timeout.is_some() && moved_bytes == 0 {
+            call.fail_if_stopped();
+        }
     }
     if call.has_timed_out() {
         return Err(Errno::AGAIN.into());
@@ -253,7 +258,7 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
     output.name.map_or(Ok(()), |name| sockets::check_name(call, name))?;
     let descriptor = call.descriptor(fd)?;
     if call.pending.is_first_attempt {
-        let bytes = call.memory.gather(&output.buffers)?;
+        let bytes = call.memory.gather(&part_that_may_fit(&descriptor, output)?)?;
         call.hash(&bytes);
         call.pending.bytes = bytes;
         if call.pending.role == Role::Step {
@@ -299,6 +304,31 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
         (true, true) => write_all(call, descriptor, output.flags, true),
         (true, false) => write_some(call, descriptor),
     }
+}
+
+/// Leaves out the end of a large write that does not wait. To copy all that remains for each piece would take quadratic time.
+fn part_that_may_fit(descriptor: &Descriptor, output: &Output) -> Result<Vec<Buffer>, Errno> {
+    // The default of `fs.pipe-max-size`.
+    const MAX_PIPE_BYTES: u64 = 1 << 20;
+    let mut buffers = output.buffers.clone();
+    if total_length(&buffers) <= MAX_PIPE_BYTES
+        || output.flags & libc::MSG_DONTWAIT == 0 && descriptor.is_blocking()?
+    {
+        return Ok(buffers);
+    }
+    let mut room = if descriptor.kind == FileType::Socket {
+        // The kernel accepts another piece for as long as the buffer is not full.
+        MAX_PIPE_BYTES.max(2 * socket_send_buffer_size(&descriptor.file)? as u64)
+    } else if descriptor.kind == FileType::Fifo {
+        MAX_PIPE_BYTES
+    } else {
+        return Ok(buffers);
+    };
+    for buffer in &mut buffers {
+        buffer.length = buffer.length.min(room);
+        room -= buffer.length;
+    }
+    Ok(buffers)
 }
 
 fn send_datagram(call: &mut Call<'_>, descriptor: &Descriptor, output: &Output) -> Outcome {

@@ -41,7 +41,7 @@ pub use self::table::filter;
 use self::table::{Treatment, treatment};
 pub use self::timers::fire_timers;
 use super::sys::Tid;
-use super::world::{Role, World};
+use super::world::{OnStop, Role, World};
 use crate::Error;
 use crate::error::Doing;
 use crate::trace::{Record, name_of};
@@ -55,7 +55,9 @@ pub fn attempt(world: &mut World, files: &mut Files, tid: Tid) -> Result<bool, E
         (pending.registers.orig_rax, pending.is_first_attempt, world.now_ns);
     let mut call = Call::new(world, files, tid, pending);
     let known = call.known();
+    let on_stop = std::mem::replace(&mut call.pending.on_stop, OnStop::GoesOn);
     let step = match known.map_or(Treatment::Fails(Errno::NOSYS), treatment) {
+        _ if on_stop == OnStop::HasFailed => Err(Errno::INTR.into()),
         Treatment::Deterministic => Ok(Step::Pass),
         Treatment::Emulated(emulation) => emulation(&mut call),
         Treatment::Fails(errno) => Err(call.deny(&name_of(number), errno)),

@@ -11,6 +11,7 @@ use super::arguments::Fd;
 use super::call::{Call, Descriptor, Outcome, Step, is_error};
 use super::files::{Named, path_from_outside};
 use super::stamps::is_read_only;
+use crate::tracer::clock::Scale;
 use crate::tracer::memory::Address;
 use crate::tracer::sandbox::open_in_root;
 use crate::tracer::world::Trust;
@@ -73,8 +74,35 @@ pub fn change_file_at(call: &mut Call<'_>, directory: Fd, path: Address) -> Outc
     let path = path_from_outside(call, Named { directory, path })?;
     if let Ok(file) = handle(call, &path) {
         call.note_write(&file);
+        note_attributes(call, &file);
     }
     Ok(Step::Pass)
+}
+
+pub fn change_attributes(call: &mut Call<'_>, path: Address) -> Outcome {
+    change_attributes_at(call, libc::AT_FDCWD, path)
+}
+
+/// Lets a call change the mode, the owner or the extended attributes of a file.
+pub fn change_attributes_at(call: &mut Call<'_>, directory: Fd, path: Address) -> Outcome {
+    let path = path_from_outside(call, Named { directory, path })?;
+    if let Ok(file) = handle(call, &path) {
+        note_attributes(call, &file);
+    }
+    Ok(Step::Pass)
+}
+
+pub fn change_attributes_of(call: &mut Call<'_>, fd: Fd) -> Outcome {
+    let file = call.descriptor(fd)?;
+    note_attributes(call, &file);
+    Ok(Step::Pass)
+}
+
+fn note_attributes(call: &mut Call<'_>, file: &Descriptor) {
+    if !is_read_only(&file.file) {
+        let now_ns = call.now_ns(Scale::Wall);
+        call.files.stamps.note_attributes(file.file_system, file.inode, now_ns);
+    }
 }
 
 pub fn copy_file_range(call: &mut Call<'_>, _from: Fd, _offset: Address, to: Fd) -> Outcome {

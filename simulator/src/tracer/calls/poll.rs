@@ -139,6 +139,9 @@ fn epoll(
         call.world.thread(call.tid).idle_calls = 0;
         return Ok(Step::Return(ready.len() as i64));
     }
+    if timeout_ns != Some(0) {
+        call.fail_if_stopped();
+    }
     match without_events(call, vec![(file, PollFlags::IN)], timeout_ns, mask)? {
         Readiness::Ready | Readiness::Interrupted => Ok(Step::Pass),
         Readiness::TimedOut => Ok(Step::Return(0)),

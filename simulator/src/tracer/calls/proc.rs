@@ -6,7 +6,7 @@ use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use super::call::{Call, Descriptor, Outcome, Step};
+use super::call::{Call, Descriptor, Measurement, Outcome, Step};
 use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RELEASE, RESIDENT_BYTES, ticks};
 use crate::tracer::clock::{SECOND, Scale, UPTIME_NS};
 use crate::tracer::memory::Buffer;
@@ -123,6 +123,11 @@ fn real_text(path: &str) -> Result<String, Errno> {
 fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     let (total_kb, free_kb) = (MEMORY_BYTES / 1024, FREE_MEMORY_BYTES / 1024);
     let uptime_ns = call.now_ns(Scale::Monotonic);
+    match name {
+        "meminfo" => call.note_made_up(Measurement::FreeMemory),
+        "loadavg" | "stat" => call.note_made_up(Measurement::Load),
+        _ => {}
+    }
     Ok(match name {
         "meminfo" => format!(
             "MemTotal: {total_kb} kB\nMemFree: {free_kb} kB\nMemAvailable: {free_kb} kB\nBuffers: 0 kB\nCached: 0 kB\n\
@@ -158,8 +163,7 @@ fn of_network(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     let is_ipv6 = match name {
         "tcp" => false,
         "tcp6" => true,
-        // No interface has an address of IPv6.
-        "if_inet6" => return Ok(String::new()),
+        "if_inet6" => return Ok("00000000000000000000000000000001 01 80 10 80       lo\n".to_owned()),
         _ => return Err(Errno::ACCESS),
     };
     let sockets_device =
@@ -194,6 +198,9 @@ fn hexadecimal(address: SocketAddr) -> String {
 }
 
 fn of_process(call: &mut Call<'_>, tid: Tid, name: &str, path: &str) -> Result<Option<Vec<u8>>, Errno> {
+    if matches!(name, "stat" | "statm" | "status") {
+        call.note_made_up(Measurement::ResidentSize);
+    }
     let text = match name {
         "cmdline" | "comm" | "environ" | "limits" | "children" => return Ok(None),
         "auxv" => return Ok(Some(auxiliary_vector(real(path)?))),

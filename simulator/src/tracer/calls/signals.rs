@@ -129,6 +129,7 @@ pub fn sigtimedwait(
     if call.has_timed_out() {
         return Err(Errno::AGAIN.into());
     }
+    call.fail_if_stopped();
     if signals.interrupt(signals.blocked) { Err(Errno::INTR.into()) } else { call.block(Vec::new()) }
 }
 

@@ -1,6 +1,6 @@
 //! The calls that set up sockets. TCP and UDP are simulated, and Unix sockets are the kernel's.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 
@@ -15,7 +15,7 @@ use super::interfaces::netlink_address;
 use super::io::{wait_for_input, wait_until_ready};
 use super::options;
 use crate::tracer::memory::{Address, Buffer, Pointer, internet_address};
-use crate::tracer::network::{IPV6_ONLY, Protocol, Socket, SocketId, State};
+use crate::tracer::network::{Protocol, Socket, SocketId, State};
 
 const UNBOUND: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 
@@ -83,16 +83,15 @@ pub fn check_name(call: &Call<'_>, name: Buffer) -> Result<(), Errno> {
 
 /// Reads the address to which a simulated socket connects or sends.
 pub fn destination(call: &mut Call<'_>, id: SocketId, name: Buffer) -> Result<SocketAddrV4, Failure> {
-    let mut address = call.world.network.sockets[&id].meant(call.memory.socket_address(name)?)?;
-    match *address.ip() {
-        Ipv4Addr::UNSPECIFIED => address.set_ip(Ipv4Addr::LOCALHOST),
+    let mut address = call.memory.socket_address(name)?;
+    match address.ip().to_canonical() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
         ip if ip.is_multicast() => return Err(call.deny("multicast", Errno::NETUNREACH)),
-        ip if ip == IPV6_ONLY || ip.octets()[3] == 255 => {
-            return Err(call.deny("broadcasts", Errno::NETUNREACH));
-        }
-        _ => {}
+        IpAddr::V4(ip) if ip.octets()[3] == 255 => return Err(call.deny("broadcasts", Errno::NETUNREACH)),
+        IpAddr::V4(_) | IpAddr::V6(_) => {}
     }
-    Ok(address)
+    Ok(call.world.network.sockets[&id].meant(address)?)
 }
 
 pub fn bind(call: &mut Call<'_>, fd: Fd, address: Address, length: u32) -> Outcome {

@@ -22,6 +22,8 @@ pub struct Stamps {
     started: Timespec,
     /// By file system and inode, the wall time of the last write that has not been seen yet.
     written_ns: BTreeMap<(u64, u64), i64>,
+    /// Likewise, the wall time of the last change of a mode, an owner or the times themselves.
+    attributes_changed_ns: BTreeMap<(u64, u64), i64>,
     /// The times that have replaced real ones. A replay may happen at just the time that its clocks show.
     given_ns: BTreeSet<i64>,
     /// The directories and names that the running thread's call changes.
@@ -47,6 +49,7 @@ impl Stamps {
         Stamps {
             started: timespec(since.as_nanos() as i64),
             written_ns: BTreeMap::new(),
+            attributes_changed_ns: BTreeMap::new(),
             given_ns: BTreeSet::new(),
             changing: Vec::new(),
         }
@@ -60,6 +63,17 @@ impl Stamps {
 
     pub fn note_write(&mut self, file_system: u64, inode: u64, now_ns: i64) {
         self.written_ns.insert((file_system, inode), now_ns);
+    }
+
+    pub fn note_attributes(&mut self, file_system: u64, inode: u64, now_ns: i64) {
+        self.attributes_changed_ns.insert((file_system, inode), now_ns);
+    }
+
+    /// Returns the `ctime` of a file, given its virtual time of modification.
+    pub fn change_time(&self, file_system: u64, inode: u64, modified: Timespec) -> Timespec {
+        self.attributes_changed_ns
+            .get(&(file_system, inode))
+            .map_or(modified, |&time_ns| modified.max(timespec(time_ns)))
     }
 
     /// Notes that the current call may add or remove this name. [`Stamps::settle`] must follow the call.

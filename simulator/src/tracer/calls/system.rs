@@ -5,7 +5,7 @@ use std::mem::offset_of;
 use libc::{rusage, sembuf, semid_ds, shmid_ds, timespec};
 use rustix::io::Errno;
 
-use super::call::{Call, Outcome, Step, is_error};
+use super::call::{Call, Measurement, Outcome, Step, is_error};
 use super::io::fill_randomly;
 use crate::tracer::clock::{SECOND, Scale};
 use crate::tracer::memory::{Address, Buffer, Pointer, Time};
@@ -43,6 +43,7 @@ pub fn uname(call: &mut Call<'_>, names: Pointer<libc::utsname>) -> Outcome {
 }
 
 pub fn getrusage(call: &mut Call<'_>, who: i32, result: Pointer<rusage>) -> Outcome {
+    call.note_made_up(Measurement::ResidentSize);
     let mut usage = rusage::zeroed();
     usage.ru_maxrss = (RESIDENT_BYTES / 1024).cast_signed();
     if who != libc::RUSAGE_CHILDREN {
@@ -59,6 +60,7 @@ pub fn times(call: &mut Call<'_>, result: Pointer<libc::tms>) -> Outcome {
 }
 
 pub fn sysinfo(call: &mut Call<'_>, result: Pointer<libc::sysinfo>) -> Outcome {
+    call.note_made_up(Measurement::FreeMemory);
     call.memory.write(result.0, &[0; size_of::<libc::sysinfo>()])?;
     call.memory
         .set(result.field(offset_of!(libc::sysinfo, uptime)), call.now_ns(Scale::Monotonic) / SECOND)?;
@@ -149,6 +151,7 @@ pub fn semtimedop(
     {
         return Ok(Step::Return(result));
     }
+    call.fail_if_stopped();
     if call.is_interrupted()? { Err(Errno::INTR.into()) } else { call.retry() }
 }
 

@@ -42,11 +42,11 @@ pub fn treatment(call: Sysno) -> Treatment {
         mincore => emulated!(system::mincore),
 
         // Files.
-        close | close_range | dup | dup2 | dup3 | lseek | access | faccessat | faccessat2 | getcwd | chdir | fchdir | chmod
-        | fchmod | fchmodat | chown | fchown | lchown | fchownat | umask | fadvise64 | readahead | sync_file_range
-        | getxattr | lgetxattr | fgetxattr | setxattr | lsetxattr | fsetxattr | listxattr | llistxattr | flistxattr
-        | removexattr | lremovexattr | fremovexattr | pipe | pipe2 | eventfd | eventfd2 | inotify_init | inotify_init1
-        | inotify_add_watch | inotify_rm_watch | epoll_create | epoll_create1 | epoll_ctl => Deterministic,
+        close | close_range | dup | dup2 | dup3 | lseek | access | faccessat | faccessat2 | getcwd | chdir
+        | fchdir | lchown | umask | fadvise64 | readahead | sync_file_range | getxattr | lgetxattr | fgetxattr
+        | lsetxattr | listxattr | llistxattr | flistxattr | lremovexattr | pipe | pipe2 | eventfd | eventfd2
+        | inotify_init | inotify_init1 | inotify_add_watch | inotify_rm_watch | epoll_create | epoll_create1
+        | epoll_ctl => Deterministic,
         // Its flags are in memory. What it creates gets its time when it is first seen, and a FIFO that blocks ends the run.
         openat2 => Deterministic,
         open => emulated!(paths::open),
@@ -61,6 +61,9 @@ pub fn treatment(call: Sysno) -> Treatment {
         renameat | renameat2 => emulated!(paths::renameat),
         truncate | utime | utimes => emulated!(paths::change_file),
         futimesat | utimensat => emulated!(paths::change_file_at),
+        chmod | chown | setxattr | removexattr => emulated!(paths::change_attributes),
+        fchmodat | fchownat => emulated!(paths::change_attributes_at),
+        fchmod | fchown | fsetxattr | fremovexattr => emulated!(paths::change_attributes_of),
         ftruncate | fallocate => emulated!(paths::change_descriptor),
         copy_file_range => emulated!(paths::copy_file_range),
         stat | lstat => emulated!(files::stat),

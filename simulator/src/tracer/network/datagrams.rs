@@ -41,9 +41,7 @@ impl Network {
             self.bind(id, file, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0), 0)?;
         }
         let mut from = self.sockets[&id].bound.expect("it has been bound above");
-        if from.ip().is_unspecified() {
-            from.set_ip(if to.is_loopback() { Ipv4Addr::LOCALHOST } else { own });
-        }
+        from.set_ip(self.sockets[&id].source_for(to));
         Ok((from, machine))
     }
 

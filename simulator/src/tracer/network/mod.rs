@@ -1,4 +1,4 @@
-//! [`Network`]: simulated TCP and UDP over IPv4. As on real nodes, an IPv6 socket has only IPv4 addresses.
+//! [`Network`]: simulated TCP and UDP over IPv4. As on real nodes, the only address of IPv6 is `::1`.
 //!
 //! A program's socket is really a Unix socket. Binding it gives it an abstract name that holds its machine and address, so the kernel
 //! knows which ports are in use, and frees them on close.
@@ -25,8 +25,7 @@ use self::datagrams::Datagram;
 pub use self::datagrams::{Arrival, next_arrival};
 use self::links::Links;
 pub use self::links::{Rule, packet_bytes};
-pub use self::ports::IPV6_ONLY;
-use self::ports::Ports;
+use self::ports::{BOTH_FAMILIES, IPV6_LOOPBACK, IPV6_ONLY, Ports};
 pub use self::timeouts::Keepalive;
 
 /// The most that one segment carries, and the most filler that a socket gets.
@@ -74,11 +73,22 @@ impl Socket {
         self.options.get(&(level, name)).is_some_and(|value| *value != 0)
     }
 
+    /// Returns the address from which it sends to `to`.
+    fn source_for(&self, to: Ipv4Addr) -> Ipv4Addr {
+        match self.bound.map(|bound| *bound.ip()) {
+            Some(ip) if !ip.is_unspecified() && ip != IPV6_ONLY => ip,
+            _ if to == IPV6_LOOPBACK => to,
+            _ if to.is_loopback() => Ipv4Addr::LOCALHOST,
+            _ => self.machine,
+        }
+    }
+
     /// Returns an address as the program sees it.
     pub fn shown(&self, address: SocketAddrV4) -> SocketAddr {
         match *address.ip() {
             _ if !self.is_ipv6 => address.into(),
             Ipv4Addr::UNSPECIFIED | IPV6_ONLY => (Ipv6Addr::UNSPECIFIED, address.port()).into(),
+            IPV6_LOOPBACK => (Ipv6Addr::LOCALHOST, address.port()).into(),
             ip => (ip.to_ipv6_mapped(), address.port()).into(),
         }
     }
@@ -88,6 +98,7 @@ impl Socket {
         let ip = match address {
             SocketAddr::V4(address) => *address.ip(),
             SocketAddr::V6(_) if !self.is_ipv6 => return Err(Errno::AFNOSUPPORT),
+            SocketAddr::V6(address) if address.ip().is_loopback() => IPV6_LOOPBACK,
             SocketAddr::V6(address) if !address.ip().is_unspecified() => {
                 address.ip().to_ipv4_mapped().ok_or(Errno::ADDRNOTAVAIL)?
             }
@@ -216,7 +227,15 @@ impl Network {
         {
             return Err(Errno::ADDRINUSE);
         }
-        let address = self.ports.bind(file, (socket.protocol, machine), address, is_shared)?;
+        let named = if socket.is_ipv6 && ip.is_unspecified() {
+            SocketAddrV4::new(BOTH_FAMILIES, address.port())
+        } else {
+            address
+        };
+        let address = SocketAddrV4::new(
+            ip,
+            self.ports.bind(file, (socket.protocol, machine), named, is_shared)?.port(),
+        );
         self.sockets.entry(id).and_modify(|socket| socket.bound = Some(address));
         Ok(())
     }
@@ -260,12 +279,8 @@ impl Network {
         let to =
             if to.ip().is_unspecified() { SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port()) } else { to };
         let server = self.machine_at(*to.ip(), machine).ok_or(Errno::NETUNREACH)?;
-        let default_ip = if to.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { machine };
-        let from = match bound {
-            Some(bound) if bound.ip().is_unspecified() => SocketAddrV4::new(default_ip, bound.port()),
-            Some(bound) => bound,
-            None => SocketAddrV4::new(default_ip, self.ports.next_ephemeral(machine)),
-        };
+        let port = bound.map_or_else(|| self.ports.next_ephemeral(machine), |bound| bound.port());
+        let from = SocketAddrV4::new(socket.source_for(*to.ip()), port);
         net::connect(file, &name(SWITCH)?)?;
         let ours = net::accept_with(&self.switch, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
         // A Unix socket is writable while at most a quarter of its buffer is in use.

@@ -11,8 +11,14 @@ use super::{Protocol, SocketId, name, unix_socket};
 
 const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
 
-/// Stands for `::` in a socket with `IPV6_V6ONLY`, which nothing can reach.
+/// Stands for `::` in a socket with `IPV6_V6ONLY`, which only `::1` can reach.
 pub const IPV6_ONLY: Ipv4Addr = Ipv4Addr::BROADCAST;
+
+/// Stands for `::` in any other socket of IPv6, but only in the name of its port.
+pub const BOTH_FAMILIES: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
+
+/// Stands for `::1`. It is the broadcast address of the loopback device, to which no program can connect.
+pub const IPV6_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
 
 /// A protocol on a machine, which has its own ports.
 type Space = (Protocol, Ipv4Addr);
@@ -64,11 +70,15 @@ impl Ports {
 
     /// Returns whether no socket is bound to the address, or to one that overlaps it. With `is_shared`, sockets that share do not count.
     fn is_free(&self, space: Space, address: SocketAddrV4, is_shared: bool) -> bool {
-        let overlapping = match *address.ip() {
-            IPV6_ONLY => vec![IPV6_ONLY],
-            Ipv4Addr::UNSPECIFIED => vec![Ipv4Addr::UNSPECIFIED, space.1, Ipv4Addr::LOCALHOST],
+        let of_ipv4 = vec![Ipv4Addr::UNSPECIFIED, space.1, Ipv4Addr::LOCALHOST];
+        let of_ipv6 = vec![IPV6_ONLY, IPV6_LOOPBACK];
+        let mut overlapping = match *address.ip() {
+            BOTH_FAMILIES => [of_ipv4, of_ipv6].concat(),
+            IPV6_ONLY | IPV6_LOOPBACK => of_ipv6,
+            Ipv4Addr::UNSPECIFIED => of_ipv4,
             ip => vec![Ipv4Addr::UNSPECIFIED, ip],
         };
+        overlapping.push(BOTH_FAMILIES);
         overlapping.into_iter().map(|ip| SocketAddrV4::new(ip, address.port())).all(|address| {
             let last = if is_shared { 0 } else { self.sharer_count(space, address) };
             (0..=last).all(|slot| !is_taken(space, address, slot))
@@ -84,7 +94,9 @@ impl Ports {
         lot: usize,
         attempt: impl Fn(&SocketAddrUnix) -> Result<T>,
     ) -> Result<T> {
-        for address in [address, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, address.port())] {
+        let whole_family = if *address.ip() == IPV6_LOOPBACK { IPV6_ONLY } else { Ipv4Addr::UNSPECIFIED };
+        for ip in [*address.ip(), whole_family, BOTH_FAMILIES] {
+            let address = SocketAddrV4::new(ip, address.port());
             let count = self.sharer_count(space, address);
             let lot = xxhash_rust::xxh3::xxh3_64(&lot.to_le_bytes()) as usize >> 1;
             for slot in (0..count).map(|offset| 1 + (lot + offset) % count).chain([0]) {

@@ -17,9 +17,10 @@ use rand::Rng as _;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
-pub use self::thread::{FutexKey, Pending, Queued, Role, SinceCall, State, Thread, Wait, Watch};
+pub use self::thread::{FutexKey, OnStop, Pending, Queued, Role, SinceCall, State, Thread, Wait, Watch};
 use super::clock::{Clock, Deadline, Scale};
 use super::devices::Devices;
+use super::layout::Layout;
 use super::memory::Memory;
 use super::messages::Messages;
 use super::network::Network;
@@ -64,6 +65,7 @@ pub struct Process {
     pub cpu_ns: i64,
     /// Its executable.
     pub program: FileId,
+    pub layout: Layout,
     /// Its position in [`World::costs`].
     pub account: usize,
     pub has_had_threads: bool,
@@ -182,6 +184,8 @@ impl World {
             config.addresses.first().copied().ok_or("it has no address").doing("creating the machine")?;
         let program = identity(format!("/proc/{first}/exe")).doing("identifying the program")?;
         let date = config.date.duration_since(SystemTime::UNIX_EPOCH).doing("reading the date")?;
+        // A real run starts at any fraction of a second.
+        let date = date + Duration::from_micros(config.seed.fork("date").rng().random_range(0..1_000_000));
         let mut world = World {
             now_ns: 0,
             epoch_ns: date.as_nanos().try_into().doing("reading the date")?,
@@ -228,6 +232,7 @@ impl World {
             is_stopped: false,
             cpu_ns: 0,
             program,
+            layout: Layout::default(),
             account: 0,
             has_had_threads: false,
             is_asked_to_end: false,
@@ -436,6 +441,7 @@ impl World {
         let threads = self.threads_of(process);
         self.ready.retain(|tid| !threads.contains(tid));
         if is_stopped {
+            threads.iter().for_each(|&tid| self.thread(tid).note_stop());
             self.unreported_stops.insert(process);
             Stat::read(process).into_iter().for_each(|stat| self.wake_waiters(stat.parent));
         } else {

@@ -39,6 +39,27 @@ pub struct Thread {
     pub effect: Option<(usize, Option<i64>)>,
 }
 
+impl Thread {
+    /// Lets its call fail when the process goes on, if that is one which SIGSTOP interrupts.
+    pub fn note_stop(&mut self) {
+        if let (State::Blocked(_), Some(call)) = (&self.state, &mut self.call)
+            && call.on_stop == OnStop::Fails
+        {
+            call.on_stop = OnStop::HasFailed;
+        }
+    }
+}
+
+/// What becomes of a waiting call if its process is stopped and continued. See signal(7).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OnStop {
+    GoesOn,
+    /// It fails with `EINTR`, even without a handler.
+    Fails,
+    /// That has happened, and the thread has not been told yet.
+    HasFailed,
+}
+
 /// What a thread has done since its last call.
 #[derive(Default)]
 pub struct SinceCall {
@@ -99,6 +120,7 @@ pub struct Pending {
     pub is_held_back: bool,
     /// When it times out. Computed in the first attempt.
     pub deadline: Option<Deadline>,
+    pub on_stop: OnStop,
     pub futex: Queued,
     /// The reading end of the FIFO that it opens.
     pub fifo: Option<OwnedFd>,
@@ -118,6 +140,7 @@ impl Pending {
             is_first_attempt: true,
             is_held_back: false,
             deadline: None,
+            on_stop: OnStop::GoesOn,
             futex: Queued::No,
             fifo: None,
             bytes: Vec::new(),
