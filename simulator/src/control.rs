@@ -71,6 +71,10 @@ pub enum Request {
     KilledByTrap(i32),
     /// Gives slow points to each process of a node as soon as it has threads. Otherwise only those that have run for a while get them.
     SlowFromTheStart,
+    /// Promises that nothing else will wake the processes that nodes start from now on. If they all wait for ever, they get SIGKILL.
+    WatchForDeadlock,
+    /// Replies with the stacks of the threads that were killed for that reason, if any.
+    Deadlock,
 }
 
 /// A fault that fires when a node sends a certain kind of message.
@@ -153,6 +157,14 @@ pub fn request(request: &Request) -> io::Result<i64> {
 /// As for [`request`].
 pub fn missing() -> io::Result<Vec<String>> {
     reply_to(&Request::Missing)
+}
+
+/// Sends [`Request::Deadlock`].
+///
+/// # Errors
+/// As for [`request`].
+pub fn deadlock() -> io::Result<Vec<Vec<crate::probe::Frame>>> {
+    reply_to(&Request::Deadlock)
 }
 
 /// Sends [`Request::Peers`].

@@ -8,7 +8,7 @@
 //! machines, cut links and change clocks with [`control`], and
 //! can start a [`device`] such as a FUSE server. The crate knows nothing of histories, faults or systems under test.
 //!
-//! Threads change at system calls, and at the breakpoints of `tracer/slow_points.rs` and `tracer/watchdog.rs`. The kernel's own TCP does not run.
+//! Threads change at system calls, and at the breakpoints of `tracer/slow_points.rs`, `tracer/race_points/` and `tracer/watchdog.rs`. The kernel's own TCP does not run.
 
 #![cfg(target_os = "linux")]
 

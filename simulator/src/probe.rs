@@ -109,3 +109,34 @@ pub struct Frame {
     /// The source file and the line, if the program has debugging information.
     pub source: Option<(String, u32)>,
 }
+
+/// Parts of the paths at which the sources of standard libraries and dependencies lie.
+const LIBRARIES: [&str; 9] = [
+    "/usr/include/",
+    "/usr/lib/",
+    "/usr/share/",
+    "/sysdeps/",
+    "/nptl/",
+    "/rustc/",
+    "/.cargo/",
+    "/go/src/",
+    "/pkg/mod/",
+];
+
+impl Frame {
+    /// Returns whether its source is known, and is not that of a library.
+    pub fn is_of_user(&self) -> bool {
+        self.source.as_ref().is_some_and(|(file, _)| LIBRARIES.iter().all(|part| !file.contains(part)))
+    }
+}
+
+impl std::fmt::Display for Frame {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.source {
+            Some((file, line)) if self.is_of_user() => {
+                write!(formatter, "{} ({}:{line})", self.function, file.rsplit('/').next().unwrap_or(file))
+            }
+            Some(_) | None => formatter.write_str(&self.function),
+        }
+    }
+}

@@ -26,6 +26,7 @@ mod oracles;
 mod pipeline;
 mod programs;
 mod projects;
+mod races;
 mod recorders;
 mod release;
 mod roles;

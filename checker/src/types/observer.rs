@@ -181,6 +181,11 @@ pub enum CommandFailure {
         /// The end of its output.
         log: Vec<String>,
     },
+    /// All its threads waited, and nothing could have woken them.
+    Deadlock {
+        /// The distinct functions in which they waited.
+        places: Vec<String>,
+    },
     /// It has reported a failed test.
     Test {
         /// The exact name, with those of its suites.
@@ -205,7 +210,7 @@ impl CommandFailure {
     pub fn may_be_transient(&self) -> bool {
         match self {
             CommandFailure::Exit { .. } | CommandFailure::Test { .. } => true,
-            CommandFailure::History { .. } => false,
+            CommandFailure::History { .. } | CommandFailure::Deadlock { .. } => false,
         }
     }
 }

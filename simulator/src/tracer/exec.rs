@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use super::clock::Scale;
 use super::layout::{GAP_UNIT_BYTES, Layout};
 use super::memory::Memory;
-use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Registers, Tid, Until};
+use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Readable as _, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
 use super::world::{TimerId, Trust, World, identity};
 use crate::error::Doing;
@@ -33,6 +33,8 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let process = world.process_of(tid);
     process.program = file;
     process.is_fork = false;
+    process.race_points = None;
+    process.trap_action = None;
     process.exact_naps = is_go(&program).then_some(0);
     if !is_controller {
         process.trust = process.trust.min(Trust::Program);
@@ -111,7 +113,36 @@ fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<L
     Ok(Layout { gap_end: mapped_at + gap_bytes, gap_bytes })
 }
 
-/// Makes the thread execute the `syscall` instruction at its entry point, and returns the call's result.
+/// Installs a program's handler of SIGTRAP again, in a thread that is about to receive that signal. The kernel removes the handler
+/// if one of the supervisor's own breakpoints or steps finds the signal blocked.
+pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<(), Error> {
+    const RESTORING: &str = "restoring a handler of SIGTRAP";
+    // The `int3` after the call brings the thread back to a stop at which a signal can be delivered.
+    const SYSCALL_AND_TRAP: u64 = SYSCALL | 0xcc << 16;
+    let Some(action) = world.process_of(tid).trap_action else { return Ok(()) };
+    if i32::from_bytes(&action[8..]).is_some_and(|flags| flags & libc::SA_RESETHAND != 0) {
+        world.process_of(tid).trap_action = None;
+    }
+    let registers = sys::registers(tid).doing(RESTORING)?;
+    let information = sys::signal_information(tid).doing(RESTORING)?;
+    let mask = sys::swap_signal_mask(tid, !(1 << (libc::SIGTRAP - 1))).doing(RESTORING)?;
+    // The vDSO leaves the end of its page free, and no breakpoint is ever there.
+    let rip = vdso::ADDRESS + PAGE_BYTES - 64;
+    sys::poke(tid, rip, SYSCALL_AND_TRAP).doing(RESTORING)?;
+    for (at, word) in (rip + 8..).step_by(8).zip(action.as_chunks().0) {
+        sys::poke(tid, at, u64::from_le_bytes(*word)).doing(RESTORING)?;
+    }
+    let arguments = [libc::SIGTRAP as u64, rip + 8, 0, 8, 0, 0];
+    inject(world, tid, Registers { rip, ..registers }, libc::SYS_rt_sigaction, arguments)?
+        .doing(RESTORING)?;
+    sys::resume(tid, Until::Event, 0).doing(RESTORING)?;
+    world.next_event(tid)?;
+    sys::swap_signal_mask(tid, mask).doing(RESTORING)?;
+    sys::set_signal_information(tid, information).doing(RESTORING)?;
+    sys::set_registers(tid, registers).doing(RESTORING)
+}
+
+/// Makes the thread execute the `syscall` instruction at which it stands, and returns the call's result.
 fn inject(
     world: &mut World,
     tid: Tid,

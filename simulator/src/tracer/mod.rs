@@ -3,14 +3,15 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
+//! | `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
 //! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
-//! | `slow_points`, `watchdog` | where threads stall, and what happens to one that does not stop by itself |
+//! | `slow_points`, `watchdog`, `deadlock` | where threads stall, and what happens to those that never stop, or never go on |
 //! | `calls` | the table of system calls, and their emulations |
 //! | `scheduler` | the main loop |
 
 mod calls;
 mod clock;
+mod deadlock;
 mod devices;
 mod exec;
 mod instruction;
@@ -20,6 +21,7 @@ mod messages;
 mod mirror;
 mod network;
 mod processor;
+mod race_points;
 mod random;
 mod sandbox;
 mod scheduler;

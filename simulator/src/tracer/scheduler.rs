@@ -12,8 +12,11 @@ use rustix::io::retry_on_intr;
 
 use super::calls::{self, Files};
 use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
+use super::deadlock;
 use super::exec::{self, Trapped};
+use super::instruction::{Stepped, step};
 use super::mirror::Mirror;
+use super::race_points::{Passage, RacePoints};
 use super::slow_points::{SlowPoints, Visit};
 use super::stacks::Stacks;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
@@ -252,6 +255,10 @@ impl Scheduler {
         woken.sort_unstable();
         woken.dedup();
         woken.into_iter().for_each(|tid| world.make_runnable(tid));
+        let is_quiet = world.ready.is_empty() && arrival_ns.is_none() && expiry_ns.is_none();
+        if is_quiet && deadlock::end_if_found(world, &mut self.stacks)? {
+            return Ok(Some(world.now_ns));
+        }
         // A timeout of centuries is a way to wait for ever.
         let arrival_ns = arrival_ns.filter(|at_ns| {
             at_ns - self.last_turn_ns < LONGEST_SILENCE_NS || timeout_ns < i64::MAX / 4 || expiry_ns.is_some()
@@ -300,6 +307,7 @@ impl Scheduler {
                     self.pass_time(tid);
                     let child = sys::event_message(tid).doing(TRACING)?;
                     self.world.adopt(tid, child)?;
+                    self.slow_points.at_new_thread(&mut self.world, child);
                     self.world.thread(child).survey = self.slow_points.first_survey(&self.world, child);
                     if is_vfork {
                         self.world.thread(tid).state = State::Vforked(child);
@@ -314,7 +322,12 @@ impl Scheduler {
                     self.world.make_runnable(process);
                     return Ok(());
                 }
-                Event::Signal(number) => signal = self.filter_signal(tid, number).doing(TRACING)?,
+                Event::Signal(number) => {
+                    if number == libc::SIGTRAP {
+                        exec::restore_trap_handler(&mut self.world, tid)?;
+                    }
+                    signal = self.filter_signal(tid, number).doing(TRACING)?;
+                }
                 Event::Ended(_) => {
                     self.pass_time(tid);
                     self.world.page.take_hold_ns();
@@ -488,8 +501,7 @@ impl Scheduler {
             if survey.is_some() && self.world.is_slow_from_the_start {
                 self.set_breakpoints(tid);
             }
-            sys::resume(tid, Until::Event, signal).doing(TRACING)?;
-            self.watchdog.await_stop(&mut self.world, tid)?
+            self.run_past_race_points(tid, signal)?
         };
         // A device holds a thread by a signal.
         let may_be_held = matches!(stop, Stop::Event(Event::Signal(libc::SIGSTOP)));
@@ -500,6 +512,45 @@ impl Scheduler {
             }
         }
         Ok(stop)
+    }
+
+    /// Resumes a thread until it stops for another reason than a race point at which it need not wait.
+    fn run_past_race_points(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
+        loop {
+            sys::resume(tid, Until::Event, std::mem::take(&mut signal)).doing(TRACING)?;
+            let stop = self.watchdog.await_stop(&mut self.world, tid)?;
+            if !matches!(stop, Stop::Event(Event::Signal(libc::SIGTRAP))) {
+                return Ok(stop);
+            }
+            match self.at_race_point(tid).doing(TRACING)? {
+                None => return Ok(stop),
+                Some((_, Passage::Free)) => {}
+                Some((_, Passage::Stall(stall_ns))) => return Ok(Stop::Rest(stall_ns)),
+                Some((address, Passage::Step)) => {
+                    let stepped = step(&mut self.world, tid, address)?;
+                    if !matches!(stepped, Stepped::Stopped(Event::Ended(_))) {
+                        RacePoints::restore(tid, address).doing(TRACING)?;
+                    }
+                    if let Stepped::Stopped(event) = stepped {
+                        return Ok(Stop::Event(event));
+                    }
+                }
+            }
+        }
+    }
+
+    /// If a race point has caused a thread's SIGTRAP, moves the thread back there, and returns the address and what is to happen.
+    fn at_race_point(&mut self, tid: Tid) -> rustix::io::Result<Option<(u64, Passage)>> {
+        let (now_ns, random) = (self.world.now_ns, self.world.thread(tid).random.beside(0));
+        let Some(points) = &mut self.world.process_of(tid).race_points else { return Ok(None) };
+        if sys::signal_information(tid)?[2] != libc::SI_KERNEL {
+            return Ok(None);
+        }
+        let registers = sys::registers(tid)?;
+        let address = registers.rip.wrapping_sub(1);
+        let Some(passage) = points.hit(tid, address, now_ns, random)? else { return Ok(None) };
+        sys::set_registers(tid, Registers { rip: address, ..registers })?;
+        Ok(Some((address, passage)))
     }
 
     /// Prepares the new program. The process's other threads are gone, and this one now has the ID of the process, which is returned.

@@ -24,6 +24,7 @@ use rand::Rng as _;
 use super::clock::MILLISECOND;
 use super::instruction::{Instruction, Stepped, step};
 use super::memory::Memory;
+use super::race_points::RacePoints;
 use super::random::Lots;
 use super::sys::{Event, Registers, Tid};
 use super::world::{FileId, World};
@@ -67,6 +68,9 @@ const LEAST_AGE_NS: i64 = 200 * MILLISECOND;
 /// may add up to this much at once.
 const AMBUSH_BITS: RangeInclusive<u32> = 2..=8;
 const SHORT_PROGRAM_BURST_NS: i64 = 400 * MILLISECOND;
+
+/// One seed in so many surveys a lone command even if it could have race points. Only surveys reach libraries and generated code.
+const SURVEYS_ONE_IN: u32 = 4;
 
 /// How far a replay looks for an instruction that has moved.
 const FARTHEST_MOVE_BYTES: u64 = 2048;
@@ -264,6 +268,19 @@ impl SlowPoints {
             && (world.is_slow_from_the_start
                 || world.now_ns - world.started_ns[&thread.process] >= LEAST_AGE_NS)
             && has_company()
+            && world.processes[&thread.process].race_points.as_ref().is_none_or(RacePoints::is_empty)
+    }
+
+    /// Gives [`RacePoints`] to a lone command that has just created its first thread. They then replace the surveys.
+    pub fn at_new_thread(&self, world: &mut World, tid: Tid) {
+        let seed = self.programs.seed.fork("race points");
+        if world.is_slow_from_the_start
+            && world.is_on_node(tid)
+            && world.thread(tid).process != tid
+            && !Lots(seed.fork("surveys")).random_ratio(1, SURVEYS_ONE_IN)
+        {
+            world.process_of(tid).race_points.get_or_insert_with(|| RacePoints::arm(tid, seed));
+        }
     }
 
     /// Returns the patience of the survey with which a new thread begins, if it does.

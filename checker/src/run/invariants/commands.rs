@@ -110,12 +110,14 @@ fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
     // Assertions may differ only in their numbers, and a wrong balance must not be counted among the wrong statuses.
     let place = match &failure {
         CommandFailure::Test { error, .. } if error.contains("Assert") => error.clone(),
-        CommandFailure::Test { .. } | CommandFailure::Exit { .. } | CommandFailure::History { .. } => {
-            String::new()
-        }
+        CommandFailure::Test { .. }
+        | CommandFailure::Exit { .. }
+        | CommandFailure::History { .. }
+        | CommandFailure::Deadlock { .. } => String::new(),
     };
     let (source, message) = match failure {
         CommandFailure::Exit { log, .. } => (command.to_owned(), last_words(&log)),
+        CommandFailure::Deadlock { places } => (command.to_owned(), places.join(", ")),
         CommandFailure::Test { name, message, .. } => (name, message),
         CommandFailure::History { message, .. } => (command.to_owned(), message),
     };
@@ -148,6 +150,11 @@ fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (An
             if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
             format!("{}-{}", gist(command), gist(&last_words(log))),
         ),
+        // Like an exit code, it cannot be waived: it hides all later tests.
+        CommandFailure::Deadlock { .. } => (
+            if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
+            format!("{}-deadlock", gist(command)),
+        ),
         CommandFailure::Test { name, error, .. } => (
             if follows_fault { Anomaly::FailedTest } else { Anomaly::TestFailsWithoutFaults },
             format!("{name}/{error}"),
@@ -169,6 +176,9 @@ fn describe(command: &str, failure: &CommandFailure, phase: CommandPhase, follow
     match failure {
         CommandFailure::Exit { code, log } => {
             format!("`{command}` exited with code {code}{when}: {}", last_words(log))
+        }
+        CommandFailure::Deadlock { places } => {
+            format!("`{command}` ended in a deadlock{when}: its threads wait in {}", places.join(", "))
         }
         CommandFailure::Test { name, message, .. } => format!("`{name}` failed{when}: {message}"),
         CommandFailure::History { message, .. } => {

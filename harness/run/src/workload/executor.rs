@@ -230,6 +230,6 @@ fn is_repetition(problem: &CommandProblem, first: &CommandFailure) -> bool {
         CommandFailure::History { violates: first, .. } => {
             matches!(failure, CommandFailure::History { violates, .. } if violates == first)
         }
-        CommandFailure::Exit { .. } => false,
+        CommandFailure::Exit { .. } | CommandFailure::Deadlock { .. } => false,
     }
 }

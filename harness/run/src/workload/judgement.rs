@@ -64,6 +64,9 @@ impl Circumstances<'_> {
             }
         }
         match executed.exit_code {
+            _ if !executed.deadlock.is_empty() => {
+                tests.failures.push(CommandFailure::Deadlock { places: executed.deadlock.clone() })
+            }
             Some(code) if tests.explain(code) => self.ask_what_was_tested(executed, &tests, &mut judgement),
             Some(code) => tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() }),
             None => judgement.doubt(format!(

@@ -56,6 +56,8 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             world.messages.fired.values().find(|fired| **fired == kill).ok_or(Errno::NOENT)?;
         }
         Request::SlowFromTheStart => world.is_slow_from_the_start = true,
+        Request::WatchForDeadlock => world.watches_for_deadlock_since_ns = Some(now_ns),
+        Request::Deadlock => return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL),
         Request::SetClock { machine, offset_ns, drift_ppm } => {
             let clock = &mut world.machines.get_mut(&machine).ok_or(Errno::INVAL)?.clock;
             let present_ns = clock.read(Scale::Wall, now_ns) - world.epoch_ns - now_ns;
@@ -67,7 +69,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             return Ok((clock.read(Scale::Wall, now_ns) - world.epoch_ns - now_ns).into());
         }
         Request::ForgetConnections(machine) => world.network.forget_connections(machine),
-        // The target of a link is limited to a page.
+        // A hostile program must not flood the verdict.
         Request::Missing => {
             return Ok(world.missing.iter().take(MOST_MISSING).map(|it| format!("{it:.100}")).collect());
         }

@@ -46,7 +46,7 @@ fn classify(call: &mut Call<'_>) -> Result<Role, Failure> {
             let mut calls = call.world.threads.values().filter_map(|thread| thread.call.as_ref());
             !calls.any(|other| matches!(other.futex, Queued::Waiting { address, .. } if address == first))
         }
-        uname => true,
+        uname | rt_sigaction => true,
         _ => false,
     };
     Ok(if is_aside { Role::Aside } else { Role::Step })

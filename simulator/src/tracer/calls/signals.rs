@@ -101,6 +101,15 @@ fn kill_in_turn(call: &mut Call<'_>, processes: &[Tid]) -> Outcome {
     Ok(if call.world.threads.contains_key(&call.tid) { Step::Return(0) } else { Step::Gone })
 }
 
+/// Remembers the handler of SIGTRAP, for [`restore_trap_handler`](crate::tracer::exec::restore_trap_handler).
+pub fn sigaction(call: &mut Call<'_>, signal: i32, action: Address) -> Outcome {
+    if signal == libc::SIGTRAP && action != 0 {
+        let has_handler = call.memory.word(action)? > libc::SIG_IGN as u64;
+        call.world.process_of(call.tid).trap_action = has_handler.then_some(call.memory.array(action)?);
+    }
+    Ok(Step::Pass)
+}
+
 pub fn pause(call: &mut Call<'_>) -> Outcome {
     sigsuspend(call, Pointer::new(0))
 }

@@ -150,7 +150,8 @@ pub fn treatment(call: Sysno) -> Treatment {
         clock_settime | settimeofday => Emulated(|_| Err(Errno::PERM.into())),
 
         // Signals.
-        rt_sigaction | rt_sigprocmask | rt_sigreturn | rt_sigpending | sigaltstack | restart_syscall => Deterministic,
+        rt_sigaction => emulated!(signals::sigaction),
+        rt_sigprocmask | rt_sigreturn | rt_sigpending | sigaltstack | restart_syscall => Deterministic,
         kill | rt_sigqueueinfo => emulated!(signals::kill),
         tkill => emulated!(signals::tkill),
         tgkill | rt_tgsigqueueinfo => emulated!(signals::tgkill),
@@ -210,6 +211,13 @@ pub fn filter() -> Vec<sock_filter> {
     for call in Sysno::iter().filter(|&call| matches!(treatment(call), Treatment::Deterministic)) {
         filter.extend([compare(call.id().cast_unsigned(), 0, 1), verdict(libc::SECCOMP_RET_ALLOW)]);
     }
+    // `rt_sigaction` stops only if its first argument is SIGTRAP.
+    filter.extend([
+        compare(libc::SYS_rt_sigaction as u32, 0, 3),
+        load(16),
+        compare(libc::SIGTRAP as u32, 1, 0),
+        verdict(libc::SECCOMP_RET_ALLOW),
+    ]);
     filter.push(verdict(libc::SECCOMP_RET_TRACE));
     filter
 }

@@ -25,6 +25,7 @@ use super::memory::Memory;
 use super::messages::Messages;
 use super::network::Network;
 use super::processor::Processor;
+use super::race_points::RacePoints;
 use super::random::Streams;
 use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
@@ -66,6 +67,10 @@ pub struct Process {
     /// Its executable.
     pub program: FileId,
     pub layout: Layout,
+    /// The kernel's `struct sigaction` for SIGTRAP, if the program has a handler.
+    pub trap_action: Option<[u8; 32]>,
+    /// `None` until its program creates a thread.
+    pub race_points: Option<RacePoints>,
     /// Its position in [`World::costs`].
     pub account: usize,
     pub has_had_threads: bool,
@@ -155,6 +160,10 @@ pub struct World {
     pub messages: Messages,
     /// See [`Request::SlowFromTheStart`](crate::control::Request::SlowFromTheStart).
     pub is_slow_from_the_start: bool,
+    /// See [`Request::WatchForDeadlock`](crate::control::Request::WatchForDeadlock).
+    pub watches_for_deadlock_since_ns: Option<i64>,
+    /// The stack of each thread in the deadlock, if one was found.
+    pub deadlock: Vec<Vec<probe::Frame>>,
     pub first: Tid,
     /// The machine and the [`identity`] of the first program.
     pub controller: (Ipv4Addr, FileId),
@@ -211,6 +220,8 @@ impl World {
             exit_codes: BTreeMap::new(),
             messages: Messages::default(),
             is_slow_from_the_start: false,
+            watches_for_deadlock_since_ns: None,
+            deadlock: Vec::new(),
             first,
             controller: (machine, program),
             probes: config.probes.clone(),
@@ -233,6 +244,8 @@ impl World {
             cpu_ns: 0,
             program,
             layout: Layout::default(),
+            trap_action: None,
+            race_points: None,
             account: 0,
             has_had_threads: false,
             is_asked_to_end: false,
@@ -287,6 +300,9 @@ impl World {
 
     /// Stops tracing, and leaves every thread stopped by SIGSTOP. No pending call is carried out.
     pub fn release_all(&mut self) -> rustix::io::Result<()> {
+        for tid in self.live_threads().into_values() {
+            self.process_of(tid).race_points.take().unwrap_or_default().remove(tid)?;
+        }
         for (&tid, thread) in self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Exited))
         {
             if let Some(Pending { registers: entry, .. }) = thread.call {
@@ -380,6 +396,7 @@ impl World {
                 is_asked_to_end: false,
                 is_fork: true,
                 had_io_signal: None,
+                race_points: inherited.race_points.clone(),
                 signal_files: inherited.signal_files.clone(),
                 ..*inherited
             };

@@ -21,19 +21,6 @@ use crate::files::write_file;
 /// Number of steps before the violation that a run directory lists.
 const LISTED_STEPS: usize = 10_000;
 
-/// Parts of the paths at which the sources of standard libraries and dependencies lie.
-const LIBRARIES: [&str; 9] = [
-    "/usr/include/",
-    "/usr/lib/",
-    "/usr/share/",
-    "/sysdeps/",
-    "/nptl/",
-    "/rustc/",
-    "/.cargo/",
-    "/go/src/",
-    "/pkg/mod/",
-];
-
 /// Returns the probes that record what the story of `subject` needs.
 pub fn probes(subject: &Subject<'_>) -> Probes {
     let period =
@@ -146,22 +133,13 @@ fn lines_of(step: Step) -> Vec<Step> {
 /// Names the innermost functions of the program itself, after the function of a library that they have called. Also returns how many
 /// of the named functions are in libraries.
 fn place(stack: &[Frame]) -> (String, usize) {
-    let own_line = |frame: &Frame| {
-        let (file, line) = frame.source.as_ref()?;
-        let name = file.rsplit('/').next()?;
-        LIBRARIES
-            .iter()
-            .all(|part| !file.contains(part))
-            .then(|| format!("{} ({name}:{line})", frame.function))
-    };
-    let first =
-        stack.iter().position(|frame| own_line(frame).is_some()).map_or(0, |own| own.saturating_sub(1));
+    let first = stack.iter().position(Frame::is_of_user).map_or(0, |own| own.saturating_sub(1));
     if stack.is_empty() {
         return ("generated code".to_owned(), 1);
     }
     let named = stack[first..].iter().take(3);
-    let library_frames = named.clone().take_while(|frame| own_line(frame).is_none()).count();
-    let names = named.map(|frame| own_line(frame).unwrap_or_else(|| frame.function.clone()));
+    let library_frames = named.clone().take_while(|frame| !frame.is_of_user()).count();
+    let names = named.map(Frame::to_string);
     (Vec::from_iter(names).join(", called from "), library_frames)
 }
 

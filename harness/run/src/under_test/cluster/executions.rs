@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
+use labrys_simulator::control;
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
-use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
+use nix::libc::{O_NOFOLLOW, O_NONBLOCK, SIGKILL};
 use walkdir::WalkDir;
 
 use super::Cluster;
@@ -58,6 +59,8 @@ pub(crate) struct Execution {
 pub(crate) struct Executed {
     /// `None` if it was cut off.
     pub exit_code: Option<i32>,
+    /// Where its threads waited, if the simulator has ended it because of a deadlock.
+    pub deadlock: Vec<String>,
     pub output: Vec<u8>,
     /// The end of its output.
     pub log: Vec<String>,
@@ -178,6 +181,11 @@ impl Cluster {
         let replies = Replies::watch().context("watching for replies to the command")?;
         let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
         let has_replies = replies.have_come()?;
+        let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
+            log_deadlock(&log)?
+        } else {
+            Vec::new()
+        };
         let text = fs::read(&log)?;
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
@@ -198,7 +206,15 @@ impl Cluster {
         results.assertions = self.deduplicate(results.assertions);
         let name = if exit_code == Some(0) { "commands".to_owned() } else { format!("command-{number}") };
         let log_file = format!("nodes/{}/{name}.log", host.name());
-        Ok(Executed { exit_code, log: last_lines(&text), output: text, log_file, has_replies, results })
+        Ok(Executed {
+            exit_code,
+            deadlock,
+            log: last_lines(&text),
+            output: text,
+            log_file,
+            has_replies,
+            results,
+        })
     }
 
     /// Returns the command that executes the first of `words` in `directory`, with its output in `log`. No other program interprets them.
@@ -248,6 +264,21 @@ impl Cluster {
         Ok(outputs?.contains("\"antithesis_setup\"")
             || !roles.is_empty() && roles.values().all(|role| role.system.is_some()))
     }
+}
+
+/// Appends the stacks of the threads in a deadlock to a log, if there was one. Returns the distinct places at which they waited.
+fn log_deadlock(log: &Path) -> Result<Vec<String>> {
+    let mut places = Vec::new();
+    for stack in control::deadlock()? {
+        let frames = String::from_iter(stack.iter().map(|frame| format!("    {frame}\n")));
+        write!(File::options().append(true).open(log)?, "\nIn the deadlock, a thread waits in:\n{frames}")?;
+        let place = stack.iter().find(|frame| frame.is_of_user()).or(stack.first());
+        let place = place.map_or("an unknown function".to_owned(), ToString::to_string);
+        if !places.contains(&place) {
+            places.push(place);
+        }
+    }
+    Ok(places)
 }
 
 /// Returns the variable that makes pytest write JUnit XML to `output`, if that is the command. A script does not get it: it may start

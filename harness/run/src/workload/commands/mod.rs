@@ -67,6 +67,10 @@ impl Commands {
             places.push(Place { node, content: path.clone(), path });
         }
         let (commands, working_directory) = if places.is_empty() || config.command.len() > 1 {
+            // The commands of a template may wait for one that has not been started yet.
+            if is_alone && config.capabilities().replays {
+                request(&Request::WatchForDeadlock)?;
+            }
             let kind = if is_alone { Kind::Singleton } else { Kind::Plain };
             let command =
                 Command { name: config.command.join(" "), kind, words: config.command.clone(), node };

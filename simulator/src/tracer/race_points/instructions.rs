@@ -1,0 +1,74 @@
+//! Finds the instructions of a function before which a change of threads may matter.
+
+use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register};
+
+use crate::tracer::memory::Address;
+
+/// Returns the calls, the returns, and the accesses to memory other than the thread's own. `code` is a whole function at `start`.
+///
+/// Returns nothing if the function may contain data, which a breakpoint would corrupt. Assembly that is written by hand sometimes does.
+pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
+    let all = Vec::from_iter(Decoder::with_ip(64, code, start, DecoderOptions::NONE));
+    let inside = start + 1..start + code.len() as u64;
+    let is_suspect = |instruction: &Instruction| {
+        let target = instruction.near_branch_target();
+        instruction.is_invalid()
+            || instruction.is_ip_rel_memory_operand() && inside.contains(&instruction.ip_rel_memory_address())
+            || inside.contains(&target) && all.binary_search_by_key(&target, Instruction::ip).is_err()
+    };
+    if all.iter().any(is_suspect) {
+        return Vec::new();
+    }
+    let has_frame_pointer = all.iter().any(|it| {
+        (it.mnemonic(), it.op0_register(), it.op1_register()) == (Mnemonic::Mov, Register::RBP, Register::RSP)
+    });
+    all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
+}
+
+fn may_race(instruction: &Instruction, has_frame_pointer: bool) -> bool {
+    let base = instruction.memory_base();
+    let is_private = base == Register::RSP
+        || base == Register::RBP && has_frame_pointer
+        || instruction.segment_prefix() == Register::FS;
+    let accesses_memory = instruction.op_kinds().any(|kind| kind == OpKind::Memory)
+        && !matches!(instruction.mnemonic(), Mnemonic::Lea | Mnemonic::Nop);
+    // Locks, `close`, new threads and exits are all reached by these two.
+    matches!(instruction.mnemonic(), Mnemonic::Call | Mnemonic::Ret) || accesses_memory && !is_private
+}
+
+#[cfg(test)]
+mod tests {
+    use super::that_may_race;
+
+    const RETURN: &[u8] = b"\xc3";
+
+    #[test]
+    fn only_shared_memory_calls_and_returns_count() {
+        let instructions: [(&str, &[u8], bool); 7] = [
+            ("mov eax, [rdi]", b"\x8b\x07", true),
+            ("mov eax, [rbp]", b"\x8b\x45\0", true),
+            ("call rax", b"\xff\xd0", true),
+            ("mov eax, [rsp]", b"\x8b\x04\x24", false),
+            ("mov eax, fs:[rdi]", b"\x64\x8b\x07", false),
+            ("lea eax, [rdi]", b"\x8d\x07", false),
+            ("mov rbp, rsp; mov eax, [rbp]", b"\x48\x89\xe5\x8b\x45\0", false),
+        ];
+        for (text, code, may_race) in instructions {
+            let end = 100 + code.len() as u64;
+            let expected = if may_race { vec![100, end] } else { vec![end] };
+            assert_eq!(that_may_race(&[code, RETURN].concat(), 100), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_function_that_may_contain_data_is_left_alone() {
+        let starts: [(&str, &[u8]); 3] = [
+            ("an invalid instruction", b"\x06\x90"),
+            ("a read of its own bytes", b"\x8b\x05\0\0\0\0"),
+            ("a jump into an instruction", b"\xeb\x01\x8b\x07"),
+        ];
+        for (text, code) in starts {
+            assert!(that_may_race(&[code, RETURN].concat(), 100).is_empty(), "{text}");
+        }
+    }
+}

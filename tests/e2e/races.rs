@@ -1,0 +1,110 @@
+//! A lone command in the simulator: races between its threads, and deadlocks.
+
+use std::path::Path;
+use std::process::Command;
+
+use labrys_prerequisites::requires;
+
+use crate::common::{INVALID, UNKNOWN, finish, run};
+use crate::services::project;
+
+fn compile(directory: &Path, options: &str) {
+    let mut command = Command::new("cc");
+    command.args(["-g", "-pthread", "test.c", "-o", "test"]).args(options.split(' '));
+    finish(command.current_dir(directory)).expect_code(0);
+}
+
+/// Expects `./test` to fail with some seed and to replay, and `./test fixed` to pass with the same seeds.
+fn expect_race(directory: &Path) {
+    let series = run(directory, "sim --seed 1 --test-count 60 --jobs 1 --json -- ./test");
+    let runs = &series.expect_code(INVALID).json()["runs"];
+    run(directory, "sim labrys-runs/latest/test.toml")
+        .expect_code(INVALID)
+        .expect_words(&["replayed: identical"]);
+    run(directory, &format!("sim --seed 1 --test-count {runs} -- ./test fixed")).expect_code(0);
+}
+
+#[requires("cc")]
+#[test]
+fn a_gap_between_two_stores_is_found_in_c() {
+    let source = "#include <pthread.h>
+        static volatile int is_set, limit;
+        static void *configure(void *is_fixed) { if (is_fixed) limit = 10; is_set = 1; limit = 10; return 0; }
+        int main(int count, char **words) {
+            pthread_t other;
+            pthread_create(&other, 0, configure, words[1]);
+            return is_set && !limit;
+        }";
+    let project = project(&[("test.c", source)]);
+    for options in ["-O2 -pie", "-O0 -no-pie"] {
+        compile(project.path(), options);
+        expect_race(project.path());
+    }
+}
+
+#[requires("go")]
+#[test]
+fn a_lost_update_is_found_in_go_without_symbols() {
+    let source = r#"package main
+        import ("os"; "sync/atomic")
+        var total int32
+        func add(done chan bool) {
+            if len(os.Args) > 1 { atomic.AddInt32(&total, 1) } else { atomic.StoreInt32(&total, atomic.LoadInt32(&total) + 1) }
+            done <- true
+        }
+        func main() { done := make(chan bool); go add(done); go add(done); <-done; <-done; os.Exit(2 - int(total)) }"#;
+    let project = project(&[("test.go", source)]);
+    finish(Command::new("go").args(["build", "-ldflags=-s -w", "test.go"]).current_dir(project.path()))
+        .expect_code(0);
+    expect_race(project.path());
+}
+
+#[requires("cc")]
+#[test]
+fn breakpoints_do_not_disturb_forks_signals_or_a_programs_own_traps() {
+    let source = "#include <pthread.h>\n#include <signal.h>\n#include <sys/wait.h>\n#include <unistd.h>
+        static _Atomic int sum, signals;
+        static void count(int _) { signals++; }
+        static void *add(void *_) { for (int i = 0; i < 100000; i++) sum++; return 0; }
+        int main() {
+            pthread_t other; int status;
+            signal(SIGTRAP, count);
+            signal(SIGUSR1, count);
+            pthread_create(&other, 0, add, 0);
+            if (!fork()) sum = 0, add(0), execlp(sum == 100000 ? \"true\" : \"false\", \"\", NULL);
+            kill(getpid(), SIGUSR1);
+            __asm__(\"int3\");
+            raise(SIGTRAP);
+            add(0), pthread_join(other, 0), wait(&status);
+            return status || sum != 200000 || signals != 3;
+        }";
+    let project = project(&[("test.c", source)]);
+    compile(project.path(), "-O1");
+    run(project.path(), "sim --seed 1 --test-count 12 -- ./test").expect_code(0);
+}
+
+#[requires("cc")]
+#[test]
+fn a_wait_is_a_deadlock_only_if_nothing_can_end_it() {
+    let source = "#include <pthread.h>\n#include <semaphore.h>\n#include <signal.h>\n#include <unistd.h>
+        static sem_t work; static int ends[2]; static char data[1 << 20];
+        static void post(int _) { sem_post(&work); }
+        static void *consume(void *_) { while (sem_wait(&work)); return 0; }
+        static void join() { pthread_t other; pthread_create(&other, 0, consume, 0); pthread_join(other, 0); }
+        int main() { sem_init(&work, 0, 0); pipe(ends); signal(SIGALRM, post); BODY; }";
+    let project = project(&[("test.c", source)]);
+    for (body, code, words) in [
+        ("join()", INVALID, &["deadlock", "consume (test.c:7)", "join (test.c:8)"][..]),
+        ("write(ends[1],data,sizeof(data))", INVALID, &["deadlock", "main (test.c:9)"]),
+        ("alarm(1);join()", 0, &[]),
+        ("if(fork())join();else{sleep(1);kill(getppid(),SIGALRM);}", 0, &[]),
+        ("if(!fork())join()", 0, &[]),
+        ("alarm(9999);join()", UNKNOWN, &["cut off"]),
+        ("pause()", UNKNOWN, &["cut off"]),
+    ] {
+        compile(project.path(), &format!("-DBODY={body}"));
+        run(project.path(), "sim --seed 1 --time-limit 2s --recovery-timeout 2s -- ./test")
+            .expect_code(code)
+            .expect_words(words);
+    }
+}
