@@ -145,7 +145,9 @@ impl Recorder {
         let event = draft.at(state.events, time_ns);
         let length_before = state.buffer.len();
         state.append(&event)?;
-        if length_before < BUFFER_HIGH_WATER_BYTES && state.buffer.len() >= BUFFER_HIGH_WATER_BYTES {
+        if length_before == 0
+            || length_before < BUFFER_HIGH_WATER_BYTES && state.buffer.len() >= BUFFER_HIGH_WATER_BYTES
+        {
             self.shared.wake.notify_one();
         }
         Ok(event)
@@ -211,7 +213,10 @@ impl Shared {
         loop {
             let idle = |state: &mut State| !state.finished && state.buffer.len() < BUFFER_HIGH_WATER_BYTES;
             let interval = Duration::from_millis(FLUSH_INTERVAL_MS);
-            let waited = self.wake.wait_timeout_while(lock(&self.state), interval, idle);
+            let is_empty = |state: &mut State| !state.finished && state.buffer.is_empty();
+            let state =
+                self.wake.wait_while(lock(&self.state), is_empty).unwrap_or_else(PoisonError::into_inner);
+            let waited = self.wake.wait_timeout_while(state, interval, idle);
             let finished = waited.unwrap_or_else(PoisonError::into_inner).0.finished;
             self.flush();
             if finished {

@@ -6,8 +6,9 @@
 //! Only the first process and its descendants may send requests. A process loses that right for good, also for its future children, when
 //! it executes another file than the first program, executes anything on another machine, or asks for a mount namespace.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use serde::de::DeserializeOwned;
@@ -56,6 +57,8 @@ pub enum Request {
     Note(usize),
     /// Replies with the machines to which a machine has connected or sent a datagram.
     Peers(Ipv4Addr),
+    /// Replies with a number for each machine, which grows when a process there writes to a file or ends.
+    Changes,
     /// Replies with the bytes of data that other addresses have sent to this one.
     BytesTo(Ipv4Addr),
     /// Says which role the machine with this address has. From now on, the kinds of messages that it sends to other roles are appended to
@@ -165,6 +168,14 @@ pub fn missing() -> io::Result<Vec<String>> {
 /// As for [`request`].
 pub fn deadlock() -> io::Result<Vec<Vec<crate::probe::Frame>>> {
     reply_to(&Request::Deadlock)
+}
+
+/// Sends [`Request::Changes`].
+///
+/// # Errors
+/// As for [`request`].
+pub fn changes() -> io::Result<BTreeMap<IpAddr, u64>> {
+    reply_to(&Request::Changes)
 }
 
 /// Sends [`Request::Peers`].

@@ -537,3 +537,21 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
     }
     assert_eq!(steps.matches("the process died").count(), 1, "{steps}");
 }
+
+#[test]
+fn an_idle_second_costs_few_stops() {
+    let project =
+        crate::services::project(&[("system.toml", "port = 1\nstart = ['sleep', '999']\nready = ['true']")]);
+    let [shorter, longer] = [2, 12].map(|seconds| {
+        let at_ms = seconds * 1000 - 500;
+        let faults =
+            format!("faults = [{{ at-ms = {at_ms}, duration-ms = 100, kind = 'pause', target = 'n1' }}]");
+        std::fs::write(project.path().join("faults.toml"), faults).unwrap();
+        let line =
+            format!("sim faults.toml --system . --nodes 3 --workload none --time-limit {seconds}s --seed 1");
+        run(project.path(), &line).expect_code(0);
+        let costs = std::fs::read(project.path().join("labrys-runs/latest/internal/costs.json")).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&costs).unwrap()["labrys"]["stops"].as_i64().unwrap()
+    });
+    assert!(longer - shorter <= 1000, "{shorter} stops, and {longer} with ten more seconds");
+}

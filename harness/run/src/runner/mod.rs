@@ -284,16 +284,19 @@ async fn record(
     let mut warnings = Vec::new();
     enter(Phase::Running);
     tracing::info!(seed = config.seed.0, faults = plan.schedule.faults.len(), "starting the clients");
-    let reporter = tokio::spawn(report_progress(
-        progress.clone(),
-        active.interpreter.counters(),
-        Arc::clone(&deployment.cluster),
-        active.faults.clone(),
-    ));
+    // On virtual time, nobody reads the progress.
+    let reporter = (!config.capabilities().has_virtual_time).then(|| {
+        tokio::spawn(report_progress(
+            progress.clone(),
+            active.interpreter.counters(),
+            Arc::clone(&deployment.cluster),
+            active.faults.clone(),
+        ))
+    });
     let started = Instant::now();
     let result = active.run_clients(test, stop).await;
     let ran_for = started.elapsed();
-    reporter.abort();
+    reporter.inspect(|reporter| reporter.abort());
     result?;
     let stopped_early = active.end_fail_fast(&mut warnings)?;
     active.record_skipped_faults()?;

@@ -10,6 +10,7 @@
 //! `DaemonSpec`.
 
 mod agreement;
+mod changes;
 mod cluster;
 mod description;
 mod fresh_keys;

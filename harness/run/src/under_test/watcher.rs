@@ -14,6 +14,7 @@ use labrys_host::ProcessIdentity;
 use labrys_testbed::process::lock;
 use tokio::task::{JoinError, JoinSet};
 
+use super::changes::Changes;
 use super::offset::ClockOffset;
 use super::processes::last_lines;
 use super::states::{self, Followed, Follower};
@@ -90,6 +91,7 @@ impl Shared {
 /// Watches the nodes until it is dropped.
 pub(super) struct Watcher {
     shared: Arc<Shared>,
+    changes: Vec<Changes>,
     tasks: JoinSet<()>,
 }
 
@@ -119,6 +121,9 @@ impl Watcher {
             exits_reported: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
+        let (changes, asking) =
+            Changes::of(processes.nodes.iter().map(|it| it.host.address()).collect(), INTERVAL);
+        tasks.spawn(asking);
         for (node, (name, source)) in names.iter().zip(sources).enumerate() {
             let watch = Watch {
                 node,
@@ -128,15 +133,16 @@ impl Watcher {
                 compared_at: 0,
                 clock: observes_clocks.then(ClockOffset::default),
             };
-            tasks.spawn(watch.run(source));
+            tasks.spawn(watch.run(source, changes[node].clone()));
         }
-        Watcher { shared, tasks }
+        Watcher { shared, changes, tasks }
     }
 
     /// Starts to poll a node's log file and the named states that its description defines. This runs in its own task, because the
     /// command that detects a state may be slow.
     pub(super) fn follow(&mut self, processes: &Arc<Processes>, node: usize, mut follower: Follower) {
         let (processes, shared) = (Arc::clone(processes), Arc::clone(&self.shared));
+        let mut changes = self.changes[node].clone();
         self.tasks.spawn(async move {
             loop {
                 let (began, processes) = (Instant::now(), Arc::clone(&processes));
@@ -149,6 +155,10 @@ impl Watcher {
                 let Ok((result, returned)) = run_poll(is_instant, poll).await else { return };
                 follower = returned;
                 lock(&shared.followed)[node].update(result, began);
+                if is_instant {
+                    changes.next().await;
+                    continue;
+                }
                 // Sleep longer after a slow poll, such as one of a remote machine, so that polling takes at most a fifth of the time.
                 tokio::time::sleep(INTERVAL.max(began.elapsed() * 4)).await;
             }
@@ -250,11 +260,15 @@ impl Watch {
         &self.shared.groups[self.shared.groups.partition_point(|group| group.nodes.end <= self.node)]
     }
 
-    async fn run(mut self, mut source: Option<Box<dyn StatusSource>>) {
+    async fn run(mut self, mut source: Option<Box<dyn StatusSource>>, mut changes: Changes) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            ticks.tick().await;
+            if source.is_some() {
+                ticks.tick().await;
+            } else {
+                changes.next().await;
+            }
             let compare_at = self.group().compare_at.load(Ordering::Relaxed);
             let digest_at = (compare_at > self.compared_at).then_some(compare_at);
             if let Some(source) = &mut source {

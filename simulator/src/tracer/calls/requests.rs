@@ -42,6 +42,13 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             let links = world.network.links.used.keys().filter(|(from, _)| *from == machine);
             return Ok(links.map(|(_, to)| to.to_string()).collect());
         }
+        Request::Changes => {
+            return Ok(world
+                .machines
+                .iter()
+                .map(|(address, it)| (address.to_string(), it.changes))
+                .collect());
+        }
         Request::BytesTo(address) => {
             let links =
                 world.network.links.used.iter().filter(|((from, to), _)| *to == address && from != to);

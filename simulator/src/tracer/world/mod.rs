@@ -41,6 +41,8 @@ pub struct Machine {
     pub clock: Clock,
     /// Decides how long its syncs take.
     pub disk: Rng,
+    /// See [`Request::Changes`](crate::control::Request::Changes).
+    pub changes: u64,
 }
 
 /// The real device and inode numbers of a file.
@@ -263,7 +265,11 @@ impl World {
     /// Returns the machine that has `address`, and creates it if there is none.
     pub fn machine_at(&mut self, address: Ipv4Addr) -> Ipv4Addr {
         let machine = *self.network.machines.entry(address).or_insert(address);
-        let new = || Machine { clock: Clock::new(self.epoch_ns), disk: disk_stream(machine, self.seed) };
+        let new = || Machine {
+            clock: Clock::new(self.epoch_ns),
+            disk: disk_stream(machine, self.seed),
+            changes: 0,
+        };
         self.machines.entry(machine).or_insert_with(new);
         machine
     }
@@ -597,6 +603,7 @@ impl World {
             let Event::Ended(code) = self.next_event(process)? else {
                 return Err("it has stopped instead").doing("waiting for a process to end");
             };
+            self.machine_of(process).changes += 1;
             self.threads_of(process).into_iter().for_each(|tid| self.remove_thread(tid));
             self.processes.remove(&process);
             self.exit_codes.insert(process, code);

@@ -98,6 +98,9 @@ const MIN_DURATION_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
 /// planned for the same time and run one after another. Most take less time than this.
 const MAX_LATENESS_NS: u64 = 50 * NANOSECONDS_PER_MILLISECOND;
 
+/// The interval of the question for withheld faults while no operation wakes the generator. Each wake-up costs real time.
+const IDLE_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
+
 const ARMED_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
 
 const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
@@ -272,14 +275,14 @@ impl PlannedFaults {
     /// Skips or ends the faults that are withheld. Returns when to ask again.
     fn check_withheld(&mut self, now_ns: u64) -> Option<u64> {
         let (ask, asks_at_ns) = self.asks?;
+        // These times include those of the budget, so a run wakes equally often with a plan and with a list.
+        let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
         if now_ns < asks_at_ns && self.due(now_ns).is_none() {
-            return Some(asks_at_ns);
+            return Some(wakes_ns);
         }
         let Some(kept) = ask() else {
-            // These times include those of the budget, so a run wakes equally often with a plan and with a list.
-            let next_ns = (now_ns + 1).next_multiple_of(POLL_INTERVAL_NS);
-            self.asks = Some((ask, next_ns));
-            return Some(next_ns);
+            self.asks = Some((ask, (now_ns + 1).next_multiple_of(POLL_INTERVAL_NS)));
+            return Some(wakes_ns);
         };
         let is_withheld = |id: u64| !kept.contains(&id);
         self.asks = None;

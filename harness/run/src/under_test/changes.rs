@@ -1,0 +1,41 @@
+//! [`Changes`]: lets the tasks that poll a simulated node sleep while it is idle. There each call of theirs costs real time.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use labrys_simulator::control;
+use tokio::sync::watch;
+
+/// Tells when one node may have written a file, or lost a process.
+#[derive(Clone)]
+pub(super) struct Changes {
+    /// The supervisor's last two counts. Each change is thus told twice, since Labrys may note a start only after the exit.
+    counts: watch::Receiver<[u64; 2]>,
+    interval: Duration,
+}
+
+impl Changes {
+    /// Returns the changes of each machine, and the task that asks for them. Outside the simulator that ends at once.
+    pub fn of(machines: Vec<IpAddr>, interval: Duration) -> (Vec<Changes>, impl Future<Output = ()>) {
+        let senders = Vec::from_iter(machines.iter().map(|_| watch::Sender::new([0; 2])));
+        let changes = senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
+        let task = async move {
+            let mut ticks = tokio::time::interval(interval);
+            while let Ok(counts) = control::changes() {
+                for (machine, sender) in machines.iter().zip(&senders) {
+                    let new = [sender.borrow()[1], counts.get(machine).copied().unwrap_or(0)];
+                    sender.send_if_modified(|old| std::mem::replace(old, new) != new);
+                }
+                ticks.tick().await;
+            }
+        };
+        (changes, task)
+    }
+
+    /// Waits for the next change. Where changes are not known, waits for the interval.
+    pub async fn next(&mut self) {
+        if self.counts.changed().await.is_err() {
+            tokio::time::sleep(self.interval).await;
+        }
+    }
+}
