@@ -57,7 +57,8 @@ pub enum Request {
     Note(usize),
     /// Replies with the machines to which a machine has connected or sent a datagram.
     Peers(Ipv4Addr),
-    /// Replies with a number for each machine, which grows when a process there writes to a file or ends.
+    /// Replies with a number for each machine, which grows when a process there runs or ends. It does not count writes,
+    /// since one more line in a log must not change what the caller does.
     Changes,
     /// Replies with the bytes of data that other addresses have sent to this one.
     BytesTo(Ipv4Addr),

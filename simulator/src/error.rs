@@ -14,6 +14,10 @@ pub enum Error {
     Refused { thread: String, call: String },
     #[error("{thread} is blocked in {call}, which the supervisor cannot wait for")]
     Blocked { thread: String, call: String },
+    #[error(
+        "{thread} seems to run a copy of its own code, with the simulator's breakpoints. Strip its symbols, so that it gets none"
+    )]
+    CopiedCode { thread: String },
     #[error("interrupted, and the programs did not end by themselves")]
     Interrupted,
     #[error("all threads wait for each other, and no timer is set")]

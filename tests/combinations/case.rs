@@ -69,14 +69,19 @@ fn draw(subject: &Subject, start: Start, is_valid: bool, seed: Seed) -> Draw {
 
 /// Returns whether each function succeeded at least once and some result can show an update, as Labrys requires. Labrys also counts
 /// rejections and versions as results.
-fn is_complete(history: &History, model: ModelId) -> bool {
+fn is_complete(history: &History, model: ModelId, start: Start) -> bool {
     let operations = &history.operations;
     let has_succeeded =
         |f| operations.iter().any(|operation| operation.call.f == f && operation.outcome.is_ok());
     let accesses: Vec<Access> =
         operations.iter().flat_map(|operation| Access::all_of(operation, model)).collect();
+    // A store that drops everything stays empty too.
+    let leaves_empty =
+        |update: &Access| start.is_empty() && matches!(update.operation.call.f, "delete" | "remove");
     operations.iter().all(|operation| has_succeeded(operation.call.f))
-        && accesses.iter().any(|result| accesses.iter().any(|update| result.can_show(update)))
+        && accesses
+            .iter()
+            .any(|result| accesses.iter().any(|update| result.can_show(update) && !leaves_empty(update)))
 }
 
 /// What an operation, or a step of it, does with one key.
@@ -173,7 +178,7 @@ impl<'s> Case<'s> {
             draw.rng = seed.fork("history").fork_index(attempt as u64).rng();
             let Some(mut history) = (subject.generate)(&mut draw) else { continue };
             if history.is_valid == is_valid
-                && is_complete(&history, subject.model)
+                && is_complete(&history, subject.model, start)
                 && !(subject.model == ModelId::Lease && has_shared_lease(&history))
                 && (history.is_telling || attempt > ATTEMPTS / 10)
             {

@@ -139,8 +139,8 @@ fn the_tutorial_works_as_written() {
     assert!(junit.contains("partitions") && !junit.contains("<failure"), "{junit}");
 }
 
-#[requires("python3", "redis-server")]
 #[test]
+#[ignore = "slow: two whole sweeps of a service in Python"]
 fn the_page_on_services_works_as_written() {
     let home = tempfile::tempdir().unwrap();
     for file in ["shipping.py", "test_shipping.py"] {

@@ -75,6 +75,7 @@ fn breakpoints_do_not_disturb_forks_signals_or_a_programs_own_traps() {
             kill(getpid(), SIGUSR1);
             __asm__(\"int3\");
             raise(SIGTRAP);
+            signal(SIGTRAP, SIG_IGN), raise(SIGTRAP);
             add(0), pthread_join(other, 0), wait(&status);
             return status || sum != 200000 || signals != 3;
         }";
@@ -107,4 +108,31 @@ fn a_wait_is_a_deadlock_only_if_nothing_can_end_it() {
             .expect_code(code)
             .expect_words(words);
     }
+}
+
+#[requires("cc")]
+#[test]
+fn a_program_is_not_blamed_for_a_copy_of_a_breakpoint() {
+    let source = "#include <pthread.h>\n#include <string.h>\n#include <sys/mman.h>
+        static void *same(void *it) { return it; }
+        int main() {
+            pthread_t other;
+            pthread_create(&other, 0, same, 0);
+            void *(*copy)(void *) = memcpy(mmap(0, 4096, 7, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), same, 64);
+            return copy(0) != 0;
+        }";
+    let project = project(&[("test.c", source)]);
+    compile(project.path(), "-O1");
+    let with_seed = |seed| run(project.path(), &format!("sim --seed {seed} -- ./test"));
+    let seed = (1..40).find(|&seed| with_seed(seed).code != Some(0)).unwrap();
+    with_seed(seed).expect_code(255).expect_words(&["Strip its symbols"]);
+    compile(project.path(), "-O1 -s");
+    with_seed(seed).expect_code(0);
+}
+
+#[requires("node")]
+#[test]
+fn node_is_not_refused_although_it_copies_its_code() {
+    let project = project(&[]);
+    run(project.path(), "sim --seed 25 -- node -e console.log(1)").expect_code(0);
 }

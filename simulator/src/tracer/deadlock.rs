@@ -43,7 +43,7 @@ fn waits_for_ever(thread: &Thread) -> bool {
     matches!(&thread.state, State::Blocked(wait) if wait.deadline.is_none())
 }
 
-/// Returns whether it waits for a lock, or for room to write. A program that only waits for input may be a server without clients.
+/// Returns whether it waits on a futex, or for room to write. Threads that only wait for input do not wait for each other.
 fn waits_for_a_thread(thread: &Thread) -> bool {
     let (State::Blocked(wait), Some(call)) = (&thread.state, &thread.call) else { return false };
     matches!(call.futex, Queued::Waiting { .. })

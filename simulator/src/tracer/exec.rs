@@ -88,7 +88,7 @@ fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Err
 
 /// Moves the heap and all later mappings by seeded distances, so that a pointer does not survive a restart.
 fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<Layout, Error> {
-    // Enough that two starts seldom agree, and little enough not to matter to the size of a process.
+    // Enough that two starts seldom agree. The gap uses no memory.
     const MAX_HEAP_PAGES: u64 = 256;
     const MAX_GAP_UNITS: u64 = 16;
     let mut random = world.thread(tid).random.for_addresses();
@@ -110,21 +110,25 @@ fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<L
     let gap_start = gap_end.saturating_sub(gap_bytes);
     // If that place is taken, the kernel chooses another, which moves the later mappings too.
     let mapped_at = call(libc::SYS_mmap, [gap_start, gap_bytes, 0, unused, u64::MAX, 0])?;
-    Ok(Layout { gap_end: mapped_at + gap_bytes, gap_bytes })
+    Ok(Layout { gap_end: mapped_at + gap_bytes, gap_bytes, is_gap_mapped: true })
 }
 
 /// Installs a program's handler of SIGTRAP again, in a thread that is about to receive that signal. The kernel removes the handler
-/// if one of the supervisor's own breakpoints or steps finds the signal blocked.
-pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<(), Error> {
+/// if one of the supervisor's own breakpoints or steps finds the signal blocked or ignored. Returns whether to deliver it.
+pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<bool, Error> {
     const RESTORING: &str = "restoring a handler of SIGTRAP";
     // The `int3` after the call brings the thread back to a stop at which a signal can be delivered.
     const SYSCALL_AND_TRAP: u64 = SYSCALL | 0xcc << 16;
-    let Some(action) = world.process_of(tid).trap_action else { return Ok(()) };
+    let Some(action) = world.process_of(tid).trap_action else { return Ok(true) };
     if i32::from_bytes(&action[8..]).is_some_and(|flags| flags & libc::SA_RESETHAND != 0) {
         world.process_of(tid).trap_action = None;
     }
     let registers = sys::registers(tid).doing(RESTORING)?;
     let information = sys::signal_information(tid).doing(RESTORING)?;
+    if u64::from_bytes(&action) == Some(libc::SIG_IGN as u64) {
+        // A program cannot ignore its own breakpoint.
+        return Ok(information[2] == libc::SI_KERNEL);
+    }
     let mask = sys::swap_signal_mask(tid, !(1 << (libc::SIGTRAP - 1))).doing(RESTORING)?;
     // The vDSO leaves the end of its page free, and no breakpoint is ever there.
     let rip = vdso::ADDRESS + PAGE_BYTES - 64;
@@ -139,7 +143,7 @@ pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<(), Error> {
     world.next_event(tid)?;
     sys::swap_signal_mask(tid, mask).doing(RESTORING)?;
     sys::set_signal_information(tid, information).doing(RESTORING)?;
-    sys::set_registers(tid, registers).doing(RESTORING)
+    sys::set_registers(tid, registers).doing(RESTORING).map(|()| true)
 }
 
 /// Makes the thread execute the `syscall` instruction at which it stands, and returns the call's result.

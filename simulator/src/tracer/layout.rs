@@ -13,6 +13,8 @@ pub const GAP_UNIT_BYTES: u64 = 64 << 20;
 pub struct Layout {
     pub gap_end: Address,
     pub gap_bytes: u64,
+    /// False once the process has limited its address space, against which the gap would count.
+    pub is_gap_mapped: bool,
 }
 
 impl Layout {

@@ -195,6 +195,7 @@ impl Scheduler {
             thread.rank = thread.random.schedule.random();
             must_examine = thread.random.schedule.random_ratio(1, EXAMINE_ONE_IN);
             self.last_turn_ns = self.world.now_ns;
+            self.world.machine_of(tid).changes += 1;
             let account = self.world.process_of(tid).account;
             let began = Instant::now();
             self.mirror.update(began).doing("copying files out")?;
@@ -323,10 +324,9 @@ impl Scheduler {
                     return Ok(());
                 }
                 Event::Signal(number) => {
-                    if number == libc::SIGTRAP {
-                        exec::restore_trap_handler(&mut self.world, tid)?;
+                    if number != libc::SIGTRAP || exec::restore_trap_handler(&mut self.world, tid)? {
+                        signal = self.filter_signal(tid, number).doing(TRACING)?;
                     }
-                    signal = self.filter_signal(tid, number).doing(TRACING)?;
                 }
                 Event::Ended(_) => {
                     self.pass_time(tid);
@@ -522,7 +522,7 @@ impl Scheduler {
             if !matches!(stop, Stop::Event(Event::Signal(libc::SIGTRAP))) {
                 return Ok(stop);
             }
-            match self.at_race_point(tid).doing(TRACING)? {
+            match self.at_race_point(tid)? {
                 None => return Ok(stop),
                 Some((_, Passage::Free)) => {}
                 Some((_, Passage::Stall(stall_ns))) => return Ok(Stop::Rest(stall_ns)),
@@ -540,16 +540,21 @@ impl Scheduler {
     }
 
     /// If a race point has caused a thread's SIGTRAP, moves the thread back there, and returns the address and what is to happen.
-    fn at_race_point(&mut self, tid: Tid) -> rustix::io::Result<Option<(u64, Passage)>> {
+    fn at_race_point(&mut self, tid: Tid) -> Result<Option<(u64, Passage)>, Error> {
         let (now_ns, random) = (self.world.now_ns, self.world.thread(tid).random.beside(0));
         let Some(points) = &mut self.world.process_of(tid).race_points else { return Ok(None) };
-        if sys::signal_information(tid)?[2] != libc::SI_KERNEL {
+        if sys::signal_information(tid).doing(TRACING)?[2] != libc::SI_KERNEL {
             return Ok(None);
         }
-        let registers = sys::registers(tid)?;
+        let registers = sys::registers(tid).doing(TRACING)?;
         let address = registers.rip.wrapping_sub(1);
-        let Some(passage) = points.hit(tid, address, now_ns, random)? else { return Ok(None) };
-        sys::set_registers(tid, Registers { rip: address, ..registers })?;
+        let Some(passage) = points.hit(tid, address, now_ns, random).doing(TRACING)? else {
+            if points.may_be_copy(tid, address) {
+                return Err(Error::CopiedCode { thread: self.world.describe(tid) });
+            }
+            return Ok(None);
+        };
+        sys::set_registers(tid, Registers { rip: address, ..registers }).doing(TRACING)?;
         Ok(Some((address, passage)))
     }
 
@@ -564,6 +569,7 @@ impl Scheduler {
         world.next_event(process)?;
         exec::prepare(world, process)?;
         world.release_parent(process);
+        world.wake_changed_futexes(process);
         Ok(process)
     }
 

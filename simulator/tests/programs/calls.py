@@ -555,7 +555,7 @@ def a_stop_interrupts_only_some_waits():
 def attributes_have_their_own_time():
     file = os.open("file", os.O_CREAT | os.O_WRONLY)
     for target in [file, "file"]:
-        for change, *arguments in [(os.chmod, 0o600), (os.chown, os.getuid(), -1), (os.utime, (5, 5)), (os.stat,)]:
+        for change, *arguments in [(os.chmod, 0o600), (os.chown, os.getuid(), -1), (os.utime, (5, 5)), (os.utime, (4e9, 4e9)), (os.chmod, 0o644), (os.stat,)]:
             before = os.stat("file")
             time.sleep(0.03)
             change(target, *arguments)
@@ -568,6 +568,31 @@ def a_new_program_has_other_addresses():
     program = "import ctypes; print(id(object()), ctypes.CDLL(None).sbrk(0), ctypes.cast(ctypes.CDLL(None).read, ctypes.c_void_p).value)"
     starts = [subprocess.check_output([sys.executable, "-S", "-c", program]).split() for _ in range(6)]
     print([len(set(addresses)) > 1 for addresses in zip(*starts)])
+
+
+@case
+def a_limit_on_the_address_space():
+    import resource
+    print(resource.prlimit(0, resource.RLIMIT_AS, (64 << 20, -1)), resource.getrlimit(resource.RLIMIT_AS))
+    print(len(mmap.mmap(-1, 1 << 20)), attempt(mmap.mmap, -1, 64 << 20))
+
+
+@case
+def the_owner_of_a_robust_mutex_executes_a_program():
+    mutex, attributes = ctypes.byref(ctypes.c_char.from_buffer(mmap.mmap(-1, 4096))), ctypes.create_string_buffer(8)
+    libc.pthread_mutexattr_setpshared(attributes, 1), libc.pthread_mutexattr_setrobust(attributes, 1)
+    libc.pthread_mutex_init(mutex, attributes)
+    reader, writer = os.pipe()
+
+    def own():
+        libc.pthread_mutex_lock(mutex)
+        os.write(writer, b"x")
+        time.sleep(0.05)
+        os.execv("/bin/sleep", ["sleep", "99"])
+
+    pid = child(own)
+    os.read(reader, 1)
+    print(errno.errorcode[libc.pthread_mutex_lock(mutex)], os.kill(pid, signal.SIGKILL), status(pid))
 
 
 @case

@@ -33,7 +33,7 @@ pub fn apply(command: Command) -> Command {
         })
         .mut_subcommand("sim", |sim| {
             let common =
-                "system nodes workload nemesis time-limit seed option defect finally test-count keep-going out";
+                "system nodes workload nemesis time-limit seed option finally test-count keep-going out";
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {

@@ -65,7 +65,7 @@ pub struct RunArguments {
     json: bool,
     #[command(flatten)]
     pub outputs: PipelineFiles,
-    /// A command, or a directory of commands, to run as the workload; see docs/services.md
+    /// The workload as a command, or a directory of them; see docs/services.md
     #[arg(last = true, value_name = "COMMAND")]
     words: Vec<String>,
 }

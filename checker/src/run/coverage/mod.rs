@@ -103,23 +103,18 @@ pub(crate) fn add_to(
     verdict.checks.push(CheckVerdict::new(NAME, validity, reason.unwrap_or_default(), Vec::new()));
     verdict.validity = verdict.validity.max(validity);
     verdict.coverage = Some(coverage);
-    verdict.assumptions.splice(..0, not_simulated(history, verdict.validity));
+    verdict.assumptions.splice(..0, not_simulated(history));
 }
 
 /// Names what programs have used although the simulator lacks it.
-fn not_simulated(history: &History, validity: Validity) -> Option<String> {
+fn not_simulated(history: &History) -> Option<String> {
     let features = observations(history).find_map(|(_, seen)| {
         let Observation::NotSimulated(features) = seen else { return None };
         Some(features.join(", "))
     })?;
-    Some(match validity {
-        Validity::Valid => format!("the programs can do without what the simulator lacks: {features}"),
-        Validity::Unknown | Validity::Invalid => {
-            format!(
-                "the result is not due to what the simulator lacks (to be sure, compare with `labrys test`): {features}"
-            )
-        }
-    })
+    Some(format!(
+        "the result is not due to what the simulator lacks (to be sure, compare with `labrys test`): {features}"
+    ))
 }
 
 /// Counts the leaders that follow an earlier one of the same group.

@@ -197,9 +197,10 @@ options! {
     /// A command that is the workload, such as a test suite, or a directory of commands in the convention of Antithesis. On the command
     /// line it follows `--`. See docs/services.md
     @skip command: Vec<String> = |_| Vec::new();
-    /// Shell command that checks your promise after the recovery, and prints `examined N`. The tests may then fail under faults
-    ///
-    /// N counts the records that it has looked at, and must grow when the tests run. See docs/services.md
+    /// Shell command that checks your promise after the recovery
+///
+/// The tests may then fail under faults. It must print `examined N`, where N counts the records that it has looked at, and grows when
+/// the tests run. See docs/services.md
     [value_name = "COMMAND"]
     finally: String = |_| String::new();
     /// Whether to try one fault at a time at each kind of message, or which such points to try

@@ -6,7 +6,7 @@ use std::time::Duration;
 use labrys_simulator::control;
 use tokio::sync::watch;
 
-/// Tells when one node may have written a file, or lost a process.
+/// Tells when one node has run, or lost a process.
 #[derive(Clone)]
 pub(super) struct Changes {
     /// The supervisor's last two counts. Each change is thus told twice, since Labrys may note a start only after the exit.

@@ -259,7 +259,6 @@ impl<'c> Call<'c> {
     pub fn note_write(&mut self, file: &Descriptor) {
         let now_ns = self.now_ns(Scale::Wall);
         self.files.stamps.note_write(file.file_system, file.inode, now_ns);
-        self.world.machine_of(self.tid).changes += 1;
         self.record_on(file, None);
     }
 

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::arguments::Fd;
 use super::call::{Call, Descriptor, Failure};
 use super::files::{FileSystem, Files, Named};
-use crate::control::{PREFIX, Request};
+use crate::control::PREFIX;
 use crate::tracer::memory::{Buffer, Pointer};
 use crate::tracer::sys::{Registers, Tid};
 use crate::tracer::world::{Pending, Queued, Role, Trust, World};
@@ -46,7 +46,7 @@ fn classify(call: &mut Call<'_>) -> Result<Role, Failure> {
             let mut calls = call.world.threads.values().filter_map(|thread| thread.call.as_ref());
             !calls.any(|other| matches!(other.futex, Queued::Waiting { address, .. } if address == first))
         }
-        uname | rt_sigaction => true,
+        uname | rt_sigaction | setrlimit | prlimit64 => true,
         _ => false,
     };
     Ok(if is_aside { Role::Aside } else { Role::Step })
@@ -107,15 +107,12 @@ fn of_write(
 /// Returns whether a path leads to the files of the real machine, or is one that Labrys itself looks at.
 fn is_lookup(call: &mut Call<'_>, named: Named) -> Result<bool, Failure> {
     let bytes = call.memory.path(named.path)?;
-    if let Some(json) = bytes.strip_prefix(PREFIX.as_bytes()) {
-        // One more line in a log changes the reply to the first, and makes Labrys ask the second.
-        return Ok(matches!(serde_json::from_slice(json), Ok(Request::Changes | Request::ExitOf(_))));
-    }
     let path = Path::new(OsStr::from_bytes(&bytes));
     if bytes.is_empty() || path.is_relative() && named.directory != libc::AT_FDCWD {
         return Ok(kind_of(call, named.directory)? != Kind::Shared);
     }
     Ok(match call.world.process_of(call.tid).trust {
+        _ if path.starts_with(PREFIX) => false,
         Trust::Controller => true,
         // An image is the same everywhere, and can be written to.
         Trust::Container => false,

@@ -104,7 +104,7 @@ fn kill_in_turn(call: &mut Call<'_>, processes: &[Tid]) -> Outcome {
 /// Remembers the handler of SIGTRAP, for [`restore_trap_handler`](crate::tracer::exec::restore_trap_handler).
 pub fn sigaction(call: &mut Call<'_>, signal: i32, action: Address) -> Outcome {
     if signal == libc::SIGTRAP && action != 0 {
-        let has_handler = call.memory.word(action)? > libc::SIG_IGN as u64;
+        let has_handler = call.memory.word(action)? != libc::SIG_DFL as u64;
         call.world.process_of(call.tid).trap_action = has_handler.then_some(call.memory.array(action)?);
     }
     Ok(Step::Pass)

@@ -22,8 +22,8 @@ pub struct Stamps {
     started: Timespec,
     /// By file system and inode, the wall time of the last write that has not been seen yet.
     written_ns: BTreeMap<(u64, u64), i64>,
-    /// Likewise, the wall time of the last change of a mode, an owner or the times themselves.
-    attributes_changed_ns: BTreeMap<(u64, u64), i64>,
+    /// Likewise, the wall time of the last write, or change of a mode, an owner or the times themselves.
+    changed_ns: BTreeMap<(u64, u64), i64>,
     /// The times that have replaced real ones. A replay may happen at just the time that its clocks show.
     given_ns: BTreeSet<i64>,
     /// The directories and names that the running thread's call changes.
@@ -49,7 +49,7 @@ impl Stamps {
         Stamps {
             started: timespec(since.as_nanos() as i64),
             written_ns: BTreeMap::new(),
-            attributes_changed_ns: BTreeMap::new(),
+            changed_ns: BTreeMap::new(),
             given_ns: BTreeSet::new(),
             changing: Vec::new(),
         }
@@ -57,23 +57,30 @@ impl Stamps {
 
     /// Returns whether a time is known not to be one of the kernel's stamps.
     pub fn is_virtual(&self, time: Timespec) -> bool {
-        time.tv_sec > real_time_s() + 1
-            || self.given_ns.contains(&time.tv_sec.saturating_mul(SECOND).saturating_add(time.tv_nsec))
+        time.tv_sec > real_time_s() + 1 || self.has_given(time)
     }
 
     pub fn note_write(&mut self, file_system: u64, inode: u64, now_ns: i64) {
         self.written_ns.insert((file_system, inode), now_ns);
+        self.changed_ns.entry((file_system, inode)).and_modify(|time_ns| *time_ns = now_ns);
     }
 
     pub fn note_attributes(&mut self, file_system: u64, inode: u64, now_ns: i64) {
-        self.attributes_changed_ns.insert((file_system, inode), now_ns);
+        self.changed_ns.insert((file_system, inode), now_ns);
     }
 
     /// Returns the `ctime` of a file, given its virtual time of modification.
     pub fn change_time(&self, file_system: u64, inode: u64, modified: Timespec) -> Timespec {
-        self.attributes_changed_ns
-            .get(&(file_system, inode))
-            .map_or(modified, |&time_ns| modified.max(timespec(time_ns)))
+        match self.changed_ns.get(&(file_system, inode)).copied().map(timespec) {
+            // A time that a program has set says nothing, but a stamp may be that of a change through a mapping.
+            Some(changed) if self.has_given(modified) => changed.max(modified),
+            Some(changed) => changed,
+            None => modified,
+        }
+    }
+
+    fn has_given(&self, time: Timespec) -> bool {
+        self.given_ns.contains(&time.tv_sec.saturating_mul(SECOND).saturating_add(time.tv_nsec))
     }
 
     /// Notes that the current call may add or remove this name. [`Stamps::settle`] must follow the call.

@@ -4,6 +4,7 @@ use std::mem::offset_of;
 
 use libc::{rusage, sembuf, semid_ds, shmid_ds, timespec};
 use rustix::io::Errno;
+use rustix::process::{Pid, Resource, Rlimit};
 
 use super::call::{Call, Measurement, Outcome, Step, is_error};
 use super::io::fill_randomly;
@@ -11,7 +12,7 @@ use crate::tracer::clock::{SECOND, Scale};
 use crate::tracer::memory::{Address, Buffer, Pointer, Time};
 use crate::tracer::sys::{Plain, Readable, Tid};
 use crate::tracer::vdso::PAGE_BYTES;
-use crate::tracer::world::TICKS_PER_SECOND;
+use crate::tracer::world::{State, TICKS_PER_SECOND};
 
 pub const MEMORY_BYTES: u64 = 8 << 30;
 pub const FREE_MEMORY_BYTES: u64 = 6 << 30;
@@ -50,6 +51,38 @@ pub fn getrusage(call: &mut Call<'_>, who: i32, result: Pointer<rusage>) -> Outc
         usage.ru_utime = Time::from_ns(call.world.process_of(call.tid).cpu_ns);
     }
     call.memory.set(result, usage)?;
+    Ok(Step::Return(0))
+}
+
+pub fn setrlimit(call: &mut Call<'_>, resource: u32, new: Pointer<u64>) -> Outcome {
+    prlimit(call, 0, resource, new, Pointer::new(0))
+}
+
+/// Frees the gap in the [layout](crate::tracer::layout) of a process that limits its own address space.
+pub fn prlimit(
+    call: &mut Call<'_>,
+    pid: Tid,
+    resource: u32,
+    new: Pointer<u64>,
+    old: Pointer<u64>,
+) -> Outcome {
+    let layout = call.world.process_of(call.tid).layout;
+    let limits_itself = resource == Resource::As as u32 && !new.is_null() && [0, call.process].contains(&pid);
+    let has_memory_of_parent = || {
+        call.world.threads.values().any(|it| matches!(it.state, State::Vforked(child) if child == call.tid))
+    };
+    if !limits_itself || !layout.is_gap_mapped || has_memory_of_parent() {
+        return Ok(Step::Pass);
+    }
+    // The thread can make only one call, so the supervisor sets the limit.
+    let limits =
+        Rlimit { current: Some(call.memory.get(new)?), maximum: Some(call.memory.get(new.field(8))?) };
+    let former = rustix::process::prlimit(Pid::from_raw(call.process), Resource::As, limits)?;
+    call.execute_as(libc::SYS_munmap, &[layout.gap_end - layout.gap_bytes, layout.gap_bytes])?;
+    call.world.process_of(call.tid).layout.is_gap_mapped = false;
+    let former =
+        [former.current, former.maximum].map(|limit| limit.unwrap_or(libc::RLIM_INFINITY).to_le_bytes());
+    call.memory.write_optional(old.0, former.as_flattened())?;
     Ok(Step::Return(0))
 }
 

@@ -166,9 +166,10 @@ pub fn treatment(call: Sysno) -> Treatment {
         fork | vfork | execve | execveat | exit_group | set_tid_address | set_robust_list | get_robust_list | arch_prctl
         | getpid | getppid | gettid | getpgid | getpgrp | setpgid | pidfd_open | getuid | geteuid
         | getgid | getegid | getresuid | getresgid | getgroups | setuid | setgid | setreuid | setregid | setresuid
-        | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | setrlimit | prlimit64
-        | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
+        | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
         clone | unshare => emulated!(processes::clone),
+        setrlimit => emulated!(system::setrlimit),
+        prlimit64 => emulated!(system::prlimit),
         setsid => emulated!(processes::setsid),
         getsid => emulated!(processes::getsid),
         exit => emulated!(processes::exit),

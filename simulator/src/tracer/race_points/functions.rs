@@ -27,6 +27,8 @@ pub fn of_process(tid: Tid) -> Option<Vec<Function>> {
     let text = text.address()..text.address().checked_add(text.size())?;
     let mut functions = match file.section_by_name(".gopclntab") {
         Some(table) => of_go(table.data().ok()?, start_of_go(&file))?,
+        // V8 runs copies of these functions. Its races are in generated code anyway.
+        None if file.symbol_by_name("Builtins_JSEntry").is_some() => return None,
         None => file.symbols().filter_map(|symbol| of_symbol(&symbol)).collect(),
     };
     functions.retain(|it| text.contains(&it.address) && it.bytes <= text.end - it.address);

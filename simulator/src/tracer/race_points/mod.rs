@@ -120,6 +120,17 @@ impl RacePoints {
         Ok(Some(Passage::Stall(stall_ns)))
     }
 
+    /// Returns whether a breakpoint that is none of the points may be a copy of one, because no file has that code.
+    pub fn may_be_copy(&self, tid: Tid, address: Address) -> bool {
+        let has_address = |line: &str| {
+            let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16));
+            matches!((bounds.next(), bounds.next()), (Some(Ok(start)), Some(Ok(end))) if (start..end).contains(&address))
+        };
+        let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
+        !self.is_empty()
+            && maps.lines().any(|line| has_address(line) && (!line.contains('/') || line.contains("/memfd:")))
+    }
+
     pub fn restore(tid: Tid, address: Address) -> Result<()> {
         replace(tid, address, BREAKPOINT).map(drop)
     }

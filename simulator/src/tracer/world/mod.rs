@@ -69,7 +69,7 @@ pub struct Process {
     /// Its executable.
     pub program: FileId,
     pub layout: Layout,
-    /// The kernel's `struct sigaction` for SIGTRAP, if the program has a handler.
+    /// The kernel's `struct sigaction` for SIGTRAP, unless that is the default.
     pub trap_action: Option<[u8; 32]>,
     /// `None` until its program creates a thread.
     pub race_points: Option<RacePoints>,
@@ -633,7 +633,7 @@ impl World {
 
     /// Wakes the threads whose futex no longer has the value on which they waited, if `process` could have changed it.
     ///
-    /// When a thread ends, the kernel clears its ID and marks its robust mutexes, and wakes only its own queues.
+    /// When a thread ends or executes a program, the kernel clears its ID and marks its robust mutexes, and wakes only its own queues.
     pub fn wake_changed_futexes(&mut self, process: Tid) {
         let has_changed = |(&tid, thread): (&Tid, &Thread)| {
             let Queued::Waiting { key, address, value, .. } = thread.call.as_ref()?.futex else {

@@ -35,7 +35,8 @@ pub const PATHS: [&str; 9] = [
 /// The starts of the names of the variables that a user may set for a replay, e.g. for more logging.
 const SWITCHES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
 
-const FIXED: [(&str, &str); 2] = [("LANG", "C.UTF-8"), ("TZ", "UTC0")];
+/// The check for leaks of `-fsanitize=address` needs ptrace(2), and would fail each program at its exit.
+const FIXED: [(&str, &str); 3] = [("LANG", "C.UTF-8"), ("LSAN_OPTIONS", "detect_leaks=0"), ("TZ", "UTC0")];
 
 /// Returns [`Config::moved`]: Labrys's own programs and its cache.
 pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
