@@ -16,6 +16,7 @@ use crate::common::{
     ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, binary, command, eventually, finish, free_port, labrys,
     root, run,
 };
+use crate::sweeps::{ONCE, service_with_known_failure, swept};
 
 /// Two campaigns that differ only in a limit, which every run exceeds.
 const GATE: &str = r#"
@@ -208,6 +209,20 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let whole = gate(directory, INVALID, "--out whole");
     assert_eq!(whole["campaigns"]["correct"]["valid"], QUEUED_RUNS, "{whole}");
     assert_eq!(results_in(&directory.join("queued")), results_in(&directory.join("whole")), "{seed:?}");
+}
+
+#[requires("nats-server", "redis-server")]
+#[test]
+fn a_worker_sweeps_its_shard_past_a_known_failure() {
+    let service = service_with_known_failure(ONCE);
+    let (service, elsewhere, port) = (service.path(), tempfile::tempdir().unwrap(), free_port());
+    let _server = start_nats(elsewhere.path(), port);
+    let queue = format!("--queue nats://127.0.0.1:{port}");
+    let _worker = start(service, &format!("gate worker {queue}"), &elsewhere.path().join("worker.log"));
+    let options = "gate.toml --seed 1 --test-count 4 --shard 2/4 --json";
+    let queued = swept(&run(service, &format!("gate submit {options} {queue} --out queued")).expect_code(0));
+    assert!(queued[0] > 0, "{queued:?}");
+    assert_eq!(queued, swept(&run(service, &format!("gate {options} --out local")).expect_code(0)));
 }
 
 #[requires("nats-server")]

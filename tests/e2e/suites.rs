@@ -80,13 +80,14 @@ fn a_known_failure_hides_no_other_problem_of_its_execution() {
     let test =
         "echo '<testsuite><testcase name=\"a\"><failure type=\"A\"/></testcase></testsuite>' > $1/a.xml";
     let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "is 404", "hit": true, "must_hit": true, "condition": false}}' >> $1/sdk.jsonl"#;
-    for known in [test, assertion] {
+    for (known, with_failed_step) in [(test, UNKNOWN), (assertion, INVALID)] {
         let project =
             project(&[("test.sh", known), ("gate.toml", &format!("{GATE}['sh', 'test.sh', '{{results}}']"))]);
         waive(project.path());
         for (other, code) in [
             ("", 0),
             (&assertion.replace("404", "200"), INVALID),
+            ("false", with_failed_step),
             ("kill -SEGV $$", INVALID),
             ("sleep 9999", UNKNOWN),
         ] {

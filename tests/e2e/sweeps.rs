@@ -29,7 +29,7 @@ const CHECK: &str = r#". ./db.sh; db GET ordered; ordered=$reply; db LLEN shippe
 
 const TWICE: &str = "db RPUSH shipped $job; db LREM jobs 1 $job";
 const NEVER: &str = "db LREM jobs 1 $job; db RPUSH shipped $job";
-const ONCE: &str = "db LMOVE jobs shipped LEFT RIGHT";
+pub const ONCE: &str = "db LMOVE jobs shipped LEFT RIGHT";
 
 fn service(steps: &str) -> TempDir {
     let service = project(&[("system.toml", SYSTEM), ("db.sh", DB), ("test.sh", TEST), ("check.sh", CHECK)]);
@@ -168,7 +168,7 @@ fn tests_may_fail_under_a_fault_but_must_pass_after_it_on_both_testbeds() {
 
 const GATE: &str = "[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\ncommand = ['bash', 'test.sh', '{results}']\nfinally = 'bash check.sh {results}'\ntime-limit = '2s'";
 
-fn swept(gate: &Finished) -> [u64; 3] {
+pub fn swept(gate: &Finished) -> [u64; 3] {
     ["tried", "missed", "left"].map(|name| gate.json()["summary"]["sweeps"]["a"][name].as_u64().unwrap())
 }
 
@@ -206,6 +206,7 @@ fn a_sweep_goes_on_past_known_failures() {
     let failed = |name: &str| format!("<testcase name='{name}'><failure type='Wrong'/></testcase>");
     fs::write(service.join("test.sh"), format!("{TEST}\n{}", report(&failed("broken")))).unwrap();
     let check = CHECK
+        .replace("exit 1", "exit")
         .replace("echo shipped twice", &report(&failed("twice")))
         .replace("echo never shipped", &report(&failed("never")));
     fs::write(service.join("check.sh"), check).unwrap();
@@ -231,18 +232,25 @@ fn a_failure_before_any_fault_has_a_story() {
         .expect_words(&["without any fault", "worker → db  LPOP jobs"]);
 }
 
-#[requires("redis-server")]
-#[test]
-fn a_known_failure_does_not_stand_for_a_sweep_that_was_killed_or_had_no_judge() {
-    const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure type='A'/></testcase></testsuite>\" > $1/a.xml";
-    let service = service(TWICE);
-    let service = service.path();
+const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure type='A'/></testcase></testsuite>\" > $1/a.xml";
+
+/// Returns a service with a gate, which knows that one of its tests always fails.
+pub fn service_with_known_failure(steps: &str) -> TempDir {
+    let service = service(steps);
     let findings = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
     for (file, text) in
         [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("findings.toml", findings)]
     {
-        fs::write(service.join(file), text).unwrap();
+        fs::write(service.path().join(file), text).unwrap();
     }
+    service
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_known_failure_does_not_stand_for_a_sweep_that_was_killed_or_had_no_judge() {
+    let service = service_with_known_failure(TWICE);
+    let service = service.path();
     let line = "gate gate.toml --seed 1 --test-count 1";
     let mut gate = labrys(service, line).spawn().unwrap();
     let is_listed = || {

@@ -34,7 +34,7 @@ pub(super) struct Ended {
 
 impl Ended {
     pub fn has_passed(&self) -> bool {
-        self.judgement.problems.is_empty() && self.judgement.emptiness.is_none()
+        self.judgement.problems.is_empty() && self.judgement.shortfall.is_none()
     }
 
     pub fn has_bare_exit_code(&self) -> bool {
@@ -133,7 +133,7 @@ impl Executor {
                 return Ok(ended);
             }
             // Whether it tests anything is for the last attempt to show.
-            ended.judgement.emptiness = None;
+            ended.judgement.shortfall = None;
             self.record_end(command, CommandPhase::Retried, &ended)?;
             sleep(pause.min(deadline - Instant::now())).await;
             pause = pause.saturating_mul(2);
@@ -167,7 +167,7 @@ impl Executor {
             lock(&self.first_failures).extend(ended.failures().cloned());
         }
         let mut problems = ended.judgement.problems.clone();
-        problems.extend(ended.judgement.emptiness.clone().map(CommandProblem::Undecided));
+        problems.extend(ended.judgement.shortfall.clone().map(CommandProblem::Undecided));
         self.record(vec![Observation::Command {
             name: command.name.clone(),
             phase,

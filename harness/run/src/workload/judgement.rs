@@ -12,7 +12,7 @@ use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::{ReadOptions, read_history};
 use labrys_programs::Model;
 
-use super::junit::Tests;
+use super::junit::{Tests, is_only_a_runner};
 use super::template::{Command, Kind};
 use crate::config::{NO_SYSTEM, TestConfig};
 use crate::under_test::Executed;
@@ -24,12 +24,14 @@ pub(super) const NO_TESTS: &str = "found no tests, or skipped them all";
 
 pub(super) const KEEP_THE_DATA: &str = "Let the tests use fresh ids and keep their data (docs/services.md)";
 
+const OTHER_STEPS: &str = "so steps other than its failed tests may have failed, or not run. Let it go on after those tests, and exit with 0 (docs/services.md)";
+
 #[derive(Default)]
 pub(super) struct Judgement {
     /// All of them, so that a known one cannot hide another.
     pub problems: Vec<CommandProblem>,
-    /// Why it has tested nothing, if no fault can explain that.
-    pub emptiness: Option<String>,
+    /// Why it has tested too little, if no fault can explain that.
+    pub shortfall: Option<String>,
     pub assumptions: Vec<String>,
     pub not_checked: Vec<String>,
     /// Whether its reports have no test that has run.
@@ -67,7 +69,13 @@ impl Circumstances<'_> {
             _ if !executed.deadlock.is_empty() => {
                 tests.failures.push(CommandFailure::Deadlock { places: executed.deadlock.clone() })
             }
-            Some(code) if tests.explain(code) => self.ask_what_was_tested(executed, &tests, &mut judgement),
+            Some(code) if tests.explain(code) => {
+                self.ask_what_was_tested(executed, &tests, &mut judgement);
+                if code != 0 && self.phase != CommandPhase::Driving && !is_only_a_runner(&self.command.words)
+                {
+                    judgement.shortfall.get_or_insert(format!("exited with code {code}, {OTHER_STEPS}"));
+                }
+            }
             Some(code) => tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() }),
             None => judgement.doubt(format!(
                 "was cut off after {} s. If it needs longer, raise --recovery-timeout",
@@ -126,7 +134,7 @@ impl Circumstances<'_> {
                 judgement.not_checked.push(format!("`{name}` under faults, since it fails without them"));
             }
         }
-        judgement.emptiness = if judgement.has_no_tests {
+        judgement.shortfall = if judgement.has_no_tests {
             Some(NO_TESTS.to_owned())
         } else if precedes_faults && has_reports && tests.passed == 0 {
             Some("has no test that passes, so no fault could make a difference".to_owned())

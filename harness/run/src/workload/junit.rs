@@ -47,7 +47,7 @@ pub(super) struct Tests {
 }
 
 impl Tests {
-    /// Returns whether failed tests are the whole reason for this exit code.
+    /// Returns whether a runner with these results would have this exit code.
     pub fn explain(&self, exit_code: i32) -> bool {
         /// From this code on, a program could not be started, was cut off by `timeout`, or was killed.
         const FIRST_ABNORMAL_CODE: i32 = 124;
@@ -88,6 +88,25 @@ impl Tests {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns whether a command only starts a test runner. Any other may have further steps, whose failure has the same exit code.
+pub(super) fn is_only_a_runner(words: &[String]) -> bool {
+    const RUNNERS: [&str; 9] =
+        ["ctest", "gotestsum", "jest", "mocha", "phpunit", "pytest", "pytest-3", "rspec", "vitest"];
+    let Some((program, rest)) = words.split_first() else { return false };
+    let name = program.rsplit('/').next().unwrap_or(program);
+    match (name, &Vec::from_iter(rest.iter().map(String::as_str))[..]) {
+        ("sh" | "bash", ["-c" | "-ec", line]) => {
+            !line.contains([';', '&', '|', '\n'])
+                && shlex::split(line).is_some_and(|words| is_only_a_runner(&words))
+        }
+        ("node", [option, ..]) => option.starts_with("--test"),
+        ("uv" | "poetry", ["run", ..]) | ("bundle", ["exec", ..]) => is_only_a_runner(&rest[1..]),
+        (_, ["-m", ..]) if name.starts_with("python") => is_only_a_runner(&rest[1..]),
+        _ if matches!(name, "env" | "npx") || program.contains('=') => is_only_a_runner(rest),
+        _ => RUNNERS.contains(&name),
     }
 }
 
@@ -204,6 +223,26 @@ mod tests {
                 let CommandFailure::Test { name, error, .. } = failure else { panic!("{failure:?}") };
                 assert_eq!([name, error], ["Shop::pays[1]", expected]);
             }
+        }
+    }
+
+    #[test]
+    fn a_command_that_may_have_other_steps_is_not_a_runner() {
+        let is_runner = |line| is_only_a_runner(&shlex::split(line).unwrap());
+        for line in
+            [".venv/bin/pytest -q", "env A=/b python3 -m pytest", "sh -ec 'uv run pytest'", "node --test"]
+        {
+            assert!(is_runner(line), "{line}");
+        }
+        for line in [
+            "make pytest",
+            "./ci.sh pytest",
+            "sh -c 'pytest && lint'",
+            "node ci.js --test",
+            "python -m tox",
+            "env",
+        ] {
+            assert!(!is_runner(line), "{line}");
         }
     }
 
